@@ -14,13 +14,13 @@ const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
  * mostly wait, for an election or for a lease to run out, if they all began together: they take turns with those that work.
  */
 const WAITING = [
-  "real/objects/s3-contract",
-  "real/lease/jetstream-faults",
+  "real/drivers/s3/contract",
+  "real/drivers/jetstream/faults",
   "real/strict-",
-  "real/cli-register-strict",
-  "real/cli-doctor",
+  "real/cli/register-strict",
+  "real/cli/doctor",
   "real/lease/",
-  "real/http-restarts",
+  "real/addons/http/restarts",
   "real/bus-partition",
   "real/guarantees-",
 ];
@@ -42,9 +42,9 @@ const WORKING = [
 /** These follow all files of `real`, because a worker is replaced whenever the project changes. */
 const LONG_UNIT = [
   "unit/sim/",
-  "unit/objects/store-overload",
-  "unit/objects/moving",
-  "unit/objects/neighbours",
+  "unit/features/objects/store-overload",
+  "unit/features/objects/moving",
+  "unit/features/objects/neighbours",
   "unit/node/load-shedding",
   "unit/monitor/detection",
   "style/rules",

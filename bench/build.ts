@@ -3,7 +3,7 @@ import { join } from "node:path";
 import { compile } from "../scripts/compile.ts";
 
 /** What the workers read besides their code. */
-const FILES = ["bench/erlang.escript", "package.json", "src/http/page"];
+const FILES = ["bench/erlang.escript", "package.json", "src/addons/http/page"];
 
 /** The workers, compiled. */
 export interface Build extends Disposable {

@@ -1,9 +1,9 @@
 import { renameSync, writeFileSync } from "node:fs";
-import * as files from "../build/http/files.js";
+import * as files from "../build/addons/http/files.js";
 
 // A step of the build: puts the files that the HTTP service reads into its code, so that a program with it can be bundled into
 // one file, which has none of them beside it.
-const built = new URL("../build/http/files.js", import.meta.url);
+const built = new URL("../build/addons/http/files.js", import.meta.url);
 const constants = Object.entries(files).map(
   ([name, value]) => `export const ${name} = ${JSON.stringify(value)};\n`,
 );

@@ -1,5 +1,5 @@
-export { ChannelError } from "./channels/client/channel-error.ts";
-export { connect } from "./channels/client/connect.ts";
+export { ChannelError } from "./addons/channels/client/channel-error.ts";
+export { connect } from "./addons/channels/client/connect.ts";
 export type {
   Client,
   ConnectOptions,
@@ -9,4 +9,4 @@ export type {
   Route,
   Seen,
   Store,
-} from "./channels/client/types.ts";
+} from "./addons/channels/client/types.ts";

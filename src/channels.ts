@@ -1,6 +1,6 @@
-export { createChannels } from "./channels/builder.ts";
-export type { ChannelLimits } from "./channels/limits.ts";
-export type { ChannelStats } from "./channels/stats.ts";
+export { createChannels } from "./addons/channels/builder.ts";
+export type { ChannelLimits } from "./addons/channels/limits.ts";
+export type { ChannelStats } from "./addons/channels/stats.ts";
 export type {
   Channels,
   ChannelsOptions,
@@ -10,4 +10,4 @@ export type {
   Route,
   User,
   Visit,
-} from "./channels/types.ts";
+} from "./addons/channels/types.ts";

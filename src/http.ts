@@ -1,8 +1,8 @@
-export type { AccessScope, AccessToken } from "./http/access.ts";
-export { parseTokens } from "./http/access.ts";
-export type { ServiceLimits } from "./http/limits.ts";
-export type { ProbeAddress, ProbeOptions, ServiceOptions } from "./http/options.ts";
-export type { Probes } from "./http/probes.ts";
-export { startProbes } from "./http/probes.ts";
-export type { Service } from "./http/service.ts";
-export { startService } from "./http/service.ts";
+export type { AccessScope, AccessToken } from "./addons/http/access.ts";
+export { parseTokens } from "./addons/http/access.ts";
+export type { ServiceLimits } from "./addons/http/limits.ts";
+export type { ProbeAddress, ProbeOptions, ServiceOptions } from "./addons/http/options.ts";
+export type { Probes } from "./addons/http/probes.ts";
+export { startProbes } from "./addons/http/probes.ts";
+export type { Service } from "./addons/http/service.ts";
+export { startService } from "./addons/http/service.ts";

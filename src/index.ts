@@ -1,9 +1,74 @@
+export type { ClusterNode } from "./api/cluster-node.ts";
+export type { EnvironmentOptions } from "./api/environment.ts";
+export { optionsFromEnvironment } from "./api/environment.ts";
+export { startNode } from "./api/launch.ts";
+export type { NodeStats } from "./api/stats.ts";
 export type { EmbeddedBusOptions } from "./bus/embedded/bus.ts";
 export { embeddedBus } from "./bus/embedded/bus.ts";
 export { busFromEnvironment } from "./bus/from-environment.ts";
 export { natsBus } from "./bus/nats.ts";
 export type { Bus, BusConnection, BusConnectOptions, BusStatus } from "./bus/port.ts";
 export type { NatsBusOptions } from "./clients/nats/options.ts";
+export type { ObjectStats } from "./features/objects/counts.ts";
+export { checked, defineObject, objectNamed } from "./features/objects/define.ts";
+export type { MethodStats, ObjectTypeStats } from "./features/objects/metrics.ts";
+export type {
+  SavedState,
+  StateExportOptions,
+  StateImportOptions,
+  StateImportResult,
+  StateLines,
+  StateListOptions,
+  States,
+} from "./features/objects/states/types.ts";
+export type {
+  Claimed,
+  Key,
+  KeyPage,
+  KeyQuery,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+  StoreRequest,
+} from "./features/objects/store.ts";
+export { fileObjects } from "./features/objects/stores/file.ts";
+export { memoryObjects } from "./features/objects/stores/memory.ts";
+export type {
+  AnyObjectType,
+  Args,
+  CallableDefinition,
+  Calls,
+  EndOptions,
+  HostOptions,
+  ObjectCallOptions,
+  ObjectDefinition,
+  ObjectHost,
+  ObjectType,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Read,
+  Reads,
+  Remote,
+  Result,
+  Seen,
+  Self,
+  StopReason,
+} from "./features/objects/types.ts";
+export { createPresence, createPubSub } from "./features/pubsub/create.ts";
+export type { PresenceEvent, PresenceMeta, Presences } from "./features/pubsub/presence.ts";
+export type {
+  Listener,
+  ListenerContext,
+  Presence,
+  PubSub,
+  PubSubByTopic,
+  PubSubOptions,
+  PubSubOptionsByTopic,
+  SubscribeOptions,
+  Subscription,
+  TypedPubSubOptions,
+} from "./features/pubsub/types.ts";
+export type { Role, Running, Singleton, SingletonOptions } from "./features/singleton/types.ts";
 export type { NameEvent, Notice, UnregisterReason } from "./global/types.ts";
 export type { GroupEvent, Member } from "./groups/types.ts";
 export type { Outcome } from "./kernel/errors.ts";
@@ -36,29 +101,18 @@ export {
 } from "./kernel/errors.ts";
 export type { ExitReason, NodeDownCause } from "./kernel/exit-reason.ts";
 export type { NodeId, Pid } from "./kernel/ids.ts";
+export type {
+  InputOf,
+  OutputOf,
+  SchemaIssue,
+  SchemaResult,
+  StandardSchema,
+  TopicSchemas,
+} from "./kernel/schema.ts";
 export type { LeaseStore } from "./lease/port.ts";
 export type { FailureDetection } from "./machine/types.ts";
 export type { Down, NodeEvent, NodeView } from "./monitor/types.ts";
-export type { ClusterNode } from "./node/cluster-node.ts";
-export type { EnvironmentOptions } from "./node/environment.ts";
-export { optionsFromEnvironment } from "./node/environment.ts";
-export { startNode } from "./node/launch.ts";
 export type { Limits, NodeOptions, Refusal } from "./node/options.ts";
-export { createPresence, createPubSub } from "./node/pubsub/create.ts";
-export type {
-  Listener,
-  ListenerContext,
-  Presence,
-  PubSub,
-  PubSubByTopic,
-  PubSubOptions,
-  PubSubOptionsByTopic,
-  SubscribeOptions,
-  Subscription,
-  TypedPubSubOptions,
-} from "./node/pubsub/types.ts";
-export type { Role, Running, Singleton, SingletonOptions } from "./node/singleton-types.ts";
-export type { NodeStats } from "./node/stats.ts";
 export type { LeaseStats } from "./node/strict/stats.ts";
 export type {
   Lease,
@@ -92,60 +146,6 @@ export type {
   StrictNameAddress,
   UnregisterOptions,
 } from "./node/types.ts";
-export type { ObjectStats } from "./objects/counts.ts";
-export { checked, defineObject, objectNamed } from "./objects/define.ts";
-export type { MethodStats, ObjectTypeStats } from "./objects/metrics.ts";
-export type {
-  SavedState,
-  StateExportOptions,
-  StateImportOptions,
-  StateImportResult,
-  StateLines,
-  StateListOptions,
-  States,
-} from "./objects/states/types.ts";
-export type {
-  Claimed,
-  Key,
-  KeyPage,
-  KeyQuery,
-  ObjectId,
-  ObjectRecord,
-  ObjectStore,
-  StoreRequest,
-} from "./objects/store.ts";
-export { fileObjects } from "./objects/stores/file.ts";
-export { memoryObjects } from "./objects/stores/memory.ts";
-export type {
-  AnyObjectType,
-  Args,
-  CallableDefinition,
-  Calls,
-  EndOptions,
-  HostOptions,
-  ObjectCallOptions,
-  ObjectDefinition,
-  ObjectHost,
-  ObjectType,
-  ObjectWatch,
-  ObjectWatchOptions,
-  Read,
-  Reads,
-  Remote,
-  Result,
-  Seen,
-  Self,
-  StopReason,
-} from "./objects/types.ts";
-export type { PresenceEvent, PresenceMeta, Presences } from "./pubsub/presence.ts";
-export type {
-  InputOf,
-  OutputOf,
-  SchemaIssue,
-  SchemaResult,
-  StandardSchema,
-  TopicSchemas,
-} from "./pubsub/schema.ts";
 export type { ImmediateResolver } from "./resolve/resolvers.ts";
 export {
   keepBy,

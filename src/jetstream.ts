@@ -1,3 +1,3 @@
-export type { JetstreamLeasesOptions } from "./lease/jetstream/options.ts";
-export { jetstreamLeases } from "./lease/jetstream.ts";
+export { jetstreamLeases } from "./drivers/jetstream/leases.ts";
+export type { JetstreamLeasesOptions } from "./drivers/jetstream/options.ts";
 export type { LeaseStore } from "./lease/port.ts";

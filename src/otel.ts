@@ -1,1 +1,1 @@
-export { type OpenTelemetryOptions, openTelemetry } from "./otel/telemetry.ts";
+export { type OpenTelemetryOptions, openTelemetry } from "./addons/otel/telemetry.ts";

@@ -1,4 +1,4 @@
-export type { ObjectStore } from "./objects/store.ts";
-export type { PostgresPool } from "./objects/stores/postgres/connections.ts";
-export type { PostgresObjectsOptions } from "./objects/stores/postgres/options.ts";
-export { postgresObjects } from "./objects/stores/postgres.ts";
+export type { PostgresPool } from "./drivers/postgres/connections.ts";
+export { postgresObjects } from "./drivers/postgres/objects.ts";
+export type { PostgresObjectsOptions } from "./drivers/postgres/options.ts";
+export type { ObjectStore } from "./features/objects/store.ts";

@@ -1,7 +1,7 @@
+export type { RedisLeasesOptions } from "./drivers/redis/leases/options.ts";
+export { redisLeases } from "./drivers/redis/leases.ts";
+export type { RedisClient } from "./drivers/redis/objects/access.ts";
+export type { RedisObjectsOptions } from "./drivers/redis/objects/options.ts";
+export { redisObjects } from "./drivers/redis/objects.ts";
+export type { ObjectStore } from "./features/objects/store.ts";
 export type { LeaseStore } from "./lease/port.ts";
-export type { RedisLeasesOptions } from "./lease/redis/options.ts";
-export { redisLeases } from "./lease/redis.ts";
-export type { ObjectStore } from "./objects/store.ts";
-export type { RedisClient } from "./objects/stores/redis/access.ts";
-export type { RedisObjectsOptions } from "./objects/stores/redis/options.ts";
-export { redisObjects } from "./objects/stores/redis.ts";

@@ -1,3 +1,3 @@
-export type { ObjectStore } from "./objects/store.ts";
-export type { S3ObjectsOptions } from "./objects/stores/s3.ts";
-export { s3Objects } from "./objects/stores/s3.ts";
+export type { S3ObjectsOptions } from "./drivers/s3/objects.ts";
+export { s3Objects } from "./drivers/s3/objects.ts";
+export type { ObjectStore } from "./features/objects/store.ts";

@@ -1,4 +1,9 @@
-export { adapterOf, createAdapter, type RollcallAdapter } from "./socket-io/adapter.ts";
-export { createEmitter, type Emitter, type EmitterTarget, type SocketDetails } from "./socket-io/emitter.ts";
-export type { AdapterStats } from "./socket-io/mesh.ts";
-export type { AdapterOptions, EmitterOptions } from "./socket-io/options.ts";
+export { adapterOf, createAdapter, type RollcallAdapter } from "./addons/socket-io/adapter.ts";
+export {
+  createEmitter,
+  type Emitter,
+  type EmitterTarget,
+  type SocketDetails,
+} from "./addons/socket-io/emitter.ts";
+export type { AdapterStats } from "./addons/socket-io/mesh.ts";
+export type { AdapterOptions, EmitterOptions } from "./addons/socket-io/options.ts";

@@ -1,17 +1,17 @@
 import { z } from "zod";
-import { readRedisAddress } from "../clients/redis/address.ts";
-import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
-import { checkNodeName } from "../kernel/ids.ts";
-import { type EnvVariables, readVariable } from "../kernel/variables.ts";
-import { MIN_STREAM_BYTES } from "../lease/jetstream/limits.ts";
-import { MAX_SERVERS } from "../lease/limits.ts";
 import {
   type ClusterVariables,
   commaList,
   parseVariables,
   readClusterVariables,
   wholeNumber,
-} from "../node/environment.ts";
+} from "../api/environment.ts";
+import { MIN_STREAM_BYTES } from "../drivers/jetstream/limits.ts";
+import { readRedisAddress } from "../drivers/redis/client/address.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
+import { checkNodeName } from "../kernel/ids.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { MAX_SERVERS } from "../lease/limits.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 /** The validated configuration of the CLI and the service, read from environment variables. */

@@ -1,5 +1,5 @@
+import { groupOf } from "../features/objects/host-meta.ts";
 import type { ClusterNode, Key, ObjectAddress } from "../index.ts";
-import { groupOf } from "../objects/host-meta.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { looksLikeJson } from "./message.ts";
 

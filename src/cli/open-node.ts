@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import { type DestinationStream, destination, pino, stdSerializers } from "pino";
+import { busOf } from "../api/environment.ts";
+import { makeName } from "../api/launch.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
-import { busOf } from "../node/environment.ts";
-import { makeName } from "../node/launch.ts";
 import { SystemRandom } from "../runtime/system-random.ts";
 import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";

@@ -2,7 +2,7 @@ import { type ProbeAddress, parseTokens, type Service, startService } from "../h
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
 import { pause } from "../kernel/clock.ts";
 import { invalidSetting } from "../kernel/errors.ts";
-import { realClock } from "../runtime/real-clock.ts";
+import { realClock } from "../kernel/real-clock.ts";
 import { type CommonFlags, untilAborted } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { CommandError, EXIT, exitCodeOfSignal } from "./exit-codes.ts";

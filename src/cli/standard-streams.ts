@@ -2,7 +2,7 @@ import { writeSync } from "node:fs";
 import { Socket } from "node:net";
 import type { Writable } from "node:stream";
 import { waitAtMost } from "../kernel/clock.ts";
-import { realClock } from "../runtime/real-clock.ts";
+import { realClock } from "../kernel/real-clock.ts";
 import { EXIT } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";
 

@@ -1,10 +1,10 @@
 import { addAbortSignal } from "node:stream";
+import { keyOfInput, textOfKey } from "../features/objects/shards.ts";
+import { EMPTY_INPUT, isEmptyImport } from "../features/objects/states/import.ts";
 import type { Key, States, WaitingOptions } from "../index.ts";
 import { monotonicNow } from "../kernel/clock.ts";
 import { quote } from "../kernel/quote.ts";
-import { keyOfInput, textOfKey } from "../objects/shards.ts";
-import { EMPTY_INPUT, isEmptyImport } from "../objects/states/import.ts";
-import { realClock } from "../runtime/real-clock.ts";
+import { realClock } from "../kernel/real-clock.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { escapeText } from "./format-values.ts";
 import { indentJson } from "./indent-json.ts";

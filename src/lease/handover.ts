@@ -1,7 +1,7 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
-import { finite, integer, list, text } from "./jetstream/fields.ts";
-import { queueFields, readQueue, readVote, voteFields } from "./jetstream/snapshot.ts";
+import { finite, integer, list, text } from "./codec/fields.ts";
+import { queueFields, readQueue, readVote, voteFields } from "./codec/snapshot.ts";
 import type { DataDump } from "./memory/data.ts";
 import type { SessionId } from "./requests.ts";
 

@@ -1,4 +1,5 @@
 import type { BusConnection } from "../bus/port.ts";
+import { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { Clock } from "../kernel/clock.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import { type NodeId, nameOfNode, type Pid } from "../kernel/ids.ts";
@@ -9,7 +10,6 @@ import { NodeMachine } from "../machine/node-machine.ts";
 import { clusterMessages } from "../machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../machine/types.ts";
 import type { NodeEvent } from "../monitor/types.ts";
-import { AbortListeners } from "../runtime/abort-listeners.ts";
 import { Callbacks } from "../runtime/callbacks.ts";
 import { Calls } from "../runtime/calls.ts";
 import { Counts } from "../runtime/counts.ts";

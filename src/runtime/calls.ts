@@ -1,9 +1,9 @@
+import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { AbortHistory } from "./abort-history.ts";
-import type { AbortListeners } from "./abort-listeners.ts";
 import type { Deadlines } from "./deadlines.ts";
 import { markNotStarted } from "./not-started.ts";
 import type { RemoteCall } from "./remote-call.ts";

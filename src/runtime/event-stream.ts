@@ -1,7 +1,7 @@
+import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import { BoundedQueue } from "../kernel/bounded-queue.ts";
 import type { RollcallError } from "../kernel/errors.ts";
 import type { Evictable } from "../kernel/evicting-budget.ts";
-import type { AbortListeners } from "./abort-listeners.ts";
 import type { WatchIterator } from "./types.ts";
 import type { QueuedEvent, WatchBudget } from "./watch-budget.ts";
 

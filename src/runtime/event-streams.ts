@@ -1,5 +1,5 @@
+import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import { LimitExceededError, type RollcallError } from "../kernel/errors.ts";
-import type { AbortListeners } from "./abort-listeners.ts";
 import { EventStream } from "./event-stream.ts";
 import type { WatchBudget } from "./watch-budget.ts";
 

@@ -5,7 +5,7 @@ import { resourceLimits } from "node:worker_threads";
 import { monotonicNow } from "../kernel/clock.ts";
 import { sumOf } from "../kernel/gauges.ts";
 import type { MemorySource, MemoryUse } from "../kernel/memory-gauge.ts";
-import { realClock } from "./real-clock.ts";
+import { realClock } from "../kernel/real-clock.ts";
 
 /** A reading takes some tens of microseconds, and is reused for this long. */
 const REUSE_MS = 4;

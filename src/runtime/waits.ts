@@ -1,8 +1,8 @@
+import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
-import type { AbortListeners } from "./abort-listeners.ts";
 import type { DeadlineEntry, Deadlines } from "./deadlines.ts";
 
 /** How long a caller waits, and what may end the wait early. */

@@ -1,6 +1,6 @@
+import type { ClusterNode } from "../api/cluster-node.ts";
+import { launch } from "../api/launch.ts";
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
-import type { ClusterNode } from "../node/cluster-node.ts";
-import { launch } from "../node/launch.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";

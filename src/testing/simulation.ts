@@ -1,8 +1,8 @@
+import type { ClusterNode } from "../api/cluster-node.ts";
 import { pause } from "../kernel/clock.ts";
 import { BusClosedError, InvalidArgumentError, TimeoutError } from "../kernel/errors.ts";
 import { fraction, type Random } from "../kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../lease/settings.ts";
-import type { ClusterNode } from "../node/cluster-node.ts";
 import type { NodeOptions } from "../node/options.ts";
 import { checkMs } from "./arguments.ts";
 import { CuttableLeases, type MemoryLeaseStore } from "./memory-leases.ts";

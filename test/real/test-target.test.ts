@@ -13,7 +13,7 @@ test("a test of entry points runs the bundle, unless it runs the sources", async
 test.each([
   ["../support/service-stage.ts", true],
   ["../support/shells.ts", false],
-  ["../unit/objects/alarms.test.ts", false],
+  ["../unit/features/objects/alarms.test.ts", false],
 ])("%s uses only entry points, also through its helpers: %s", (file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

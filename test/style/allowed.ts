@@ -11,7 +11,7 @@ function allow(file: string, whats: readonly string[], reason: string): readonly
 
 export const ALLOWED: readonly Allowance[] = [
   ...allow(
-    "src/runtime/real-clock.ts",
+    "src/kernel/real-clock.ts",
     ["setTimeout", "setImmediate", "node:timers", "node:perf_hooks", "performance.now"],
     "the one real clock",
   ),
@@ -22,7 +22,7 @@ export const ALLOWED: readonly Allowance[] = [
     "the answer of a handler: with unknown, handlers that use their own process do not compile",
   ),
   ...allow(
-    "src/objects/types.ts",
+    "src/features/objects/types.ts",
     ["any"],
     "the calls of any type of objects: with unknown, what callers give them does not fit",
   ),
@@ -52,7 +52,7 @@ export const ALLOWED: readonly Allowance[] = [
     "the entry point of the sub-path, which nothing in src imports",
   ),
   ...allow(
-    "src/socket-io/mesh.ts",
+    "src/addons/socket-io/mesh.ts",
     ["setTimeout", "performance.now"],
     "the adapter's clock: an add-on uses only the public API, which has none",
   ),
@@ -62,21 +62,25 @@ export const ALLOWED: readonly Allowance[] = [
     "the entry point of the sub-path, which nothing in src imports",
   ),
   ...allow(
-    "src/channels/client/timing.ts",
+    "src/addons/channels/client/timing.ts",
     ["setTimeout", "performance.now", "Date.now", "Math.random"],
     "the browser client's clock and jitter: it cannot import the real clock, which needs Node.js",
   ),
-  ...allow("src/channels/client/live-topic.ts", ["getRandomValues"], "call ids that differ between pages"),
+  ...allow(
+    "src/addons/channels/client/live-topic.ts",
+    ["getRandomValues"],
+    "call ids that differ between pages",
+  ),
   ...allow(
     "src/channels.ts",
     ["import of a program, (top) -> channels"],
     "the entry point of the sub-path, which nothing in src imports",
   ),
   ...allow(
-    "src/channels/system.ts",
+    "src/addons/channels/system.ts",
     ["setTimeout", "setImmediate", "performance.now", "Date.now", "randomBytes"],
     "the clock and the randomness of channels: an add-on uses only the public API, which has neither",
   ),
-  ...allow("src/objects/stores/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
+  ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),
 ];

@@ -71,14 +71,14 @@ describe("the code keeps its rules", () => {
   test.each([
     [
       "ioredis",
-      ["src/clients/redis/connection.ts"],
+      ["src/drivers/redis/client/connection.ts"],
       // How an address is written is known without it. The command line loads the rest when it is to use Redis, and not before.
       /(?<!await import\()"[^"]*\/redis(?:\/(?!address\.ts|info\.ts)|\.ts)/,
       "src/redis.ts",
     ],
     [
       "@aws-sdk/client-s3",
-      ["src/objects/stores/s3.ts", "src/objects/stores/s3/bucket.ts", "src/objects/stores/s3/replies.ts"],
+      ["src/drivers/s3/objects.ts", "src/drivers/s3/bucket.ts", "src/drivers/s3/replies.ts"],
       /"[^"]*\/s3(?:\/|\.ts)/,
       "src/s3.ts",
     ],

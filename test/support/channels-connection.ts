@@ -1,8 +1,8 @@
-import { Builder } from "../../src/channels/builder.ts";
-import { Connection, type Transport } from "../../src/channels/connection.ts";
-import type { Frame } from "../../src/channels/messages.ts";
-import { parseOptions } from "../../src/channels/options.ts";
-import { ChannelServer } from "../../src/channels/server.ts";
+import { Builder } from "../../src/addons/channels/builder.ts";
+import { Connection, type Transport } from "../../src/addons/channels/connection.ts";
+import type { Frame } from "../../src/addons/channels/messages.ts";
+import { parseOptions } from "../../src/addons/channels/options.ts";
+import { ChannelServer } from "../../src/addons/channels/server.ts";
 import type { Channels, ChannelsOptions, User } from "../../src/channels.ts";
 import type { ClusterNode } from "../../src/index.ts";
 import { loggerTo } from "./channels-stage.ts";

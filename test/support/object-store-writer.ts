@@ -6,7 +6,7 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import fs from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
 import { join } from "node:path";
-import { fileObjects } from "../../src/objects/stores/file.ts";
+import { fileObjects } from "../../src/features/objects/stores/file.ts";
 
 const [folder = "", name = "", keys = "", turns = "1", points = "0"] = process.argv.slice(2);
 const SAVES = 2;

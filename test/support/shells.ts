@@ -1,7 +1,7 @@
+import type { ClusterNode } from "../../src/api/cluster-node.ts";
+import { type Environment, launch, launchShell } from "../../src/api/launch.ts";
 import type { Clock } from "../../src/kernel/clock.ts";
 import { SeededRandom } from "../../src/kernel/random.ts";
-import type { ClusterNode } from "../../src/node/cluster-node.ts";
-import { type Environment, launch, launchShell } from "../../src/node/launch.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "../../src/node/options.ts";
 import type { Shell } from "../../src/node/shell.ts";
 import type { Logger } from "../../src/runtime/logger.ts";

@@ -1,8 +1,8 @@
 import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { expect, onTestFinished, test } from "vitest";
+import { partsOf } from "../../src/api/running-node.ts";
 import { createPubSub, defineObject } from "../../src/index.ts";
 import type { GaugeReader } from "../../src/kernel/gauges.ts";
-import { partsOf } from "../../src/node/running-node.ts";
 import { LeakCheck } from "../support/leaks.ts";
 import { Shells } from "../support/shells.ts";
 

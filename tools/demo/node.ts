@@ -12,7 +12,7 @@ import {
   startNode,
 } from "../../src/index.ts";
 import { nameOfNode } from "../../src/kernel/ids.ts";
-import { realClock } from "../../src/runtime/real-clock.ts";
+import { realClock } from "../../src/kernel/real-clock.ts";
 import { type CuttableBus, cuttable } from "./cuttable.ts";
 import type {
   Answers,

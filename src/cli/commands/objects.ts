@@ -1,5 +1,5 @@
+import type { ObjectTypeView } from "../../api/overview.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
-import type { ObjectTypeView } from "../../node/overview.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { escapeText, formatValue } from "../format-values.ts";
@@ -12,7 +12,7 @@ export const addObjects: AddCommand = (program, done) => {
     .option("--json", "print one JSON document")
     .action(async (type?: string) => {
       const work = runInCluster(flagsOf(command), {}, async ({ json, node, output }) => {
-        const { objectTypesOf } = await import("../../node/overview.ts");
+        const { objectTypesOf } = await import("../../api/overview.ts");
         const all = await objectTypesOf(node);
         const types = type === undefined ? all : all.filter((view) => view.type === type);
         if (json) output.document(types);

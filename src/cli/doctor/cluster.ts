@@ -1,10 +1,10 @@
+import { busOf } from "../../api/environment.ts";
+import { objectTypesOf } from "../../api/overview.ts";
+import { type CandidateStatus, singletonOfGroup } from "../../features/singleton/singleton.ts";
 import { type ClusterNode, startNode } from "../../index.ts";
 import { pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { busOf } from "../../node/environment.ts";
-import { objectTypesOf } from "../../node/overview.ts";
-import { type CandidateStatus, singletonOfGroup } from "../../node/singleton.ts";
-import { realClock } from "../../runtime/real-clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { anyAborted } from "../any-aborted.ts";
 import type { Environment } from "../environment.ts";
 import { leaseTtlOf, openLeases } from "../leases.ts";

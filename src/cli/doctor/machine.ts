@@ -1,4 +1,4 @@
-import { parseRedisAddress } from "../../clients/redis/address.ts";
+import { parseRedisAddress } from "../../drivers/redis/client/address.ts";
 import type { Environment } from "../environment.ts";
 import { type Finding, fail, ok, warn } from "./finding.ts";
 

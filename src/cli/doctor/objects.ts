@@ -1,5 +1,5 @@
+import type { ObjectHostView, ObjectTypeView } from "../../api/overview.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
-import type { ObjectHostView, ObjectTypeView } from "../../node/overview.ts";
 import { type Finding, fail, warn } from "./finding.ts";
 
 /** After this many consecutive failed starts, an object is not expected to recover by itself. */

@@ -1,8 +1,8 @@
-import { parseRedisAddress, type RedisAddress } from "../../clients/redis/address.ts";
-import { parseInfo } from "../../clients/redis/info.ts";
+import { parseRedisAddress, type RedisAddress } from "../../drivers/redis/client/address.ts";
+import { parseInfo } from "../../drivers/redis/client/info.ts";
 import { messageOf } from "../../kernel/errors.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { majorityOf } from "../../lease/settings.ts";
-import { realClock } from "../../runtime/real-clock.ts";
 import type { Environment } from "../environment.ts";
 import { leaseKindOf } from "../leases.ts";
 import { type Finding, fail, leaseFinding, ok, skipped, warn } from "./finding.ts";
@@ -173,8 +173,8 @@ function fieldOf(info: string | undefined, field: string): string | undefined {
 
 async function probeServer(address: RedisAddress, stateKey: string): Promise<RedisProbe> {
   // Imported lazily, because only Redis users have installed its package.
-  const { RedisConnection } = await import("../../clients/redis/connection.ts");
-  const greeting = await import("../../lease/redis/handshake.ts");
+  const { RedisConnection } = await import("../../drivers/redis/client/connection.ts");
+  const greeting = await import("../../drivers/redis/leases/handshake.ts");
   return new Promise<RedisProbe>((resolve) => {
     const settings = { address, tls: undefined, silentMs: REPLY_TIMEOUT_MS };
     const connection = new RedisConnection(

@@ -1,6 +1,6 @@
 import { type ClusterNode, NameTakenError, type Process, type Scope, TimeoutError } from "../../index.ts";
 import { MAX_TIMER_MS } from "../../kernel/clock.ts";
-import { realClock } from "../../runtime/real-clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 
 /** A name that the runner currently holds. */
 export interface HeldName {

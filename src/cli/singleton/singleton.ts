@@ -5,7 +5,7 @@ import { fileURLToPath } from "node:url";
 import { type ClusterNode, NameTakenError, type Process } from "../../index.ts";
 import type { Now } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
-import { realClock } from "../../runtime/real-clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { exitCodeOf } from "../exit-codes.ts";
 import type { HeldName, NameAcquirer } from "./acquirers.ts";
 import { isGroupRunning, signalGroup } from "./process-group.ts";

@@ -1,5 +1,5 @@
 import { expect } from "vitest";
-import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
+import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
 import { idOf, recordOf, type StoreTest, take } from "./stage.ts";
 
 const EVER = Number.MAX_SAFE_INTEGER;

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
+import type { Key } from "../../../src/features/objects/store.ts";
 import { InvalidArgumentError } from "../../../src/index.ts";
-import type { Key } from "../../../src/objects/store.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 const LONG = "x".repeat(1_000);

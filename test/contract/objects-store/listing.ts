@@ -1,5 +1,5 @@
 import { describe, expect } from "vitest";
-import type { Key, KeyPage, ObjectStore } from "../../../src/objects/store.ts";
+import type { Key, KeyPage, ObjectStore } from "../../../src/features/objects/store.ts";
 import { idOf, recordOf, type StoreTest, take } from "./stage.ts";
 
 async function put(store: ObjectStore, key: Key, type = "list"): Promise<bigint> {

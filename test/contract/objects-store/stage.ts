@@ -1,6 +1,12 @@
 import type { TestAPI } from "vitest";
-import type { Claimed, Key, ObjectId, ObjectRecord, ObjectStore } from "../../../src/objects/store.ts";
-import { withDeadline } from "../../../src/objects/stores/request.ts";
+import type {
+  Claimed,
+  Key,
+  ObjectId,
+  ObjectRecord,
+  ObjectStore,
+} from "../../../src/features/objects/store.ts";
+import { withDeadline } from "../../../src/features/objects/stores/request.ts";
 
 /** A store without anything in it. */
 export interface ObjectStoreHarness extends AsyncDisposable {

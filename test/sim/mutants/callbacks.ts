@@ -17,7 +17,7 @@ import {
 } from "../../../tools/sim/objects/rules.ts";
 import type { Mutant } from "./mutant.ts";
 
-const SINGLETON = "src/node/singleton.ts";
+const SINGLETON = "src/features/singleton/singleton.ts";
 const GIVES_UP = "lease?.isHeld() !== true && mayGiveUp()";
 
 function planted(
@@ -37,7 +37,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: a call that throws after end({ forget }) deletes the state",
     [KEPT, READS_LAST, READS_ARE_FRESH],
     80,
-    "src/objects/host/activation/activation.ts",
+    "src/features/objects/host/activation/activation.ts",
     "    this.#ending = undefined;\n",
     "",
   ),
@@ -45,7 +45,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: save() in onAlarm clears the alarm",
     [RINGS],
     90,
-    "src/objects/host/activation/alarm.ts",
+    "src/features/objects/host/activation/alarm.ts",
     "return this.atMs ?? this.#firingMs;",
     "return this.atMs;",
   ),
@@ -61,7 +61,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: a long call holds up its shard in a drain",
     [NOT_HELD_UP],
     1_150,
-    "src/objects/host/shard-closer.ts",
+    "src/features/objects/host/shard-closer.ts",
     'if (serves) setGate("open");',
     "",
   ),
@@ -77,7 +77,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: a drain takes the default deadline",
     [DEADLINE],
     650,
-    "src/node/running-node.ts",
+    "src/api/running-node.ts",
     'checkOptions(options, "drain")?.deadlineMs ?? ',
     "",
   ),
@@ -85,7 +85,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: the last host refuses calls from onStop",
     [SMOOTH],
     530,
-    "src/objects/host/shard-closer.ts",
+    "src/features/objects/host/shard-closer.ts",
     "return chain.length > 0;",
     "return false;",
   ),
@@ -93,7 +93,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "callbacks: a store request has no deadline",
     [SERVED, RINGS],
     510,
-    "src/objects/stores/client/send-to-store.ts",
+    "src/features/objects/stores/client/send-to-store.ts",
     "resolve({ failure, late });",
     "void late;",
   ),

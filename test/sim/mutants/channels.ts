@@ -13,11 +13,11 @@ import {
 } from "../../../tools/sim/channels/rules.ts";
 import type { Mutant } from "./mutant.ts";
 
-const LOG = "src/channels/history/log.ts";
-const MIRROR = "src/channels/history/mirror.ts";
-const CALLS = "src/channels/live/live-objects.ts";
-const LOOP = "src/objects/caller/watch-loop.ts";
-const ACTIVATION = "src/objects/host/activation/activation.ts";
+const LOG = "src/addons/channels/history/log.ts";
+const MIRROR = "src/addons/channels/history/mirror.ts";
+const CALLS = "src/addons/channels/live/live-objects.ts";
+const LOOP = "src/features/objects/caller/watch-loop.ts";
+const ACTIVATION = "src/features/objects/host/activation/activation.ts";
 
 function planted(
   name: string,
@@ -54,7 +54,7 @@ export const CHANNELS: readonly Mutant[] = [
     "every join with an unknown cursor reads the log",
     [SHARED],
     30,
-    "src/channels/history/history.ts",
+    "src/addons/channels/history/history.ts",
     "if (!this.#isReading) void this.#readAll();",
     "void this.#readAll();",
   ),
@@ -62,7 +62,7 @@ export const CHANNELS: readonly Mutant[] = [
     "a watch accepts an older version",
     [FORWARD],
     1_500,
-    "src/objects/version.ts",
+    "src/features/objects/version.ts",
     "return turn < other[2] || (turn === other[2] && seq < other[1]);",
     "return seq < 0;",
   ),
@@ -94,7 +94,7 @@ export const CHANNELS: readonly Mutant[] = [
     "reads see changes that are not saved",
     [SAVED],
     100,
-    "src/objects/host/activation/object-state.ts",
+    "src/features/objects/host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
     "const { latest } = this.#saver;\n    const saved = latest;",
   ),
@@ -119,7 +119,7 @@ export const CHANNELS: readonly Mutant[] = [
     "a repeat that was forgotten runs again",
     [AT_MOST_ONCE],
     200,
-    "src/objects/host/activation/answers.ts",
+    "src/features/objects/host/activation/answers.ts",
     "return forgottenMs > 0 &&",
     "return forgottenMs < 0 &&",
   ),

@@ -42,7 +42,7 @@ export const INTERFACE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/running-node.ts",
+        file: "src/api/running-node.ts",
         find: 'const holder = holderOf(machine, target, "target");',
         replace: 'const holder = holderOf(machine, { name: target.name }, "target");',
       },
@@ -55,7 +55,7 @@ export const INTERFACE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/running-node.ts",
+        file: "src/api/running-node.ts",
         find: "else this.#cancelRetry = this.#shell.onceResumed(this.#attempt);",
         replace: "else this.#cancelRetry = this.#shell.onceResumed(() => this.resolve());",
       },
@@ -68,7 +68,7 @@ export const INTERFACE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/running-node.ts",
+        file: "src/api/running-node.ts",
         find: "return this.#parts.scopes.open(scope, resolve, wait);",
         replace: "return this.#parts.scopes.open(scope, undefined, wait);",
       },
@@ -81,7 +81,7 @@ export const INTERFACE: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/running-node.ts",
+        file: "src/api/running-node.ts",
         find: 'toWaitOptions("flushed", checkOptions(options, "flushed"), this',
         replace: 'toWaitOptions("flushed", checkOptions(undefined as typeof options, "flushed"), this',
       },

@@ -15,7 +15,7 @@ import {
 } from "../../../tools/sim/objects/rules.ts";
 import type { Mutant } from "./mutant.ts";
 
-const OBJECTS_FOLDER = "src/objects";
+const OBJECTS_FOLDER = "src/features/objects";
 
 function planted(
   name: string,

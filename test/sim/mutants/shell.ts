@@ -34,7 +34,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/pubsub/node-presence.ts",
+        file: "src/features/pubsub/node-presence.ts",
         find: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref);",
         replace: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref_prev);",
       },
@@ -246,7 +246,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/abort-listeners.ts",
+        file: "src/kernel/abort-listeners.ts",
         find: "!listening.callbacks.delete(onAbort) || listening.callbacks.size > 0",
         replace: "!listening.callbacks.delete(onAbort)",
       },

@@ -432,7 +432,7 @@ export const SLIPS: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/node/pubsub/node-presence.ts",
+        file: "src/features/pubsub/node-presence.ts",
         find: "own?.byGroup.delete(group);",
         replace: "own?.byGroup.clear();",
       },

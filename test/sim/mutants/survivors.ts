@@ -123,7 +123,7 @@ export const SURVIVORS: readonly Survivor[] = [
     tier: "objects",
     edits: [
       {
-        file: "src/objects/stores/client/send-to-store.ts",
+        file: "src/features/objects/stores/client/send-to-store.ts",
         find: "return exponentialBackoff(READ_MS, timeouts);",
         replace: "return READ_MS.first;",
       },

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import type { ObjectHostView, ObjectTypeView } from "../../../src/api/overview.ts";
 import { checkObjects } from "../../../src/cli/doctor/objects.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import type { ObjectHostView, ObjectTypeView } from "../../../src/node/overview.ts";
 
 const WEB = "web-1@0mwqi6o6xhqrpxhn5" as NodeId;
 const HOST: ObjectHostView = {

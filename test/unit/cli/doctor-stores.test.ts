@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
+import { objectTypesOf } from "../../../src/api/overview.ts";
 import { checkObjects } from "../../../src/cli/doctor/objects.ts";
-import { objectTypesOf } from "../../../src/node/overview.ts";
-import { defineObject } from "../../../src/objects/define.ts";
-import type { ObjectStore } from "../../../src/objects/store.ts";
-import { damaged } from "../../../src/objects/stores/damage.ts";
-import { failureOf, startStage } from "../objects/stage.ts";
+import { defineObject } from "../../../src/features/objects/define.ts";
+import type { ObjectStore } from "../../../src/features/objects/store.ts";
+import { damaged } from "../../../src/features/objects/stores/damage.ts";
+import { failureOf, startStage } from "../features/objects/stage.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
 

@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
-import { type JetstreamFailure, NO_ANSWER, NO_RESPONDERS } from "../../../src/lease/jetstream/errors.ts";
-import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "../../../src/lease/jetstream/limits.ts";
-import { LogWarnings } from "../../../src/lease/jetstream/log-warnings.ts";
-import { planOf } from "../../../src/lease/jetstream/stream.ts";
+import { type JetstreamFailure, NO_ANSWER, NO_RESPONDERS } from "../../../src/drivers/jetstream/errors.ts";
+import { REFUSAL_GRACE_MS, WARNING_REPEAT_MS } from "../../../src/drivers/jetstream/limits.ts";
+import { LogWarnings } from "../../../src/drivers/jetstream/log-warnings.ts";
+import { planOf } from "../../../src/drivers/jetstream/stream.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const STEP_MS = 100;

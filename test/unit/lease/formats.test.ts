@@ -1,19 +1,19 @@
 import { NatsError } from "nats";
 import { describe, expect, test } from "vitest";
+import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/drivers/jetstream/errors.ts";
+import { LogReader } from "../../../src/drivers/jetstream/log-reader.ts";
+import { LeaseReplica } from "../../../src/drivers/jetstream/replica.ts";
+import { planOf } from "../../../src/drivers/jetstream/stream.ts";
+import { decodeReply } from "../../../src/drivers/redis/leases/wire.ts";
 import { MalformedError } from "../../../src/kernel/malformed.ts";
 import { pack } from "../../../src/kernel/msgpack.ts";
+import { decodeEntry, encodeEntry, type LogEntry } from "../../../src/lease/codec/entry.ts";
 import {
   MAX_PARTIAL_SNAPSHOTS,
   MAX_SNAPSHOT_PARTS,
   SNAPSHOT_PART_BYTES,
 } from "../../../src/lease/codec/limits.ts";
-import { decodeEntry, encodeEntry, type LogEntry } from "../../../src/lease/jetstream/entry.ts";
-import { isFull, readAcknowledgement, refusalOf, remedyFor } from "../../../src/lease/jetstream/errors.ts";
-import { LogReader } from "../../../src/lease/jetstream/log-reader.ts";
-import { LeaseReplica } from "../../../src/lease/jetstream/replica.ts";
-import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/jetstream/snapshot.ts";
-import { planOf } from "../../../src/lease/jetstream/stream.ts";
-import { decodeReply } from "../../../src/lease/redis/wire.ts";
+import { encodeSnapshot, type Snapshot, SnapshotAssembler } from "../../../src/lease/codec/snapshot.ts";
 import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 
 const session = makeSessionId("a", 1);

@@ -1,7 +1,7 @@
 import { afterEach, expect, test } from "vitest";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../support/shells.ts";
 

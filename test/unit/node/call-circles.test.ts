@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/kernel/errors.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { Shells } from "../../support/shells.ts";
 

@@ -2,15 +2,15 @@ import { AsyncLocalStorage } from "node:async_hooks";
 import { inspect } from "node:util";
 import { pino } from "pino";
 import { describe, expect, onTestFinished, test } from "vitest";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { defineObject, objectNamed } from "../../../src/features/objects/define.ts";
+import type { ObjectStore } from "../../../src/features/objects/store.ts";
+import type { AnyDefinition } from "../../../src/features/objects/types.ts";
 import { createPresence, createPubSub, keepBy } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import { defineObject, objectNamed } from "../../../src/objects/define.ts";
-import type { ObjectStore } from "../../../src/objects/store.ts";
-import type { AnyDefinition } from "../../../src/objects/types.ts";
 import { allowLeftovers } from "../../support/leaks.ts";
 import type { Shells } from "../../support/shells.ts";
-import { failureOf, startStage } from "../objects/stage.ts";
+import { failureOf, startStage } from "../features/objects/stage.ts";
 
 /** Stands in for a callback. `proper` is what a well-behaved one returns. */
 type Probe = (proper: unknown, argument?: unknown) => never;

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import { createPubSub } from "../../../src/features/pubsub/create.ts";
 import {
   CallFailedError,
   InvalidArgumentError,
@@ -10,7 +11,6 @@ import {
   TimeoutError,
 } from "../../../src/kernel/errors.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
-import { createPubSub } from "../../../src/node/pubsub/create.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("groups and messages", () => {

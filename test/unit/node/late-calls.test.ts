@@ -1,8 +1,8 @@
 import { describe, expect, test } from "vitest";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { NodeDownError } from "../../../src/kernel/errors.ts";
 import { HashTable } from "../../../src/kernel/hash-table.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { RemoteReply } from "../../../src/runtime/reply.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { ProcessClock } from "../../../src/testing/process-clock.ts";

@@ -1,6 +1,6 @@
 import { inspect } from "node:util";
 import { describe, expect, test } from "vitest";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { Shells } from "../../support/shells.ts";

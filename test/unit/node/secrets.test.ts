@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { parseServiceOptions } from "../../../src/http/options.ts";
+import { parseServiceOptions } from "../../../src/addons/http/options.ts";
 import { FrameSigner } from "../../../src/wire/frame.ts";
 
 const CONTENT = Buffer.from("content");

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Readiness } from "../../../src/http/health.ts";
+import { Readiness } from "../../../src/addons/http/health.ts";
 import { type ClusterNode, defineObject, NoQuorumError } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
-import { TableFeeds } from "../../../src/http/feeds/table-feeds.ts";
-import { DEFAULT_LIMITS } from "../../../src/http/limits.ts";
+import { TableFeeds } from "../../../src/addons/http/feeds/table-feeds.ts";
+import { DEFAULT_LIMITS } from "../../../src/addons/http/limits.ts";
 import { type ClusterNode, createPubSub, type Limits } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { REQUEST_WEIGHT, WINDOW_WEIGHT } from "../../../src/runtime/request-queue.ts";

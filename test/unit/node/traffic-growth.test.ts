@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { defineObject } from "../../../src/features/objects/define.ts";
 import { hashText, rendezvousWeight } from "../../../src/kernel/hash.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import { defineObject } from "../../../src/objects/define.ts";
 import { type Simulation, simulate } from "../../../src/testing.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => (self.state += 1) } });

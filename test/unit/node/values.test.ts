@@ -1,6 +1,6 @@
 import { isDeepStrictEqual } from "node:util";
 import { expect, test } from "vitest";
-import { defineObject } from "../../../src/objects/define.ts";
+import { defineObject } from "../../../src/features/objects/define.ts";
 import { Shells } from "../../support/shells.ts";
 
 const Box = defineObject("box", {

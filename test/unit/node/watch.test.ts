@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
+import { AbortListeners } from "../../../src/kernel/abort-listeners.ts";
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
-import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/event-streams.ts";
 import { WatchBudget } from "../../../src/runtime/watch-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";

@@ -1,5 +1,6 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
+import { AbortListeners } from "../../../src/kernel/abort-listeners.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import {
   BusClosedError,
@@ -8,7 +9,6 @@ import {
   TimeoutError,
 } from "../../../src/kernel/errors.ts";
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
-import { AbortListeners } from "../../../src/runtime/abort-listeners.ts";
 import { Alarm } from "../../../src/runtime/alarm.ts";
 import { Calls } from "../../../src/runtime/calls.ts";
 import { type DeadlineEntry, Deadlines } from "../../../src/runtime/deadlines.ts";

@@ -1,8 +1,8 @@
 import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { NodePresence } from "../../../src/node/pubsub/node-presence.ts";
-import { NodePubSub } from "../../../src/node/pubsub/node-pubsub.ts";
-import { RunningNode } from "../../../src/node/running-node.ts";
+import { RunningNode } from "../../../src/api/running-node.ts";
+import { NodePresence } from "../../../src/features/pubsub/node-presence.ts";
+import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";

@@ -1,10 +1,10 @@
 import { afterEach, describe, expect, test, vi } from "vitest";
+import { RunningNode } from "../../../src/api/running-node.ts";
+import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
+import { NodeTopics } from "../../../src/features/pubsub/node-topics.ts";
+import { Subscriptions } from "../../../src/features/pubsub/subscriptions.ts";
+import type { Listener } from "../../../src/features/pubsub/types.ts";
 import { GroupMessaging } from "../../../src/node/group-messaging.ts";
-import { NodePubSub } from "../../../src/node/pubsub/node-pubsub.ts";
-import { NodeTopics } from "../../../src/node/pubsub/node-topics.ts";
-import type { Listener } from "../../../src/node/pubsub/types.ts";
-import { RunningNode } from "../../../src/node/running-node.ts";
-import { Subscriptions } from "../../../src/pubsub/subscriptions.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";

@@ -1,7 +1,7 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import { RunningNode } from "../../../src/node/running-node.ts";
+import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
 import { svgOf } from "../../../tools/sim/diagram-svg.ts";
 import { generate } from "../../../tools/sim/generate.ts";

@@ -1,6 +1,6 @@
-import { applyPatch, type Operation } from "../../../src/channels/client/patch.ts";
-import type { FeedSubscription } from "../../../src/channels/feed.ts";
-import type { LiveSubscription } from "../../../src/channels/live/live-objects.ts";
+import { applyPatch, type Operation } from "../../../src/addons/channels/client/patch.ts";
+import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
+import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
 import { LARGE_LOG } from "./plan.ts";
 import { AT_MOST_ONCE, CALL_ORDER, INCLUDED, NO_RESET, WRITER_ORDER } from "./rules.ts";
 import type { ChannelWorld, Server } from "./world.ts";

@@ -3,7 +3,7 @@ import { EXIT, exitCodeOfSignal } from "../../../src/cli/exit-codes.ts";
 import { StandardStreams } from "../../../src/cli/standard-streams.ts";
 import { decodeText } from "../../../src/kernel/decode-text.ts";
 import { messageOf } from "../../../src/kernel/errors.ts";
-import { realClock } from "../../../src/runtime/real-clock.ts";
+import { realClock } from "../../../src/kernel/real-clock.ts";
 import type { AnyPlan } from "../any-plan.ts";
 import type { Diagram } from "../diagram.ts";
 import { svgOf } from "../diagram-svg.ts";

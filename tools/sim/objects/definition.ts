@@ -1,6 +1,6 @@
-import { defineObject, objectNamed } from "../../../src/objects/define.ts";
-import type { Key } from "../../../src/objects/store.ts";
-import type { AnyObjectType, Remote, Self } from "../../../src/objects/types.ts";
+import { defineObject, objectNamed } from "../../../src/features/objects/define.ts";
+import type { Key } from "../../../src/features/objects/store.ts";
+import type { AnyObjectType, Remote, Self } from "../../../src/features/objects/types.ts";
 import type { Callback, ObjectOperation } from "./plan.ts";
 
 /** What all objects are of. */

@@ -1,5 +1,5 @@
+import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
-import { shardOf } from "../../../src/objects/shards.ts";
 import { Draw } from "../draw.ts";
 import { LIST } from "./definition.ts";
 import { REPORTED_MS } from "./hangs.ts";

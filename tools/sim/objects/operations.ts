@@ -1,7 +1,7 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { objectNamed } from "../../../src/features/objects/define.ts";
+import type { Remote } from "../../../src/features/objects/types.ts";
 import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import { objectNamed } from "../../../src/objects/define.ts";
-import type { Remote } from "../../../src/objects/types.ts";
 import { stackOf } from "./context.ts";
 import { LIST, type ListType } from "./definition.ts";
 import type { Entry } from "./history.ts";

@@ -1,6 +1,6 @@
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import { groupOf, hostMetaOf } from "../../../src/objects/host-meta.ts";
-import { hasBit, SHARDS } from "../../../src/objects/shards.ts";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts";
+import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
 import { stackOf } from "./context.ts";
 import { LIST } from "./definition.ts";
 import { checkLocks } from "./locks.ts";

@@ -1,6 +1,6 @@
+import type { Role, Running, Singleton } from "../../../src/features/singleton/types.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
-import type { Role, Running, Singleton } from "../../../src/node/singleton-types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { type RunContext, stackOf } from "./context.ts";
 import type { Hangs } from "./hangs.ts";

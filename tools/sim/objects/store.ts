@@ -1,7 +1,7 @@
+import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
+import { STORE_TIMEOUT_MS } from "../../../src/features/objects/stores/deadline.ts";
 import { type Clock, pause } from "../../../src/kernel/clock.ts";
 import { fraction, type Random } from "../../../src/kernel/random.ts";
-import type { ObjectId, ObjectStore } from "../../../src/objects/store.ts";
-import { STORE_TIMEOUT_MS } from "../../../src/objects/stores/deadline.ts";
 import { SimulatedObjects } from "../../../src/testing/memory-objects.ts";
 
 /** So much later may come what it is asked for: longer than anybody waits for the answer. */

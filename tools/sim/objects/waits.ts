@@ -1,4 +1,4 @@
-import type { Key } from "../../../src/objects/store.ts";
+import type { Key } from "../../../src/features/objects/store.ts";
 
 interface Wait {
   readonly by: string;

@@ -1,6 +1,6 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tell } from "../machine/trace-lines.ts";

@@ -1,5 +1,5 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
 import { FELT_MS, greetedWithinMs } from "../times.ts";
 import type { RunRecord } from "./record.ts";
 import { isSaid, type Said } from "./said.ts";

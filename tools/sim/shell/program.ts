@@ -1,5 +1,5 @@
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import type { Presence, PubSub } from "../../../src/node/pubsub/types.ts";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import type { Presence, PubSub } from "../../../src/features/pubsub/types.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";

@@ -1,10 +1,10 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { createPresence, createPubSub } from "../../../src/features/pubsub/create.ts";
 import { BusClosedError } from "../../../src/kernel/errors.ts";
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEvent } from "../../../src/monitor/types.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import { createPresence, createPubSub } from "../../../src/node/pubsub/create.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { FELT_MS } from "../times.ts";

@@ -1,4 +1,4 @@
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./record.ts";
 

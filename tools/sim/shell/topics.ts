@@ -1,5 +1,5 @@
+import type { Subscription } from "../../../src/features/pubsub/types.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import type { Subscription } from "../../../src/node/pubsub/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { TOPICS } from "./generate.ts";

@@ -1,10 +1,10 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { fromMemberMeta, type PresenceEvent, type Presences } from "../../../src/features/pubsub/presence.ts";
+import type { Presence } from "../../../src/features/pubsub/types.ts";
 import type { NameEvent } from "../../../src/global/types.ts";
 import type { GroupEvent, Member as GroupMember } from "../../../src/groups/types.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { NodeEvent, NodeView } from "../../../src/monitor/types.ts";
-import type { ClusterNode } from "../../../src/node/cluster-node.ts";
-import type { Presence } from "../../../src/node/pubsub/types.ts";
-import { fromMemberMeta, type PresenceEvent, type Presences } from "../../../src/pubsub/presence.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { List, Person } from "../../../../examples/todo-lists/todos.ts";
-import { failureOf, startStage } from "../../objects/stage.ts";
+import { failureOf, startStage } from "../../features/objects/stage.ts";
 
 const [ann, eve] = [{ id: "ann" }, { id: "eve" }];
 

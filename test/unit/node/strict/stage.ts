@@ -1,5 +1,5 @@
+import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import type { ClusterNode } from "../../../../src/node/cluster-node.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { MemoryLeases } from "../../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../../support/shells.ts";

@@ -1,4 +1,5 @@
 import { describe, expect, test } from "vitest";
+import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import {
   LimitExceededError,
   NameTakenError,
@@ -8,7 +9,6 @@ import {
   NotLocalError,
   TimeoutError,
 } from "../../../../src/kernel/errors.ts";
-import type { ClusterNode } from "../../../../src/node/cluster-node.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
 import { Shells } from "../../../support/shells.ts";
 import { setUp, TTL_MS } from "./stage.ts";

@@ -1,0 +1,83 @@
+import type { Server } from "node:net";
+import type { AnyObjectType, ClusterNode } from "../../index.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { defineChannel, defineLive } from "./definitions.ts";
+import { parseOptions } from "./options.ts";
+import { ChannelServer } from "./server.ts";
+import type { ChannelStats } from "./stats.ts";
+import type { Channels, ChannelsOptions, User } from "./types.ts";
+
+/**
+ * Creates a server for browsers, with the Phoenix Channels protocol over WebSocket and long polling. Add routes with `channel` and
+ * `live`, then `attach` it to an HTTP server. The clients of all nodes share their topics.
+ *
+ * @throws InvalidArgumentError, BusClosedError, LimitExceededError
+ */
+export function createChannels<U extends User>(
+  node: ClusterNode,
+  options: ChannelsOptions<U>,
+): Channels<U, never> {
+  // The types of the routes exist only at compile time. At run time, the schemas check the same.
+  return new Builder(new ChannelServer(parseOptions(node, options))) as unknown as Channels<U, never>;
+}
+
+/** Implements `Channels`. Its methods return the same object, whose type grows with each route. */
+export class Builder {
+  readonly #server: ChannelServer;
+
+  constructor(server: ChannelServer) {
+    this.#server = server;
+  }
+
+  channel(pattern: string, options: Readonly<Record<string, unknown>>): this {
+    const { history, routes } = this.#server.services;
+    routes.check(pattern);
+    const definition = defineChannel(options);
+    // Host the histories now, so that this node can take them over even if it has no clients.
+    if (definition.history) history();
+    routes.add(pattern, definition);
+    return this;
+  }
+
+  live(pattern: string, type: AnyObjectType, options: Readonly<Record<string, unknown>>): this {
+    const { routes } = this.#server.services;
+    routes.check(pattern);
+    routes.add(pattern, defineLive(pattern, type, options));
+    return this;
+  }
+
+  to(topic: string): { broadcast(event: string, payload: unknown): Promise<void> } {
+    const { emitter, routes } = this.#server.services;
+    const definition = routes.find(topic)?.route;
+    if (definition?.kind !== "channel")
+      throw new InvalidArgumentError("topic", topic, "a topic that matches a pattern given to channel()");
+    return { broadcast: (event, payload) => emitter.broadcast({ topic, definition }, event, payload) };
+  }
+
+  attach(server: Server): this {
+    this.#server.attach(server);
+    return this;
+  }
+
+  disconnect(userId: string): void {
+    if (typeof userId !== "string")
+      throw new InvalidArgumentError("userId", userId, "the id of a user, as a string");
+    this.#server.disconnect(userId);
+  }
+
+  drain(): Promise<void> {
+    return this.#server.drain();
+  }
+
+  close(): Promise<void> {
+    return this.#server.close();
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+
+  stats(): ChannelStats {
+    return this.#server.stats();
+  }
+}

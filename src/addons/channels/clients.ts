@@ -1,0 +1,189 @@
+import type { IncomingMessage } from "node:http";
+import type { Gauges } from "../../kernel/gauges.ts";
+import { SetsByKey } from "../../kernel/sets-by-key.ts";
+import { isThenable } from "../../kernel/user-code.ts";
+import { Connection, type ConnectionOwner, type Transport } from "./connection.ts";
+import type { Settings } from "./options.ts";
+import { isRefusal } from "./reply.ts";
+import { connectRequest, headerOf, speaksVersion } from "./request.ts";
+import type { Services } from "./services.ts";
+import type { RefusalCause } from "./stats.ts";
+import { monotonicMs, wallMs, withinConnectMs } from "./system.ts";
+import type { User } from "./types.ts";
+
+/** A lower `expiresMs` is in 1973 or before, and so is a duration or in seconds. */
+const MIN_EXPIRES_MS = 1e11;
+
+export type Admission =
+  /** Call exactly one of the two methods, once. */
+  | { readonly kind: "admitted"; open(transport: Transport): void; cancel(): void }
+  | { readonly kind: "refused" }
+  /** The client should try again: there are too many sockets, or the server is draining. */
+  | { readonly kind: "full" };
+
+/** Admits clients of both transports, and keeps their connections. */
+export class Clients implements ConnectionOwner {
+  readonly #settings: Pick<Settings, "connect" | "isAllowedOrigin">;
+  readonly #services: Services;
+  readonly #open = new Set<Connection>();
+  /** The open connections, and the closed ones whose handlers are still running. */
+  readonly #byUser = new SetsByKey<string, Connection>();
+  /** The number of clients between the start of `connect` and their connection. */
+  #pending = 0;
+  /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
+  readonly #disconnectedAtMs = new Map<string, number>();
+  #onAllEnded: (() => void)[] = [];
+  #isAccepting = true;
+
+  constructor(settings: Pick<Settings, "connect" | "isAllowedOrigin">, services: Services) {
+    this.#settings = settings;
+    this.#services = services;
+  }
+
+  get connections(): Connection[] {
+    return [...this.#open];
+  }
+
+  /** Resolves when all connections are closed and their channels have ended. */
+  ended(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onAllEnded.push(resolve);
+      this.#notifyIfEnded();
+    });
+  }
+
+  get isAccepting(): boolean {
+    return this.#isAccepting;
+  }
+
+  stopAccepting(): void {
+    this.#isAccepting = false;
+  }
+
+  disconnect(userId: string): void {
+    for (const connection of this.#byUser.get(userId)) connection.close("disconnected");
+    if (this.#pending === 0) return;
+    const nowMs = monotonicMs();
+    this.#disconnectedAtMs.delete(userId);
+    for (const [id, atMs] of this.#disconnectedAtMs) {
+      if (nowMs - atMs <= this.#services.limits.connectMs) break;
+      this.#disconnectedAtMs.delete(id);
+    }
+    this.#disconnectedAtMs.set(userId, nowMs);
+  }
+
+  countRefusal(cause: RefusalCause): void {
+    this.#services.counts.refused[cause] += 1;
+  }
+
+  checkOrigin({ headers }: IncomingMessage): boolean {
+    const isAllowed = this.#settings.isAllowedOrigin(headerOf(headers, "origin"), headers.host);
+    if (isAllowed) return true;
+    this.countRefusal("origin");
+    // Only the first, because anybody can cause these.
+    if (this.#services.counts.refused.origin === 1)
+      this.#services.logger.warn(
+        { origin: headers.origin, host: headers.host },
+        "A page of another origin was refused. To allow it, list it in `origins`.",
+      );
+    return false;
+  }
+
+  /** Never rejects. */
+  async admit(
+    request: IncomingMessage,
+    query: URLSearchParams,
+    authToken: string | undefined,
+  ): Promise<Admission> {
+    const { limits, logger } = this.#services;
+    if (!speaksVersion(query)) return this.#refuse("version");
+    if (!this.#isAccepting || this.#open.size + this.#pending >= limits.sockets) return this.#refuse("full");
+    const startedMs = monotonicMs();
+    this.#pending += 1;
+    let user: User | undefined;
+    try {
+      const { connect } = this.#settings;
+      const result = connect(connectRequest(request.headers, query, authToken));
+      user = checkUser(
+        isThenable(result) ? await withinConnectMs("connect", limits.connectMs, result) : result,
+      );
+    } catch (error) {
+      if (!isRefusal(error)) logger.error({ error }, "connect failed. The client was refused.");
+    }
+    if (user === undefined || this.#isRevoked(user, startedMs)) {
+      this.#endPending();
+      return this.#refuse("connect");
+    }
+    if (this.#isAccepting) return this.#admitted(user, startedMs);
+    this.#endPending();
+    return this.#refuse("full");
+  }
+
+  onClosed(connection: Connection): void {
+    this.#open.delete(connection);
+  }
+
+  onEnded(connection: Connection): void {
+    this.#byUser.delete(connection.userId, connection);
+    this.#notifyIfEnded();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({
+      connections: this.#open.size,
+      users: this.#byUser.size,
+      connecting: this.#pending,
+      disconnectedUsers: this.#disconnectedAtMs.size,
+    });
+  }
+
+  #refuse(cause: RefusalCause): Admission {
+    this.countRefusal(cause);
+    return { kind: cause === "full" ? "full" : "refused" };
+  }
+
+  #isRevoked({ expiresMs = Number.POSITIVE_INFINITY, id }: User, startedMs: number): boolean {
+    // After `connectMs`, a disconnect may have been forgotten.
+    if (monotonicMs() - startedMs > this.#services.limits.connectMs) return true;
+    return expiresMs <= wallMs() || (this.#disconnectedAtMs.get(id) ?? -1) >= startedMs;
+  }
+
+  #admitted(user: User, startedMs: number): Admission {
+    const open = (transport: Transport): void => {
+      const isRevoked = this.#isRevoked(user, startedMs);
+      this.#endPending();
+      const connection = new Connection(this.#services, transport, user, this);
+      this.#open.add(connection);
+      this.#byUser.add(connection.userId, connection);
+      transport.serve(connection);
+      // A disconnect or a drain since the admission did not see this connection.
+      if (isRevoked) connection.close("disconnected");
+      else if (!this.#isAccepting) connection.close("restart");
+    };
+    return { kind: "admitted", open, cancel: () => this.#endPending() };
+  }
+
+  #endPending(): void {
+    this.#pending -= 1;
+    if (this.#pending === 0) this.#disconnectedAtMs.clear();
+  }
+
+  #notifyIfEnded(): void {
+    if (this.#onAllEnded.length === 0 || this.#byUser.keys().next().done !== true) return;
+    for (const resolve of this.#onAllEnded) resolve();
+    this.#onAllEnded = [];
+  }
+}
+
+/** Its errors leave out the value, which may hold secrets. */
+function checkUser(result: unknown): User | undefined {
+  if (result === undefined || result === null || result === false) return undefined;
+  const { expiresMs, id } = result as Partial<Record<keyof User, unknown>>;
+  if (typeof id !== "string" || id === "")
+    throw new TypeError("connect must return undefined, or a user whose id is a non-empty string.");
+  if (expiresMs !== undefined && !(typeof expiresMs === "number" && expiresMs >= MIN_EXPIRES_MS))
+    throw new TypeError(
+      "A user's expiresMs must be a number of milliseconds since 1970, not seconds or a duration.",
+    );
+  return result as User;
+}

@@ -1,0 +1,31 @@
+import type { ClusterNode, Logger } from "../../index.ts";
+import type { Clock } from "../../kernel/clock.ts";
+
+/** One client in one topic, as a feed sees it. */
+export interface Subscriber {
+  /**
+   * Sends an event with the `join_ref` of this join, so that the client drops it after a rejoin.
+   *
+   * @param json the payload, encoded once for all subscribers
+   */
+  push(event: string, json: string): void;
+  /** True while so much waits for the client that a replay should pause. */
+  readonly isCongested?: boolean;
+}
+
+/** A subscription to the messages or values of a topic. */
+export interface FeedSubscription {
+  /** The join reply waits for this. Never rejects. Undefined if there is nothing to wait for. */
+  readonly ready: Promise<void> | undefined;
+  /** Starts the delivery. Call it right after the join reply, in the same synchronous step. */
+  start(): void;
+  /** Idempotent. */
+  leave(): void;
+}
+
+/** What history and live objects need of their environment. A simulation passes its virtual clock. */
+export interface FeedParts {
+  readonly node: ClusterNode;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}

@@ -1,0 +1,202 @@
+import type { ObjectHost, ObjectStore, ObjectWatch } from "../../../index.ts";
+import { pause } from "../../../kernel/clock.ts";
+import { TimeoutError } from "../../../kernel/errors.ts";
+import type { Gauges } from "../../../kernel/gauges.ts";
+import { getOrCreate } from "../../../kernel/get-or-create.ts";
+import { asInternal } from "../../../kernel/internal.ts";
+import { exponentialBackoff } from "../../../kernel/random.ts";
+import type { FeedParts, FeedSubscription, Subscriber } from "../feed.ts";
+import { Appender, type AppendLimits } from "./appender.ts";
+import { defineLog, type LogType, parseBatch } from "./log.ts";
+import { type Joiner, Mirror } from "./mirror.ts";
+
+/** A join waits this long for the log. The client is then admitted, and gets its replay or `reset` later. */
+const JOIN_MS = 5_000;
+/** How often a replay to a congested client is continued. */
+const REPLAY_PAUSE_MS = 50;
+/** The timeout of a read doubles with each timeout, because a page can take seconds on a slow link, and repeats queue behind it. */
+const READ_MS = { first: 3_000, last: 24_000 } as const;
+const RETRY_MS = { first: 25, last: 500 } as const;
+/** No cursor is longer. */
+const MAX_CURSOR_LENGTH = 100;
+
+export interface HistoryParts extends FeedParts {
+  readonly name: string;
+  readonly store: ObjectStore | undefined;
+  /** Returns a short unique text without dots or quotes. */
+  readonly random: () => string;
+  readonly limits: AppendLimits & { readonly historyMs: number };
+}
+
+/** The topics with `history: true` on one node. It hosts their logs, writes to them, and mirrors those that have clients here. */
+export class History {
+  readonly #parts: HistoryParts;
+  readonly #type: LogType;
+  readonly #host: ObjectHost;
+  readonly #appender: Appender;
+  readonly #readers = new Map<string, LogReader>();
+
+  constructor(parts: HistoryParts) {
+    const { limits, name, node, random, store } = parts;
+    const { historyBytes, historyMs } = limits;
+    this.#parts = parts;
+    this.#type = defineLog({ name, historyBytes, historyMs, isStored: store !== undefined, random });
+    this.#host = node.host(this.#type, { store });
+    this.#appender = new Appender(parts, this.#type, limits, random());
+  }
+
+  get size(): number {
+    return this.#readers.size;
+  }
+
+  /** Resolves when the message is saved. @param json a JSON object */
+  append(topic: string, event: string, json: string): Promise<void> {
+    return this.#appender.append(topic, [event, json]);
+  }
+
+  /** @throws what `node.watch` throws */
+  subscribe(topic: string, since: unknown, subscriber: Subscriber): FeedSubscription {
+    const reader = getOrCreate(this.#readers, topic, () => new LogReader(this.#parts, this.#type, topic));
+    const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
+    const joiner = { subscriber, since: isCursor ? since : undefined, firstRead: reader.reads + 1 };
+    let hasLeft = false;
+    reader.clients += 1;
+    return {
+      ready: reader.prepare(joiner),
+      start: () => {
+        if (!hasLeft) reader.add(joiner);
+      },
+      leave: () => {
+        if (hasLeft) return;
+        hasLeft = true;
+        reader.mirror.remove(subscriber);
+        reader.clients -= 1;
+        if (reader.clients > 0) return;
+        reader.close();
+        this.#readers.delete(topic);
+      },
+    };
+  }
+
+  /** Resolves when all broadcasts so far are saved or have failed. */
+  flushed(): Promise<void> {
+    return this.#appender.flushed();
+  }
+
+  close(): Promise<void> {
+    return this.#host.close();
+  }
+
+  readGauges(gauges: Gauges): void {
+    this.#appender.readGauges(gauges);
+  }
+}
+
+/** Keeps a mirror up to date. It watches only the log's last cursor, so that each message crosses the bus once. */
+class LogReader {
+  readonly mirror = new Mirror();
+  clients = 0;
+  /** How many reads have begun. */
+  reads = 0;
+  readonly #parts: FeedParts;
+  readonly #type: LogType;
+  readonly #topic: string;
+  readonly #closing = new AbortController();
+  readonly #head: ObjectWatch<string>;
+  /** The joins that wait for a read. */
+  readonly #joins = new Map<Joiner, () => void>();
+  #needsRead = false;
+  #isReading = false;
+  #isReplaying = false;
+
+  constructor(parts: FeedParts, type: LogType, topic: string) {
+    this.#parts = parts;
+    this.#type = type;
+    this.#topic = topic;
+    this.#head = parts.node.watch(type, topic, "head", { signal: this.#closing.signal });
+    void this.#follow();
+  }
+
+  /**
+   * Resolves when the mirror can serve the client. Its cursor may come from a node that is ahead of this one, so an unknown cursor
+   * needs a new read. All waiting joins share that read.
+   */
+  prepare(joiner: Joiner): Promise<void> | undefined {
+    if (this.mirror.canServe(joiner)) return undefined;
+    this.#read();
+    return new Promise((resolve) => {
+      const done = (): void => {
+        cancel();
+        this.#joins.delete(joiner);
+        resolve();
+      };
+      const cancel = this.#parts.clock.after(JOIN_MS, done);
+      this.#joins.set(joiner, done);
+    });
+  }
+
+  add(joiner: Joiner): void {
+    this.mirror.add(joiner);
+    void this.#continueReplays();
+  }
+
+  async #continueReplays(): Promise<void> {
+    if (this.#isReplaying) return;
+    this.#isReplaying = true;
+    while (this.mirror.hasWaiting && !this.#closing.signal.aborted) {
+      await pause(this.#parts.clock, REPLAY_PAUSE_MS, this.#closing.signal);
+      this.mirror.serveWaiting();
+    }
+    this.#isReplaying = false;
+  }
+
+  close(): void {
+    this.#closing.abort();
+    for (const done of this.#joins.values()) done();
+  }
+
+  async #follow(): Promise<void> {
+    for await (const { status, value } of this.#head)
+      if (status === "live" && value !== this.mirror.head) this.#read();
+    // The watch also ends when the node stops.
+    this.close();
+  }
+
+  #read(): void {
+    this.#needsRead = true;
+    if (!this.#isReading) void this.#readAll();
+  }
+
+  /** Never rejects. */
+  async #readAll(): Promise<void> {
+    const { clock, logger, node } = this.#parts;
+    const { signal } = this.#closing;
+    this.#isReading = true;
+    let timeouts = 0;
+    for (let failures = 0; this.#needsRead && !signal.aborted; ) {
+      this.#needsRead = false;
+      this.reads += 1;
+      try {
+        const timeoutMs = exponentialBackoff(READ_MS, timeouts);
+        const log = node.object(this.#type, this.#topic, asInternal({ signal, timeoutMs }));
+        const page = await log.after(this.mirror.head);
+        this.mirror.apply({ ...page, batches: page.batches.map(parseBatch) }, this.reads);
+        void this.#continueReplays();
+        // While messages keep coming, reading on saves the round trip of the watch.
+        this.#needsRead ||= page.hasMore || page.batches.length > 1;
+        failures = 0;
+        if (!page.hasMore) timeouts = 0;
+        for (const [joiner, done] of this.#joins) if (this.mirror.canServe(joiner)) done();
+      } catch (error) {
+        logger.debug(
+          { topic: this.#topic, error },
+          "The history of a topic could not be read. The read will be retried.",
+        );
+        if (error instanceof TimeoutError && error.outcome === "unknown") timeouts += 1;
+        this.#needsRead = true;
+        await pause(clock, exponentialBackoff(RETRY_MS, failures++), signal);
+      }
+    }
+    this.#isReading = false;
+  }
+}

@@ -1,0 +1,87 @@
+import { createHash } from "node:crypto";
+import type { ClusterNode, Logger, ObjectStore } from "../../index.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { checkKeys } from "../../kernel/options.ts";
+import { runCaught } from "../../kernel/user-code.ts";
+import { type ChannelLimits, checkLimits } from "./limits.ts";
+import { type OriginCheck, originCheck } from "./origin.ts";
+import type { ChannelsOptions, ConnectRequest } from "./types.ts";
+
+/** The validated options of `createChannels`, with defaults. */
+export interface Settings {
+  readonly node: ClusterNode;
+  readonly connect: (request: ConnectRequest) => unknown;
+  readonly store: ObjectStore | undefined;
+  readonly path: string;
+  readonly name: string;
+  readonly isAllowedOrigin: OriginCheck;
+  readonly limits: ChannelLimits;
+  /** Never throws. */
+  readonly logger: Logger;
+}
+
+const KEYS = new Set(["connect", "store", "path", "origins", "limits", "name", "logger"]);
+const DEFAULT_PATH = "/socket";
+const PATH = /^(?:\/[^/?#\s]+)+$/;
+const LEVELS = ["debug", "info", "warn", "error"] as const;
+
+/** @throws InvalidArgumentError */
+export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown>): Settings {
+  if (typeof node?.spawn !== "function")
+    throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
+  checkKeys(options, KEYS, "createChannels()");
+  const { connect, logger = warningsToStderr, path = DEFAULT_PATH, store } = options;
+  if (typeof connect !== "function")
+    throw new InvalidArgumentError(
+      "connect",
+      connect,
+      "a function that returns the user, or undefined to refuse",
+    );
+  if (typeof path !== "string" || !PATH.test(path))
+    throw new InvalidArgumentError("path", path, "a path such as /socket");
+  if (store !== undefined && (typeof store !== "object" || store === null))
+    // A URL in place of a store may contain a password.
+    throw new InvalidArgumentError("store", "(hidden)", "an object store, such as fileObjects()");
+  if (LEVELS.some((level) => typeof logger?.[level] !== "function"))
+    throw new InvalidArgumentError("logger", logger, `an object with the methods ${LEVELS.join(", ")}`);
+  return {
+    node,
+    connect,
+    store,
+    path,
+    name: options.name ?? defaultName(path),
+    isAllowedOrigin: originCheck(options.origins),
+    limits: checkLimits(options.limits),
+    logger: neverThrowing(logger),
+  };
+}
+
+/** A hash, because names are shorter than paths and allow fewer characters. */
+function defaultName(path: string): string {
+  if (path === DEFAULT_PATH) return "channels";
+  return `channels-${createHash("sha256").update(path).digest("hex").slice(0, 12)}`;
+}
+
+function neverThrowing(logger: Logger): Logger {
+  const guard = (level: keyof Logger) => (details: object, message: string) =>
+    void runCaught(
+      () => logger[level](details, message),
+      () => {},
+    );
+  return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };
+}
+
+/** Writes lines of JSON, like a node's default logger. */
+const warningsToStderr: Logger = {
+  debug() {},
+  info() {},
+  warn: (details, message) => writeLine({ level: "warn", library: "rollcall", message, ...details }),
+  error: (details, message) => writeLine({ level: "error", library: "rollcall", message, ...details }),
+};
+
+function writeLine(record: object): void {
+  const line = JSON.stringify(record, (_key, value: unknown) =>
+    value instanceof Error ? (value.stack ?? value.message) : value,
+  );
+  process.stderr.write(`${line}\n`);
+}

@@ -1,0 +1,41 @@
+import type { SchemaIssue, SchemaResult, StandardSchema } from "../../index.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { formatPath, readIssue, showPath } from "../../kernel/schema.ts";
+import { isThenable } from "../../kernel/user-code.ts";
+
+/** The path has keys of the input, and goes back to the client. */
+const MAX_ISSUE_CHARS = 500;
+
+export function isSchema(value: unknown): value is StandardSchema {
+  return typeof (value as Partial<StandardSchema> | undefined)?.["~standard"]?.validate === "function";
+}
+
+/** Continues with a value at once, or when its promise resolves. Synchronous schemas and handlers then cost no promise. */
+export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R | Promise<R>): R | Promise<R> {
+  return isThenable(value) ? Promise.resolve(value as PromiseLike<T>).then(next) : next(value as T);
+}
+
+/** The schema's output, or the error that describes its first issue. */
+export type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
+
+type Root = "input" | "payload";
+
+/**
+ * @param path the name of the value in the error: a client's `input`, or the `payload` of an emit
+ * @throws what the schema throws
+ */
+export function validate(schema: StandardSchema, value: unknown, path: Root): Validated | Promise<Validated> {
+  return andThen<SchemaResult<unknown>, Validated>(schema["~standard"].validate(value), (result) =>
+    result.issues === undefined ? { value: result.value } : { error: errorOf(result.issues[0], value, path) },
+  );
+}
+
+function errorOf(issue: SchemaIssue | undefined, value: unknown, root: Root): InvalidArgumentError {
+  const { expected: redacted, keys, original } = readIssue(issue, value);
+  // The error about an input goes only to the client that sent it, and is not logged.
+  const expected = root === "input" ? original : redacted;
+  const path = root + formatPath(keys);
+  const place = root === "input" ? path : root + showPath(keys);
+  const message = `${place} is invalid: ${expected}`.slice(0, MAX_ISSUE_CHARS);
+  return new InvalidArgumentError(path, value, expected, message);
+}

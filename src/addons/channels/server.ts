@@ -1,0 +1,200 @@
+import type { Server } from "node:net";
+import { createPresence, createPubSub, type Process, type PubSub, type Subscription } from "../../index.ts";
+import { pause, waitAtMost } from "../../kernel/clock.ts";
+import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
+import { asInternal, CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
+import { attach, type Endpoint } from "./attach.ts";
+import { Clients } from "./clients.ts";
+import type { Definition } from "./definitions.ts";
+import { Emitter } from "./emitter.ts";
+import { History } from "./history/history.ts";
+import { LiveObjects } from "./live/live-objects.ts";
+import { LongPollHttp } from "./longpoll-http.ts";
+import type { Settings } from "./options.ts";
+import { PresenceFeeds } from "./presence-feeds.ts";
+import { Routes } from "./routes.ts";
+import type { Services } from "./services.ts";
+import { type ChannelStats, zeroCounts } from "./stats.ts";
+import { clock, monotonicMs, randomText } from "./system.ts";
+import { Topics } from "./topics.ts";
+import { WebSocketHttp } from "./websocket-http.ts";
+import { HEARTBEAT_TOPIC } from "./wire.ts";
+
+/** Nodes broadcast the ids of disconnected users here. No channel can have this topic. */
+const DISCONNECT_TOPIC = HEARTBEAT_TOPIC;
+/** Draining closes a tenth of the connections every 50 ms, but at most 2,000 a second unless a deadline needs more. */
+const DRAIN_BATCHES = 10;
+const MAX_DRAIN_BATCH = 100;
+const DRAIN_EVERY_MS = 50;
+/** 72 bits, so that the tags of history batches do not collide. */
+const TAG_BYTES = 9;
+
+/** Connects the parts of one application on one node, and owns their lifetime. */
+export class ChannelServer {
+  readonly services: Services;
+  readonly #settings: Settings;
+  readonly #pubsub: PubSub;
+  readonly #disconnects: Subscription;
+  /** Receives the node's `draining` notice. */
+  readonly #process: Process;
+  readonly #clients: Clients;
+  readonly #webSockets: WebSocketHttp;
+  readonly #longPolls: LongPollHttp;
+  readonly #endpoint: Endpoint;
+  readonly #detach: (() => void)[] = [];
+  #history: History | undefined;
+  /** The monotonic time by which draining should have closed the last batch. */
+  #lastBatchAtMs = Number.POSITIVE_INFINITY;
+  #drained: Promise<void> | undefined;
+  #closed: Promise<void> | undefined;
+
+  constructor(settings: Settings) {
+    const { limits, name, node, path } = settings;
+    this.#settings = settings;
+    this.#pubsub = createPubSub(node, { name });
+    this.#process = node.spawn(undefined, {
+      ...asInternal({}),
+      onNotice: (notice) => (notice.kind === "draining" ? this.#drainWithin(notice.deadlineMs) : undefined),
+    });
+    this.services = this.#createServices();
+    announce({ kind: "started", owner: this.services, name: `channels ${name}` });
+    this.#clients = new Clients(settings, this.services);
+    this.#webSockets = new WebSocketHttp(this.#clients, limits);
+    this.#longPolls = new LongPollHttp(this.#clients, limits);
+    this.#endpoint = {
+      path,
+      request: (...request) => this.#longPolls.handle(...request),
+      upgrade: (...upgrade) => void this.#webSockets.handle(...upgrade),
+    };
+    node.groups.join(CHANNELS_GROUP_PREFIX + name, this.#process);
+    const disconnect = (userId: unknown): void => {
+      if (typeof userId === "string") this.#clients.disconnect(userId);
+    };
+    this.#disconnects = this.#pubsub.subscribe(DISCONNECT_TOPIC, disconnect, asInternal({}));
+    exposeGauges(this.services, (gauges) => this.#readGauges(gauges));
+    void node.closed.then(() => this.close());
+  }
+
+  attach(server: Server): void {
+    const detach = attach(server, this.#endpoint);
+    if (this.#closed === undefined) this.#detach.push(detach);
+    else detach();
+  }
+
+  disconnect(userId: string): void {
+    this.#clients.disconnect(userId);
+    this.#pubsub.broadcastFrom(this.#disconnects, DISCONNECT_TOPIC, userId);
+  }
+
+  async drain(): Promise<void> {
+    this.#drained ??= this.#closeInBatches();
+    await this.#drained;
+    await this.#flush();
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close();
+    return this.#closed;
+  }
+
+  stats(): ChannelStats {
+    const { counts, liveObjects, topics } = this.services;
+    return {
+      webSockets: this.#webSockets.size,
+      longPolls: this.#longPolls.size,
+      topics: topics.size,
+      histories: this.#history?.size ?? 0,
+      liveValues: liveObjects.size,
+      ...counts,
+      refused: { ...counts.refused },
+      closed: { ...counts.closed },
+    };
+  }
+
+  #readGauges(gauges: Gauges): void {
+    const { channels, histories, liveValues, longPolls, topics, webSockets } = this.stats();
+    gauges.releases({ channels, histories, liveValues, longPolls, topics, webSockets });
+    const { emitter, presenceFeeds } = this.services;
+    for (const part of [this.#clients, this.#longPolls, this.#history, emitter, presenceFeeds])
+      part?.readGauges(gauges);
+  }
+
+  #createServices(): Services {
+    const { limits, logger, name, node, store } = this.#settings;
+    const counts = zeroCounts();
+    const routes = new Routes<Definition>();
+    const presence = createPresence(this.#pubsub);
+    const topics = new Topics({ node, pubsub: this.#pubsub, sender: this.#process, limits, logger });
+    const history = (): History => {
+      this.#history ??= new History({
+        node,
+        clock,
+        logger,
+        name,
+        store,
+        limits,
+        random: () => randomText(TAG_BYTES),
+      });
+      return this.#history;
+    };
+    return {
+      node,
+      limits,
+      logger,
+      counts,
+      routes,
+      rules: { channels: limits.channels, isRoutable: (topic) => routes.find(topic) !== undefined },
+      emitter: new Emitter({
+        outboundBytes: limits.outboundBytes,
+        logger,
+        counts,
+        publish: (topic, event, json) => topics.broadcast(topic, event, json),
+        append: (topic, event, json) => history().append(topic, event, json),
+      }),
+      topics,
+      presence,
+      presenceFeeds: new PresenceFeeds(presence, logger, limits),
+      liveObjects: new LiveObjects({ node, clock, logger, limits }),
+      history,
+    };
+  }
+
+  /** The batches get half of the time. The rest is for running calls, and for saving broadcasts. */
+  #drainWithin(deadlineMs: number): Promise<void> {
+    this.#lastBatchAtMs = monotonicMs() + deadlineMs / 2;
+    return this.drain();
+  }
+
+  async #closeInBatches(): Promise<void> {
+    this.#clients.stopAccepting();
+    const left = this.#clients.connections;
+    const usualSize = Math.min(MAX_DRAIN_BATCH, Math.ceil(left.length / DRAIN_BATCHES));
+    while (left.length > 0 && this.#closed === undefined) {
+      const batchesLeft = Math.max(1, Math.floor((this.#lastBatchAtMs - monotonicMs()) / DRAIN_EVERY_MS));
+      const size = Math.max(usualSize, Math.ceil(left.length / batchesLeft));
+      for (const connection of left.splice(0, size)) connection.drain(this.#settings.limits.closeMs);
+      if (left.length > 0) await pause(clock, DRAIN_EVERY_MS);
+    }
+    await this.#clients.ended();
+  }
+
+  async #flush(): Promise<void> {
+    await waitAtMost(clock, this.#settings.limits.closeMs, this.services.emitter.validated());
+    await this.#history?.flushed();
+  }
+
+  async #close(): Promise<void> {
+    announce({ kind: "stopping", owner: this.services });
+    for (const detach of this.#detach) detach();
+    this.#clients.stopAccepting();
+    for (const connection of this.#clients.connections) connection.close("restart");
+    await this.#clients.ended();
+    await this.#flush();
+    this.#disconnects.unsubscribe();
+    this.#process.exit({ kind: "normal" });
+    await this.#history?.close().catch((error: unknown) => {
+      this.#settings.logger.warn({ error }, "Cannot stop hosting the histories.");
+    });
+    announce({ kind: "stopped", owner: this.services });
+  }
+}

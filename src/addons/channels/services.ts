@@ -1,0 +1,28 @@
+import type { ClusterNode, Logger, Presence } from "../../index.ts";
+import type { Definition } from "./definitions.ts";
+import type { Emitter } from "./emitter.ts";
+import type { History } from "./history/history.ts";
+import type { ChannelLimits } from "./limits.ts";
+import type { LiveObjects } from "./live/live-objects.ts";
+import type { PresenceFeeds } from "./presence-feeds.ts";
+import type { Routes } from "./routes.ts";
+import type { SessionRules } from "./session.ts";
+import type { Counts } from "./stats.ts";
+import type { Topics } from "./topics.ts";
+
+/** The parts that all connections of one application share. */
+export interface Services {
+  readonly node: ClusterNode;
+  readonly limits: ChannelLimits;
+  readonly logger: Logger;
+  readonly counts: Counts;
+  readonly routes: Routes<Definition>;
+  readonly rules: SessionRules;
+  readonly emitter: Emitter;
+  readonly topics: Topics;
+  readonly presence: Presence;
+  readonly presenceFeeds: PresenceFeeds;
+  readonly liveObjects: LiveObjects;
+  /** Created at first use, because it hosts an object type. */
+  history(): History;
+}

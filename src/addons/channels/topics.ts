@@ -1,0 +1,143 @@
+import type { ClusterNode, Logger, Process, PubSub, Subscription } from "../../index.ts";
+import { TimeoutError } from "../../kernel/errors.ts";
+import { asInternal } from "../../kernel/internal.ts";
+import type { FeedSubscription } from "./feed.ts";
+import type { ChannelLimits } from "./limits.ts";
+import type { Frame } from "./messages.ts";
+import { encodeBroadcast } from "./wire.ts";
+
+/** A client's connection, as a topic sees it. */
+export interface Receiver {
+  send(frame: Frame): void;
+}
+
+interface Topic {
+  readonly subscription: Subscription;
+  readonly receivers: Set<Receiver>;
+  /** Includes the joins that still wait for `ready`. */
+  joins: number;
+  /** Resolves when the other nodes know of the subscription. Undefined from then on. */
+  ready: Promise<void> | undefined;
+}
+
+export interface TopicsParts {
+  readonly node: ClusterNode;
+  readonly pubsub: PubSub;
+  /** A private process. HTTP sessions refuse its messages. */
+  readonly sender: Process;
+  readonly limits: Pick<ChannelLimits, "mailbox" | "outboundBytes" | "settleMs">;
+  readonly logger: Logger;
+}
+
+/** The topics without history that have clients on this node. Each has one subscription, and encodes each message once. */
+export class Topics {
+  readonly #parts: TopicsParts;
+  readonly #topics = new Map<string, Topic>();
+  /** The last call of `node.settled`, and the one that waits for it to finish. */
+  #lastSettle: Promise<void> = Promise.resolve();
+  #nextSettle: Promise<void> | undefined;
+
+  constructor(parts: TopicsParts) {
+    this.#parts = parts;
+  }
+
+  get size(): number {
+    return this.#topics.size;
+  }
+
+  /** @throws what `PubSub.subscribe` throws */
+  subscribe(name: string, receiver: Receiver): FeedSubscription {
+    const topic = this.#topics.get(name) ?? this.#open(name);
+    topic.joins += 1;
+    let hasLeft = false;
+    return {
+      ready: topic.ready,
+      start: () => {
+        if (!hasLeft) topic.receivers.add(receiver);
+      },
+      leave: () => {
+        if (hasLeft) return;
+        hasLeft = true;
+        topic.receivers.delete(receiver);
+        topic.joins -= 1;
+        if (topic.joins > 0) return;
+        this.#topics.delete(name);
+        topic.subscription.unsubscribe();
+      },
+    };
+  }
+
+  /**
+   * Delivers to local clients synchronously, like a push. So a client sees a handler's pushes, broadcasts and reply in order.
+   *
+   * @throws what `PubSub.broadcast` throws. Then no client gets the message
+   */
+  broadcast(name: string, event: string, json: string): void {
+    const topic = this.#topics.get(name);
+    const { pubsub, sender } = this.#parts;
+    pubsub.broadcastFrom(topic?.subscription ?? sender, name, [event, json]);
+    if (topic !== undefined) this.#deliver(name, event, json);
+  }
+
+  #open(name: string): Topic {
+    const { limits, pubsub } = this.#parts;
+    const subscription = pubsub.subscribe(
+      name,
+      (message, { missed }) => this.#received(name, message, missed),
+      asInternal({ mailbox: limits.mailbox }),
+    );
+    const topic: Topic = { subscription, receivers: new Set(), joins: 0, ready: undefined };
+    this.#topics.set(name, topic);
+    topic.ready = this.#settled().then(() => {
+      topic.ready = undefined;
+    });
+    return topic;
+  }
+
+  /**
+   * Without this wait, a client could miss a broadcast that another node sends right after the join reply. Topics that open during
+   * one round share the next, because the node's work grows with the square of the rounds in progress.
+   */
+  #settled(): Promise<void> {
+    this.#nextSettle ??= this.#lastSettle.then(() => {
+      this.#nextSettle = undefined;
+      this.#lastSettle = this.#settle();
+      return this.#lastSettle;
+    });
+    return this.#nextSettle;
+  }
+
+  async #settle(): Promise<void> {
+    const { limits, logger, node } = this.#parts;
+    try {
+      await node.settled({ timeoutMs: limits.settleMs });
+    } catch (error) {
+      // A lagging node must not keep clients out. Any other error means that this node has stopped, which closes all clients.
+      if (error instanceof TimeoutError)
+        logger.warn(
+          { lagging: error.lagging },
+          "A client joined a topic before all nodes knew. It may miss messages.",
+        );
+    }
+  }
+
+  #received(topic: string, message: unknown, missed: number): void {
+    const { logger } = this.#parts;
+    if (missed > 0) logger.warn({ topic, missed }, "Broadcasts were dropped (see limits.mailbox).");
+    // Other code can use a pub-sub with the same name.
+    const [event, json]: readonly unknown[] = Array.isArray(message) ? message : [];
+    if (typeof event === "string" && typeof json === "string") this.#deliver(topic, event, json);
+    else logger.warn({ topic }, "A message was dropped, because it was not sent by broadcast().");
+  }
+
+  #deliver(topic: string, event: string, json: string): void {
+    const receivers = this.#topics.get(topic)?.receivers;
+    if (receivers === undefined || receivers.size === 0) return;
+    const { limits, logger } = this.#parts;
+    const frame = encodeBroadcast(topic, event, json);
+    // The sender checks the size too, but its limit may be higher.
+    if (frame.length > limits.outboundBytes)
+      logger.warn({ topic, event }, "A broadcast was too large and was dropped (see limits.outboundBytes).");
+    else for (const receiver of receivers) receiver.send(frame);
+  }
+}

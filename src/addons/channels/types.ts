@@ -1,0 +1,190 @@
+import type { IncomingHttpHeaders } from "node:http";
+import type { Server } from "node:net";
+import type {
+  AnyObjectType,
+  Args,
+  Logger,
+  ObjectStore,
+  Read,
+  Remote,
+  Result,
+  StandardSchema,
+} from "../../index.ts";
+import type { ChannelLimits } from "./limits.ts";
+import type { ChannelStats } from "./stats.ts";
+
+/** A value, or a promise of it. */
+export type Maybe<T> = T | Promise<T>;
+
+/** Finds the route of topic `T` among the routes `A` of an application. */
+export type Route<A, T> = A extends { topic: infer P } ? (T extends P ? A : never) : never;
+
+type Schemas = Record<string, StandardSchema<object>>;
+/** The input or output type of each schema, by event. */
+type Side<S extends Schemas, W extends "input" | "output"> = {
+  [E in keyof S]: NonNullable<S[E]["~standard"]["types"]>[W];
+};
+/** The topics that a pattern matches. */
+type Topic<P> = P extends `${infer Start}*` ? `${Start}${string}` : P;
+type Send<O> = <E extends keyof O>(event: E, payload: O[E]) => Promise<void>;
+/** The calls that accept the user as their third argument. */
+type Safe<C, U> = {
+  [K in keyof C]: C[K] extends (self: never, input: never, user: U) => unknown ? K : never;
+}[keyof C];
+
+/** The fields that every user has. `connect` may add others. */
+export type User = {
+  /** Identifies the user for `disconnect` and for presence. Not empty. */
+  id: string;
+  /** When the connection is closed, in milliseconds since 1970. The client then reconnects with a fresh token. */
+  expiresMs?: number;
+};
+
+/** The argument of `connect`. */
+export type ConnectRequest = {
+  /** The client's `authToken`, or else `params.token`. */
+  token?: string;
+  /** The query parameters. Nested ones keep their brackets, as in `a[b]`. */
+  params: Record<string, string>;
+  headers: IncomingHttpHeaders;
+};
+
+/** One client's join of one topic. */
+export type Visit<U> = {
+  /** The value that `connect` returned. */
+  user: U;
+  /** The part of the topic that `*` matched. Empty if the pattern has no `*`. */
+  key: string;
+  /** The client's join parameters. They are not validated. */
+  params: Record<string, unknown>;
+  /** Aborted when the client leaves, is refused or loses its connection. */
+  signal: AbortSignal;
+};
+
+/** The argument of a channel's `join`, and the second argument of its handlers. */
+export type Context<U, O> = Visit<U> & {
+  /** Sends an event to this client. During `join`, it is held until the client is admitted. Failures reject and are logged. */
+  push: Send<O>;
+  /** Sends an event to all clients in the topic, on all nodes. With `history`, it resolves when saved. Failures reject and are logged. */
+  broadcast: Send<O>;
+  /**
+   * Replaces the metadata of this client's presence.
+   *
+   * @throws InvalidArgumentError if `meta` is not a plain JSON object or the channel has no `presence`; LimitExceededError
+   */
+  track(meta: object): void;
+};
+
+export interface ChannelsOptions<U> {
+  /** Authenticates a client. Return undefined to refuse it. An error also refuses it, and is logged. */
+  connect(request: ConnectRequest): Maybe<U | undefined>;
+  /** Saves the messages of channels with `history`. Without a store, clients get a `reset` when a topic's owner is killed. */
+  store?: ObjectStore | undefined;
+  /** The path that clients connect to. Default: `/socket`. */
+  path?: string | undefined;
+  /**
+   * The pages that may connect: `https://example.com`, `//example.com` (any scheme), `//*.example.com` (subdomains) or `*` (all).
+   * Default: pages of the host that they connect to.
+   */
+  origins?: readonly string[] | undefined;
+  limits?:
+    | ({ [L in keyof ChannelLimits]?: number | undefined } & Record<string, number | undefined>)
+    | undefined;
+  /**
+   * Applications with the same name share their topics in the cluster. It is also the name of the pub-sub that holds their
+   * presences. Default: `channels` for the default path, else a name derived from `path`.
+   */
+  name?: string | undefined;
+  /** Default: warnings and errors go to standard error. */
+  logger?: Logger | undefined;
+}
+
+/** An application's channels on one node. `U` is its user, and `A` the union of its routes. */
+export interface Channels<U, A> extends AsyncDisposable {
+  /**
+   * Adds a channel. The handlers of one client in one topic run one at a time, in order.
+   *
+   * @param pattern a topic, or a prefix followed by `*`. The longest match wins
+   * @throws InvalidArgumentError
+   */
+  channel<
+    P extends string,
+    I extends Schemas,
+    O extends Schemas,
+    H extends {
+      [E in keyof I]: (input: Side<I, "output">[E], context: Context<U, Side<O, "input">>) => unknown;
+    },
+  >(
+    pattern: P,
+    options: {
+      /** The events that clients may push, each with the schema of its input. */
+      accepts: I;
+      /** The events that the server sends. Clients get the output of the schema. */
+      emits: O;
+      /** Keeps recent broadcasts, so that a client that reconnects gets those it missed, or a `reset`. */
+      history?: boolean;
+      /** Tracks each client under `user.id`, and sends the topic's presences to all of them. */
+      presence?: boolean;
+      /** Runs at every join and rejoin. Only `true` admits the client. */
+      join(context: Context<U, Side<O, "input">>): Maybe<boolean>;
+      /** A handler for each accepted event. Its result is the reply, and must be plain JSON. */
+      on: H;
+    },
+  ): Channels<U, A | { topic: Topic<P>; input: Side<I, "input">; emits: Side<O, "output">; on: H }>;
+
+  /**
+   * Shows clients the current value of an object's read. The object's key is what `*` matched, or the pattern if it has no `*`.
+   *
+   * @throws InvalidArgumentError, also if a listed call is not `checked`
+   */
+  live<
+    P extends string,
+    D extends AnyObjectType,
+    R extends Read<D>,
+    C extends Safe<D["definition"]["calls"], U> & keyof Remote<D> = never,
+  >(
+    pattern: P,
+    type: D,
+    options: {
+      /** Runs at every join and rejoin. Only `true` admits the client. */
+      join(visit: Visit<U>): Maybe<boolean>;
+      read: R;
+      /** The arguments of the read. Each distinct list costs one watch per node. */
+      args?(visit: Visit<U>): [...Args<Remote<D>[R]>];
+      /** The calls that clients may make. They get `(self, input, user)`. */
+      calls?: C[];
+    },
+  ): Channels<U, A | { topic: Topic<P>; value: Result<Remote<D>[R]>; calls: Pick<Remote<D>, C> }>;
+
+  /**
+   * Addresses a topic from outside its handlers. This node needs no clients and no `attach`.
+   *
+   * @throws InvalidArgumentError if no channel matches the topic
+   */
+  to<T extends string>(topic: T): Route<A, T> extends { emits: infer O } ? { broadcast: Send<O> } : never;
+
+  /**
+   * Serves `path` on a `node:http` or `node:https` server: Express's `listen()`, `fastify.server` or Hono's `serve()`. The
+   * server's own listeners get all other requests and upgrades.
+   *
+   * @throws InvalidArgumentError
+   */
+  attach(server: Server): this;
+
+  /** Closes this user's connections on all nodes, and refuses those whose `connect` is running. Clients then reconnect. */
+  disconnect(userId: string): void;
+
+  /**
+   * Refuses new connections and closes the present ones in batches, each after its running calls have replied. Resolves when they
+   * are closed and this node's broadcasts are saved. `node.drain()` calls it.
+   */
+  drain(): Promise<void>;
+
+  /** Closes all connections at once, detaches from the servers and stops hosting histories. Idempotent. Stopping the node calls it. */
+  close(): Promise<void>;
+
+  stats(): ChannelStats;
+
+  /** Only a type, for `connect<typeof app>()` in the client. */
+  readonly routes: A;
+}

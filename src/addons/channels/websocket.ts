@@ -1,0 +1,174 @@
+import type { Duplex } from "node:stream";
+import type { WebSocket } from "ws";
+import type { Cancel } from "../../kernel/clock.ts";
+import type { Connection, Transport } from "./connection.ts";
+import type { ChannelLimits } from "./limits.ts";
+import type { Frame } from "./messages.ts";
+import type { CloseCause } from "./stats.ts";
+import { clock, monotonicMs } from "./system.ts";
+
+/** Clients reconnect after each of these. */
+const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
+  disconnected: 1001,
+  expired: 1001,
+  idle: 1001,
+  malformed: 1007,
+  restart: 1012,
+  slow: 1008,
+  tooLarge: 1009,
+};
+const TOO_LARGE_CODES = new Set<unknown>([
+  "WS_ERR_UNSUPPORTED_MESSAGE_LENGTH",
+  "WS_ERR_UNSUPPORTED_DATA_PAYLOAD_LENGTH",
+]);
+const AS_TEXT = { binary: false };
+/** A corked socket is flushed early at this size. Larger writes save nothing, and would hold memory until the turn ends. */
+const MAX_CORKED_BYTES = 64 * 1024;
+const MIN_FLUSH_PAUSE_MS = 2;
+const MAX_FLUSH_PAUSE_MS = 100;
+
+/** The state that the WebSockets of one application share. */
+export class WebSocketGroup {
+  readonly limits: ChannelLimits;
+  /** The number of WebSockets whose TCP connection is open. */
+  size = 0;
+  #corked: WebSocketTransport[] = [];
+  #nextFlushMs = 0;
+
+  constructor(limits: ChannelLimits) {
+    this.limits = limits;
+  }
+
+  /**
+   * All frames for a socket in one turn of the event loop then take one system call. After a long flush, the next one waits as
+   * long again. Node.js accepts one connection per turn, so constant flushing would starve clients that reconnect.
+   */
+  flushSoon(transport: WebSocketTransport): void {
+    if (this.#corked.push(transport) > 1) return;
+    const waitMs = this.#nextFlushMs - monotonicMs();
+    if (waitMs >= MIN_FLUSH_PAUSE_MS) clock.after(waitMs, this.#flush);
+    else clock.endOfTurn(this.#flush);
+  }
+
+  readonly #flush = (): void => {
+    const startMs = monotonicMs();
+    const corked = this.#corked;
+    this.#corked = [];
+    for (const each of corked) each.flush();
+    const endMs = monotonicMs();
+    this.#nextFlushMs = endMs + Math.min(endMs - startMs, MAX_FLUSH_PAUSE_MS);
+  };
+}
+
+/** Carries frames over one WebSocket. */
+export class WebSocketTransport implements Transport {
+  readonly #webSocket: WebSocket;
+  readonly #socket: Duplex;
+  readonly #group: WebSocketGroup;
+  #connection: Connection | undefined;
+  #isCorked = false;
+  #corkedBytes = 0;
+  #lastReadMs = monotonicMs();
+  /** Cancels the idle timer or, once closing, the wait for the client's close frame. */
+  #cancelTimer: Cancel | undefined;
+
+  /** @param socket the TCP connection under `webSocket` */
+  constructor(webSocket: WebSocket, socket: Duplex, group: WebSocketGroup) {
+    this.#webSocket = webSocket;
+    this.#socket = socket;
+    this.#group = group;
+  }
+
+  /** The close frame follows the data, so closing discards nothing. */
+  get hasUnsent(): boolean {
+    return false;
+  }
+
+  get unreadBytes(): number {
+    return this.#webSocket.bufferedAmount;
+  }
+
+  serve(connection: Connection): void {
+    this.#connection = connection;
+    this.#group.size += 1;
+    this.#armIdle(this.#group.limits.idleMs);
+    const onControlFrame = (): void => {
+      this.#lastReadMs = monotonicMs();
+      // `ws` answers each ping, also to a client that does not read.
+      this.#closeIfSlow();
+    };
+    this.#webSocket
+      .on("message", (data: Buffer, isBinary: boolean) => {
+        this.#lastReadMs = monotonicMs();
+        connection.receive(isBinary ? data : data.toString());
+      })
+      .on("ping", onControlFrame)
+      .on("pong", onControlFrame)
+      // `ws` has already sent its close frame.
+      .on("error", ({ code }: NodeJS.ErrnoException) =>
+        connection.close(TOO_LARGE_CODES.has(code) ? "tooLarge" : "malformed"),
+      )
+      .on("close", () => {
+        this.#group.size -= 1;
+        this.#cancelTimer?.();
+        connection.closed();
+      });
+  }
+
+  send(frame: Frame): void {
+    if (!this.#isCorked) {
+      this.#isCorked = true;
+      this.#socket.cork();
+      this.#group.flushSoon(this);
+    }
+    this.#webSocket.send(frame, AS_TEXT);
+    this.#corkedBytes += frame.length;
+    if (this.#corkedBytes < MAX_CORKED_BYTES) return;
+    this.#corkedBytes = 0;
+    this.#socket.uncork();
+    this.#socket.cork();
+    this.#closeIfSlow();
+  }
+
+  flush(): void {
+    if (!this.#isCorked) return;
+    this.#isCorked = false;
+    this.#corkedBytes = 0;
+    this.#socket.uncork();
+    this.#closeIfSlow();
+  }
+
+  close(cause: CloseCause): void {
+    this.#cancelTimer?.();
+    this.#cancelTimer = clock.after(this.#group.limits.closeMs, () => this.#webSocket.terminate());
+    // The client's close frame must be read.
+    this.#webSocket.resume();
+    this.#webSocket.close(CLOSE_CODES[cause], cause);
+    this.flush();
+  }
+
+  pause(): void {
+    this.#webSocket.pause();
+  }
+
+  resume(): void {
+    this.#lastReadMs = monotonicMs();
+    this.#webSocket.resume();
+  }
+
+  #closeIfSlow(): void {
+    if (this.#webSocket.bufferedAmount - this.#corkedBytes > this.#group.limits.outboundBytes)
+      this.#connection?.close("slow");
+  }
+
+  #armIdle(delayMs: number): void {
+    this.#cancelTimer = clock.after(delayMs, () => {
+      // While reading is paused, the silence is not the client's. But its close would go unseen behind handlers that hang.
+      const silentMs =
+        this.#connection?.isPaused === true ? this.#connection.stalledMs : monotonicMs() - this.#lastReadMs;
+      const { idleMs } = this.#group.limits;
+      if (silentMs >= idleMs) this.#connection?.close("idle");
+      else this.#armIdle(idleMs - silentMs);
+    });
+  }
+}

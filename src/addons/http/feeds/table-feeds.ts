@@ -1,0 +1,304 @@
+import type { ClusterNode } from "../../../api/cluster-node.ts";
+import { exposeWithNode, tableBudgetOf } from "../../../api/running-node.ts";
+import type { Clock } from "../../../kernel/clock.ts";
+import { NoLeasesError } from "../../../kernel/errors.ts";
+import { EvictingBudget } from "../../../kernel/evicting-budget.ts";
+import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import type { Random } from "../../../kernel/random.ts";
+import type { Scope } from "../../../node/types.ts";
+import type { Verdict } from "../../../resolve/types.ts";
+import type { Logger } from "../../../runtime/logger.ts";
+import type { WatchIterator } from "../../../runtime/types.ts";
+import type { ServiceLimits } from "../limits.ts";
+import { ServiceError } from "../problem.ts";
+import { secretId } from "../secrets.ts";
+import { Feed, type RowSource } from "./feed.ts";
+import { LostNodesTable } from "./lost-nodes.ts";
+import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
+import { WriteScheduler } from "./write-scheduler.ts";
+
+const SCOPED_KINDS = ["names", "strict-names", "groups"] as const;
+/** In the order in which the combined stream sends them: nodes, then their names and groups, then the timeline. */
+export const WATCH_KINDS = ["nodes", "lost-nodes", ...SCOPED_KINDS, "events"] as const;
+type WatchKind = (typeof WATCH_KINDS)[number];
+
+/** Bytes charged to the node's `limits.tableBytes` for the service's copy of each name, member or group. */
+const ROW_BYTES = 320;
+
+interface TableFeedsOptions {
+  readonly node: ClusterNode;
+  /** The scopes that clients may use. */
+  readonly scopes: readonly Scope[];
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly limits: ServiceLimits;
+  readonly logger: Logger;
+  /** Whether the node has lease servers. */
+  readonly hasLeaseServers: boolean;
+  /** Called when a name was released, whether by its holder or by another caller. */
+  readonly onFreed: (pid: Pid, scope: string, name: string) => void;
+  /** Called when a group of the default scope has, or may have, a new member. */
+  readonly onJoined: (group: string) => void;
+}
+
+interface ScopeFeeds {
+  readonly names: Feed;
+  readonly groups: Feed;
+  readonly strictNames: Feed;
+  readonly namesTable: NamesTable;
+  readonly groupsTable: GroupsTable;
+  readonly strictTable: StrictNamesTable;
+}
+
+/** Watches each of the node's tables once, and provides a feed per table and a timeline of all changes. */
+export class TableFeeds {
+  readonly nodes = new NodesTable();
+  readonly #options: TableFeedsOptions;
+  readonly #abort = new AbortController();
+  /** The write scheduler, shared by all streams of all feeds. */
+  readonly #scheduler: WriteScheduler;
+  readonly #budget: EvictingBudget;
+  readonly #scopes = new Map<string, ScopeFeeds>();
+  readonly #nodesFeed: Feed;
+  readonly #lostNodes: LostNodesTable;
+  readonly #lostFeed: Feed;
+  readonly #timeline: Feed;
+  readonly #counts = new Map<string, number>();
+  /** Number of timeline events so far, and number of open streams. */
+  #timelineCount = 0;
+  #streams = 0;
+  /** Bytes currently charged to the node's table budget for the copied tables. */
+  #rowBytes = 0;
+
+  constructor(options: TableFeedsOptions) {
+    this.#options = options;
+    this.#budget = new EvictingBudget("watchLogBytes", options.limits.watchLogBytes);
+    this.#scheduler = new WriteScheduler(options.clock);
+    this.#timeline = this.#feed(() => []);
+    this.#nodesFeed = this.#feed(() => this.nodes.rows());
+    const { clock, node, scopes } = options;
+    this.#lostNodes = new LostNodesTable((run) => clock.endOfTurn(run), this.nodes);
+    this.#lostFeed = this.#feed(() => this.#lostNodes.rows());
+    this.#lostNodes.setFeed(this.#lostFeed);
+    const nodeFeeds = [this.#nodesFeed, this.#lostFeed];
+    this.#follow(node.watchNodes({ signal: this.#abort.signal }), nodeFeeds, (event) =>
+      this.nodes.apply(event, this.#nodesFeed, (entry) => this.#addToTimeline("nodes", undefined, entry)),
+    );
+    for (const scope of scopes) this.#scopes.set(scope.scope, this.#watchScope(scope));
+    exposeWithNode(node, (gauges) => gauges.holds({ tableBytes: this.#rows * ROW_BYTES }));
+  }
+
+  /**
+   * Returns the feed of a table, or undefined if clients may not use the scope.
+   *
+   * @throws ServiceError `DRAINING` once the node has stopped, because its tables are no longer updated
+   */
+  feed(kind: WatchKind, scope: string): Feed | undefined {
+    const feed = this.#find(kind, scope);
+    if (feed?.isEnded === true)
+      throw new ServiceError("DRAINING", "The node has stopped. Use another server.");
+    return feed;
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.counts({ watchLogBytes: this.#budget.used });
+    gauges.releases({ streams: this.#streams });
+    for (const feed of this.#feeds()) feed.readGauges(gauges);
+    for (const { groupsTable } of this.#scopes.values()) {
+      gauges.counts({ members: groupsTable.members });
+      gauges.holds({ members: [...groupsTable.rows()].length });
+    }
+  }
+
+  #find(kind: WatchKind, scope: string): Feed | undefined {
+    if (kind === "events") return this.#timeline;
+    if (kind === "nodes") return this.#nodesFeed;
+    if (kind === "lost-nodes") return this.#lostFeed;
+    const feeds = this.#scopes.get(scope);
+    if (kind === "names") return feeds?.names;
+    return kind === "groups" ? feeds?.groups : feeds?.strictNames;
+  }
+
+  /**
+   * Returns the feeds of all tables, or undefined if clients may not use the scope.
+   *
+   * @throws ServiceError `DRAINING` once the node has stopped
+   */
+  all(scope: string): ReadonlyMap<string, Feed> | undefined {
+    const feeds = new Map<string, Feed>();
+    for (const kind of WATCH_KINDS) {
+      const feed = this.feed(kind, scope);
+      if (feed === undefined) return undefined;
+      feeds.set(kind, feed);
+    }
+    return feeds;
+  }
+
+  /** Subscribes one stream to one or more feeds. Returns a function that unsubscribes. */
+  watch(feeds: Iterable<Feed>, wake: () => void, end: () => void): () => void {
+    const unwatch = Array.from(feeds, (feed) => feed.watch(wake, end));
+    this.#streams += 1;
+    let isUnwatched = false;
+    return () => {
+      if (isUnwatched) return;
+      isUnwatched = true;
+      this.#streams -= 1;
+      for (const each of unwatch) each();
+    };
+  }
+
+  scope(scope: string): ScopeFeeds | undefined {
+    return this.#scopes.get(scope);
+  }
+
+  get scopes(): ReadonlyMap<string, ScopeFeeds> {
+    return this.#scopes;
+  }
+
+  /** Event counts for metrics, keyed by table, event name and reason, if any. */
+  get counts(): ReadonlyMap<string, number> {
+    return this.#counts;
+  }
+
+  /** Number of open streams. */
+  get watchers(): number {
+    return this.#streams;
+  }
+
+  /** Ends all streams. */
+  stop(): void {
+    this.#abort.abort();
+    this.#countRows();
+    for (const feed of this.#feeds()) feed.end();
+  }
+
+  *#feeds(): Iterable<Feed> {
+    yield this.#timeline;
+    yield this.#nodesFeed;
+    yield this.#lostFeed;
+    for (const { groups, names, strictNames } of this.#scopes.values()) yield* [names, groups, strictNames];
+  }
+
+  #watchScope({ groups, names, scope, strictNames }: Scope): ScopeFeeds {
+    const { signal } = this.#abort;
+    const namesTable = new NamesTable();
+    const groupsTable = new GroupsTable();
+    const strictTable = new StrictNamesTable();
+    const feeds = {
+      namesTable,
+      groupsTable,
+      strictTable,
+      names: this.#feed(() => namesTable.rows()),
+      groups: this.#feed(() => groupsTable.rows()),
+      strictNames: this.#feed(() => strictTable.rows()),
+    };
+    // Without lease servers there is no watch of strict names, so that feed ends together with the names feed.
+    const namesFeeds = this.#options.hasLeaseServers ? [feeds.names] : [feeds.names, feeds.strictNames];
+    this.#follow(names.watch(undefined, { signal }), namesFeeds, (event) => {
+      namesTable.apply(event, feeds.names, (entry) => this.#addToTimeline("names", scope, entry));
+      if (event.kind === "unregistered" && event.reason.kind === "released")
+        this.#options.onFreed(event.registration.pid, scope, event.registration.name);
+    });
+    this.#follow(groups.watch(undefined, { signal }), [feeds.groups], (event) => {
+      groupsTable.apply(event, feeds.groups, (entry) => this.#addToTimeline("groups", scope, entry));
+      if (scope !== "default") return;
+      if ("groups" in event) for (const [group] of event.groups) this.#options.onJoined(group);
+      else if (event.kind === "joined") this.#options.onJoined(event.group);
+    });
+    if (this.#options.hasLeaseServers)
+      this.#follow(strictNames.watch(undefined, { signal }), [feeds.strictNames], (event) =>
+        strictTable.apply(event, feeds.strictNames, (entry) =>
+          this.#addToTimeline("strict-names", scope, entry),
+        ),
+      );
+    return feeds;
+  }
+
+  #feed(rows: RowSource): Feed {
+    const { clock, limits, random } = this.#options;
+    return new Feed({
+      rows,
+      clock,
+      scheduler: this.#scheduler,
+      capacity: limits.watchLog,
+      budget: this.#budget,
+      newEpoch: () => secretId(random),
+    });
+  }
+
+  /**
+   * Applies each event of a watch.
+   *
+   * @param feeds end when the watch ends, as does the timeline, which would be incomplete
+   */
+  #follow<T>(watch: WatchIterator<T>, feeds: readonly Feed[], apply: (event: T) => void): void {
+    const run = async (): Promise<void> => {
+      for await (const event of watch) {
+        apply(event);
+        this.#countRows();
+      }
+    };
+    // A watch fails only if the node was closed unexpectedly, which the node reports itself.
+    run()
+      .catch((error: unknown) => this.#options.logger.warn({ error }, "A watch of the HTTP service failed."))
+      .finally(() => {
+        // Deferred, so that watchers are first woken for the last events.
+        this.#options.clock.endOfTurn(() => {
+          for (const feed of [...feeds, this.#timeline]) feed.end();
+        });
+      });
+  }
+
+  get #rows(): number {
+    if (this.#abort.signal.aborted) return 0;
+    return sumOf(
+      this.#scopes.values(),
+      ({ groupsTable, namesTable }) => namesTable.size + groupsTable.members + groupsTable.groups,
+    );
+  }
+
+  #countRows(): void {
+    const bytes = this.#rows * ROW_BYTES;
+    tableBudgetOf(this.#options.node)?.take(bytes - this.#rowBytes);
+    this.#rowBytes = bytes;
+  }
+
+  #addToTimeline(table: string, scope: string | undefined, entry: TimelineEvent): void {
+    const { event, key, data } = entry;
+    const what = [table, event, metricLabel(data)].filter((word) => word !== undefined).join(" ");
+    this.#counts.set(what, (this.#counts.get(what) ?? 0) + 1);
+    const at = new Date(this.#options.clock.now().wallMs).toISOString();
+    this.#timelineCount += 1;
+    const number = this.#timelineCount;
+    const text = JSON.stringify({
+      number,
+      at,
+      table,
+      event,
+      ...(scope === undefined ? {} : { scope }),
+      ...data,
+    });
+    this.#lostNodes.apply(table, entry, at);
+    this.#timeline.append({ key, event, text });
+  }
+}
+
+/** True if the node was configured with lease servers. Probes with a lookup, because the node has no property for this. */
+export function hasLeases({ strictNames }: Pick<ClusterNode, "strictNames">): boolean {
+  try {
+    strictNames.whereis("rollcall");
+    return true;
+  } catch (error) {
+    if (error instanceof NoLeasesError) return false;
+    throw error;
+  }
+}
+
+/** Returns the metrics label of an event: why something ended, or the outcome of a clash. */
+function metricLabel({ reason, verdict }: TimelineEvent["data"]): string | undefined {
+  if (verdict !== undefined) return (verdict as Verdict).keep === "none" ? "nobody" : "kept";
+  const { cause, kind } = (reason ?? {}) as { readonly cause?: string; readonly kind?: string };
+  // For a down node, use the cause: alerts depend on whether the node left gracefully.
+  return kind === "nodeDown" ? cause : kind;
+}

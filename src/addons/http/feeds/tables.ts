@@ -1,0 +1,255 @@
+import type { NameEvent } from "../../../global/types.ts";
+import type { GroupEvent, Member } from "../../../groups/types.ts";
+import type { NodeEvent, NodeView } from "../../../monitor/types.ts";
+import type { StrictHolder, StrictNameEvent } from "../../../node/strict/types.ts";
+import type { Registration } from "../../../resolve/types.ts";
+import { toJson } from "../json.ts";
+import type { Feed, Row } from "./feed.ts";
+import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
+
+/*
+ * Copies of the node's tables, built from its watch events. They are updated together with the feeds, so that a snapshot is
+ * consistent with the changes that follow it. Row values are shared with the node's own tables.
+ */
+
+/** One event of the timeline. */
+export interface TimelineEvent {
+  readonly event: string;
+  readonly key: string;
+  readonly data: Readonly<Record<string, unknown>>;
+}
+
+/** Created once per change and shared by all snapshots, because thousands of clients may reconnect at once after a restart. */
+class TableRow<T> implements Row {
+  readonly key: string;
+  readonly value: T;
+  readonly #format: RowFormatter<T>;
+
+  constructor(key: string, value: T, format: RowFormatter<T>) {
+    this.key = key;
+    this.value = value;
+    this.#format = format;
+  }
+
+  text(): string {
+    return JSON.stringify(this.#format(this.key, this.value));
+  }
+}
+
+type RowFormatter<T> = (key: string, value: T) => unknown;
+
+type EmitToTimeline = (timelineName: TimelineEvent) => void;
+
+/** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
+function emitChange(
+  feed: Feed,
+  emit: EmitToTimeline,
+  { event, key, data }: TimelineEvent,
+  timelineName = event,
+): void {
+  feed.append({ key, event, text: JSON.stringify(data) });
+  emit({ event: timelineName, key, data });
+}
+
+class Table<T> {
+  protected readonly byKey = new PagedMap<TableRow<T>>();
+  readonly #format: RowFormatter<T>;
+
+  constructor(format: RowFormatter<T>) {
+    this.#format = format;
+  }
+
+  get size(): number {
+    return this.byKey.size;
+  }
+
+  rows(): Iterable<TableRow<T>> {
+    return this.byKey.values();
+  }
+
+  page(query: PageQuery): Page<readonly [key: string, row: TableRow<T>]> {
+    return this.byKey.page(query);
+  }
+
+  protected put(key: string, value: T): void {
+    this.byKey.set(key, new TableRow(key, value, this.#format));
+  }
+
+  protected replace(values: Iterable<readonly [key: string, value: T]>, feed: Feed): void {
+    this.byKey.clear();
+    for (const [key, value] of values) this.put(key, value);
+    feed.restart();
+  }
+}
+
+export function registrationJson({ meta, name, node, pid }: Registration) {
+  return { name, pid, node, meta: toJson(meta) };
+}
+
+export function memberJson(group: string, { joins, meta, node, pid }: Member) {
+  return { group, pid, node, meta: toJson(meta), joins };
+}
+
+export function holderJson(name: string, { meta, node, pid, token }: StrictHolder) {
+  return { name, pid, node, token: token.toString(), meta: toJson(meta) };
+}
+
+export function nodeJson({ id, name, scopes, state }: NodeView) {
+  return { id, name, state, scopes: [...scopes] };
+}
+
+export class NamesTable extends Table<Registration> {
+  constructor() {
+    super((_name, registration) => registrationJson(registration));
+  }
+
+  apply(event: NameEvent, feed: Feed, emit: EmitToTimeline): void {
+    switch (event.kind) {
+      case "state":
+      case "resync": {
+        const { registrations } = event;
+        this.replace(
+          registrations.map((registration) => [registration.name, registration]),
+          feed,
+        );
+        return;
+      }
+      case "registered":
+      case "updated": {
+        const { kind, registration } = event;
+        const { name } = registration;
+        this.put(name, registration);
+        emitChange(feed, emit, { event: kind, key: name, data: registrationJson(registration) });
+        return;
+      }
+      case "unregistered": {
+        const { name, node, pid } = event.registration;
+        this.byKey.delete(name);
+        const data = { name, pid, node, reason: toJson(event.reason) };
+        emitChange(feed, emit, { event: "unregistered", key: name, data });
+        return;
+      }
+      case "clash": {
+        const { contenders, name, verdict } = event;
+        const data = {
+          name,
+          contenders: contenders.map(({ meta, node, pid }) => ({ pid, node, meta: toJson(meta) })),
+          verdict: toJson(verdict),
+        };
+        emitChange(feed, emit, { event: "clash", key: name, data });
+      }
+    }
+  }
+}
+
+export class GroupsTable {
+  readonly #rows = new PagedMap<PagedMap<TableRow<Member>>>();
+  #members = 0;
+
+  get groups(): number {
+    return this.#rows.size;
+  }
+
+  get members(): number {
+    return this.#members;
+  }
+
+  *rows(): Iterable<Row> {
+    for (const members of this.#rows.values()) yield* members.values();
+  }
+
+  page(query: PageQuery): Page<readonly [group: string, members: { readonly size: number }]> {
+    return this.#rows.page(query);
+  }
+
+  pageOfMembers(group: string, query: PageQuery): Page<readonly [pid: string, row: TableRow<Member>]> {
+    return this.#rows.get(group)?.page(query) ?? { items: [] };
+  }
+
+  apply(event: GroupEvent, feed: Feed, emit: EmitToTimeline): void {
+    if ("groups" in event) {
+      this.#rows.clear();
+      this.#members = 0;
+      for (const [group, members] of event.groups) {
+        const rows = new PagedMap<TableRow<Member>>();
+        for (const member of members) rows.set(member.pid, rowOf(group, member));
+        this.#rows.set(group, rows);
+        this.#members += rows.size;
+      }
+      feed.restart();
+      return;
+    }
+    const { group, member } = event;
+    const members = this.#rows.get(group) ?? new PagedMap<TableRow<Member>>();
+    this.#members -= members.size;
+    if (event.kind === "left") members.delete(member.pid);
+    else members.set(member.pid, rowOf(group, member));
+    this.#members += members.size;
+    if (members.size === 0) this.#rows.delete(group);
+    else this.#rows.set(group, members);
+    const data =
+      event.kind === "left"
+        ? { group, pid: member.pid, node: member.node, reason: toJson(event.reason) }
+        : memberJson(group, member);
+    emitChange(feed, emit, { event: event.kind, key: group, data });
+  }
+}
+
+function rowOf(group: string, member: Member): TableRow<Member> {
+  return new TableRow(group, member, memberJson);
+}
+
+export class StrictNamesTable extends Table<StrictHolder> {
+  constructor() {
+    super(holderJson);
+  }
+
+  apply(event: StrictNameEvent, feed: Feed, emit: EmitToTimeline): void {
+    if ("holders" in event) {
+      this.replace(event.holders, feed);
+      return;
+    }
+    const { holder, kind, name } = event;
+    if (kind === "registered") this.put(name, holder);
+    else if (this.byKey.get(name)?.value.token === holder.token) this.byKey.delete(name);
+    const timelineName = kind === "registered" ? "granted" : "ended";
+    emitChange(feed, emit, { event: kind, key: name, data: holderJson(name, holder) }, timelineName);
+  }
+}
+
+export class NodesTable extends Table<NodeView> {
+  constructor() {
+    super((_id, node) => nodeJson(node));
+  }
+
+  has(id: string): boolean {
+    return this.byKey.has(id);
+  }
+
+  hasName(name: string): boolean {
+    for (const { value } of this.rows()) if (value.name === name) return true;
+    return false;
+  }
+
+  count(state: NodeView["state"]): number {
+    let count = 0;
+    for (const { value } of this.rows()) if (value.state === state) count += 1;
+    return count;
+  }
+
+  apply(event: NodeEvent, feed: Feed, emit: EmitToTimeline): void {
+    if ("nodes" in event) {
+      this.replace(
+        event.nodes.map((node) => [node.id, node]),
+        feed,
+      );
+      return;
+    }
+    const { kind, node } = event;
+    if (kind === "down") this.byKey.delete(node.id);
+    else this.put(node.id, node);
+    const data =
+      kind === "down" ? { ...nodeJson(node), state: "down", reason: toJson(event.reason) } : nodeJson(node);
+    emitChange(feed, emit, { event: kind, key: node.id, data });
+  }
+}

@@ -1,0 +1,185 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
+import { groupOf, hostMetaOf } from "../../features/objects/host-meta.ts";
+import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/clock.ts";
+import { messageOf, TimeoutError } from "../../kernel/errors.ts";
+import { asInternal } from "../../kernel/internal.ts";
+import { quote } from "../../kernel/quote.ts";
+import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
+import type { Scope } from "../../node/types.ts";
+import type { Process } from "../../runtime/types.ts";
+
+/** The result of one readiness check. */
+interface Check {
+  readonly name: string;
+  readonly ok: boolean;
+  readonly detail: string;
+}
+
+interface Health {
+  readonly ready: boolean;
+  readonly checks: readonly Check[];
+}
+
+/** How long a readiness result is cached, because the checks are not free. */
+const CACHE_MS = 500;
+const CHECK_TIMEOUT_MS = 2_000;
+/** A check right after `host()` waits this long for the store's first answer, so that a healthy node is ready at once. */
+const STORE_WAIT = { polls: 25, everyMs: 20 } as const;
+/** The scope in which a service registers for its self-check call. It keeps that name out of users' name lists. */
+export const SERVICE_SCOPE = "rollcall.service";
+
+/** Checks whether the node is ready to accept work. */
+export class Readiness {
+  readonly #node: ClusterNode;
+  readonly #scope: Scope;
+  readonly #clock: Clock;
+  readonly #hasLeaseServers: boolean;
+  readonly #self: Process;
+  readonly #name: string;
+  #isLeaving = false;
+  /** How long the latest flush took. A node without peers has no other measure of the distance to its bus. */
+  #busRoundTripMs = 0;
+  #cached: { readonly health: Promise<Health>; readonly atMs: number } | undefined;
+
+  private constructor(
+    node: ClusterNode,
+    scope: Scope,
+    clock: Clock,
+    isStrict: boolean,
+    name: string,
+    self: Process,
+  ) {
+    this.#name = name;
+    this.#node = node;
+    this.#scope = scope;
+    this.#clock = clock;
+    this.#hasLeaseServers = isStrict;
+    this.#self = self;
+  }
+
+  /**
+   * @param name unique to this service instance: a node may run several services, and an earlier node may have had the same name
+   * @param self the process that answers the self-check call; it exits when `end` is called
+   * @throws any error from registering that process
+   */
+  static async create(
+    node: ClusterNode,
+    clock: Clock,
+    isStrict: boolean,
+    name: string,
+    self: Process,
+  ): Promise<Readiness> {
+    try {
+      const scope = await node.scope(SERVICE_SCOPE);
+      const readiness = new Readiness(node, scope, clock, isStrict, `${node.name} ${name}`, self);
+      // Measure the bus ahead of the first check, which reports any failure.
+      await Promise.all([scope.names.register(readiness.#name, self), readiness.#flush().catch(() => {})]);
+      return readiness;
+    } catch (error) {
+      self.exit();
+      throw error;
+    }
+  }
+
+  get isLeaving(): boolean {
+    return this.#isLeaving;
+  }
+
+  /** Reports "not ready" from now on. */
+  leave(): void {
+    this.#isLeaving = true;
+    this.#cached = undefined;
+  }
+
+  end(): void {
+    this.leave();
+    this.#self.exit();
+  }
+
+  async status(): Promise<Health> {
+    const { monotonicMs } = this.#clock.now();
+    if (this.#cached === undefined || monotonicMs - this.#cached.atMs > CACHE_MS)
+      this.#cached = { health: this.#check(), atMs: monotonicMs };
+    return this.#cached.health;
+  }
+
+  async #check(): Promise<Health> {
+    if (this.#isLeaving)
+      return { ready: false, checks: [{ name: "staying", ok: false, detail: "The node is shutting down." }] };
+    const checks: Check[] = await Promise.all([
+      check("bus", "The bus accepts messages.", () => this.#checkBus()),
+      check("self", "The node answers a call to itself.", () =>
+        this.#node.call(
+          { name: this.#name, scope: this.#scope.scope },
+          "are you there?",
+          asInternal({ timeoutMs: CHECK_TIMEOUT_MS }),
+        ),
+      ),
+      this.#checkTables(),
+      this.#checkLeases(),
+    ]);
+    checks.push(...(await this.#checkStores()));
+    return { ready: checks.every(({ ok }) => ok), checks };
+  }
+
+  /** Allows more than `CHECK_TIMEOUT_MS` only for a distant bus, so that a probe learns of a stall before its own timeout. */
+  async #checkBus(): Promise<void> {
+    const flushed = this.#flush().then(() => true);
+    const limitMs = Math.max(CHECK_TIMEOUT_MS, retryDelayMs(this.#busRoundTripMs, 0));
+    await waitAtMost(this.#clock, limitMs, flushed);
+    if (!(await Promise.race([flushed, false]))) throw new TimeoutError("flushed", Math.round(limitMs));
+  }
+
+  /** May outlast its check, so that the next check knows if the path has become longer. */
+  async #flush(): Promise<void> {
+    const beganAtMs = monotonicNow(this.#clock);
+    await this.#node.flushed({ timeoutMs: MAX_RETRY_MS });
+    this.#busRoundTripMs = monotonicNow(this.#clock) - beganAtMs;
+  }
+
+  /**
+   * The tables were in sync when the node started, and stay in sync while it can reach other nodes. If its only peer is silent,
+   * that peer may be at fault. If all of several peers are silent, this node is.
+   */
+  #checkTables(): Check {
+    const others = this.#node.nodes().filter(({ id }) => id !== this.#node.id);
+    const reachable = others.filter(({ state }) => state === "up").length;
+    const detail = `${reachable} of ${others.length} other nodes are reachable.`;
+    return { name: "tables", ok: others.length <= 1 || reachable > 0, detail };
+  }
+
+  /**
+   * Fails only until the first answer of one of Rollcall's own stores. A later outage hits all nodes, and taking them all out of
+   * service would not help.
+   */
+  async #checkStores(): Promise<readonly Check[]> {
+    const result = await check("stores", "", async () => {
+      const awaitsStore = (type: string): boolean =>
+        this.#node.groups.localMembers(groupOf(type)).some((host) => hostMetaOf(host)?.isUnready === true);
+      const types = Object.keys(this.#node.stats().objects.byType);
+      for (let poll = 0; poll < STORE_WAIT.polls && types.some(awaitsStore); poll += 1)
+        await pause(this.#clock, STORE_WAIT.everyMs);
+      const type = types.find(awaitsStore);
+      if (type !== undefined) throw new Error(`The store of type ${quote(type)} has not answered yet.`);
+    });
+    return result.ok ? [] : [result];
+  }
+
+  #checkLeases(): Check {
+    if (!this.#hasLeaseServers)
+      return { name: "leases", ok: true, detail: "No lease servers are configured." };
+    const { needed, reached, servers } = this.#node.stats().leases;
+    if (servers === 0) return { name: "leases", ok: true, detail: "No strict name has been used yet." };
+    const detail = `${reached} of ${servers} lease servers are available (${needed} needed).`;
+    return { name: "leases", ok: reached >= needed, detail };
+  }
+}
+
+async function check(name: string, detail: string, run: () => Promise<unknown>): Promise<Check> {
+  try {
+    await run();
+    return { name, ok: true, detail };
+  } catch (error) {
+    return { name, ok: false, detail: messageOf(error) };
+  }
+}

@@ -1,0 +1,264 @@
+import { Counter, collectDefaultMetrics, Gauge, Registry } from "prom-client";
+import { withoutPollution } from "../../kernel/strict-object.ts";
+import { addCallMetrics } from "./call-metrics.ts";
+import type { ServiceParts } from "./context.ts";
+import type { WebSockets } from "./sessions/websocket.ts";
+
+const PREFIX = "rollcall_";
+
+type Collect = () => number | Iterable<readonly [labels: Readonly<Record<string, string>>, value: number]>;
+
+/** Creates the Prometheus registry. Metrics are read from the node's counters on each scrape, so they add no cost in between. */
+export function createMetrics(
+  parts: ServiceParts,
+  webSockets: WebSockets,
+  withProcessMetrics: boolean,
+): Registry {
+  const registry = new Registry();
+  // Optional, because default metrics cover the whole OS process, and their collectors run until it exits.
+  if (withProcessMetrics) addProcessMetrics(registry);
+  const metricFactory =
+    (Metric: typeof Gauge<string> | typeof Counter<string>, ending = ""): AddMetric =>
+    (name, help, collect, ...labelNames) => {
+      new Metric({
+        name: PREFIX + name + ending,
+        help,
+        labelNames,
+        registers: [registry],
+        collect() {
+          this.reset();
+          for (const [labels, value] of valuesOf(collect)) this.inc(withoutPollution(labels), value);
+        },
+      });
+    };
+  const gauge = metricFactory(Gauge);
+  const counter = metricFactory(Counter, "_total");
+  addTables(parts, gauge, counter);
+  addTraffic(parts, gauge, counter);
+  addLeases(parts, gauge, counter);
+  addObjects(parts, gauge, counter);
+  addCallMetrics(registry, () => parts.node.stats());
+  addService(parts, webSockets, gauge, counter);
+  return registry;
+}
+
+function addProcessMetrics(registry: Registry): void {
+  collectDefaultMetrics({ register: registry, prefix: PREFIX });
+  // Prometheus reserves the ending `_total` for counters. Each of these gauges is the sum of the one without that ending.
+  for (const what of ["handles", "requests", "resources"])
+    registry.removeSingleMetric(`${PREFIX}nodejs_active_${what}_total`);
+}
+
+type AddMetric = (name: string, help: string, collect: Collect, ...labelNames: readonly string[]) => void;
+
+function valuesOf(collect: Collect): Iterable<readonly [Readonly<Record<string, string>>, number]> {
+  const values = collect();
+  return typeof values === "number" ? [[{}, values]] : values;
+}
+
+function addTables({ node, tableFeeds }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  const scopes = [...tableFeeds.scopes];
+  gauge(
+    "nodes",
+    "Nodes, as this node sees them",
+    () => [
+      [{ state: "up" }, tableFeeds.nodes.count("up")],
+      [{ state: "suspect" }, tableFeeds.nodes.count("suspect")],
+    ],
+    "state",
+  );
+  gauge(
+    "names",
+    "Registered non-strict names in the whole cluster",
+    () => scopes.map(([scope, { namesTable }]) => [{ scope }, namesTable.size]),
+    "scope",
+  );
+  gauge(
+    "groups",
+    "Groups that have members",
+    () => scopes.map(([scope, { groupsTable }]) => [{ scope }, groupsTable.groups]),
+    "scope",
+  );
+  gauge(
+    "group_members",
+    "Memberships of all groups",
+    () => scopes.map(([scope, { groupsTable }]) => [{ scope }, groupsTable.members]),
+    "scope",
+  );
+  counter(
+    "members_purged",
+    "Memberships that ended because the process or its node ended, by reason",
+    () => countsByLabel(tableFeeds.counts, "groups left", "reason", ({ kind }) => kind !== "released"),
+    "reason",
+  );
+  counter(
+    "names_unregistered",
+    "Names that lost their holder, by reason",
+    () => countsByLabel(tableFeeds.counts, "names unregistered", "reason"),
+    "reason",
+  );
+  counter(
+    "nodes_down",
+    "Nodes that went down, by reason",
+    () => countsByLabel(tableFeeds.counts, "nodes down", "reason"),
+    "reason",
+  );
+  counter(
+    "conflicts",
+    "Name clashes that were settled, by outcome",
+    () => countsByLabel(tableFeeds.counts, "names clash", "outcome"),
+    "outcome",
+  );
+  gauge(
+    "event_loop_lag_seconds",
+    "The longest time that the event loop was blocked since the start",
+    () => node.stats().worstStallMs / 1_000,
+  );
+}
+
+function* countsByLabel(
+  counts: ReadonlyMap<string, number>,
+  what: string,
+  label: string,
+  isCounted: (of: { readonly kind: string }) => boolean = () => true,
+): Iterable<readonly [Readonly<Record<string, string>>, number]> {
+  for (const [key, count] of counts) {
+    if (!key.startsWith(`${what} `)) continue;
+    const kind = key.slice(what.length + 1);
+    if (isCounted({ kind })) yield [{ [label]: kind }, count];
+  }
+}
+
+function addTraffic({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  counter(
+    "frames",
+    "Frames sent to and received from the bus",
+    () => {
+      const { received, sent } = node.stats().frames;
+      return [
+        [{ direction: "in" }, received],
+        [{ direction: "out" }, sent],
+      ];
+    },
+    "direction",
+  );
+  counter(
+    "frame_bytes",
+    "Bytes of these frames",
+    () => {
+      const { bytesReceived, bytesSent } = node.stats().frames;
+      return [
+        [{ direction: "in" }, bytesReceived],
+        [{ direction: "out" }, bytesSent],
+      ];
+    },
+    "direction",
+  );
+  counter(
+    "frames_dropped",
+    "Frames that were dropped, by cause",
+    () => Object.entries(node.stats().frames.dropped).map(([cause, count]) => [{ cause }, count]),
+    "cause",
+  );
+  counter(
+    "messages",
+    "Messages, by outcome",
+    () => Object.entries(node.stats().messages).map(([outcome, count]) => [{ outcome }, count]),
+    "outcome",
+  );
+  gauge("outbound_bytes", "Bytes that the bus has not confirmed", () => node.stats().outbound.queuedBytes);
+  gauge("processes", "Processes of this node", () => node.stats().processes);
+  gauge("mailbox_messages", "Messages waiting in mailboxes of this node", () => node.stats().mailboxes);
+  gauge(
+    "inbound_bytes",
+    "Memory of messages that wait or are being handled",
+    () => node.stats().inboundBytes,
+  );
+  gauge(
+    "pending_bytes",
+    "Memory of calls and requests that wait for an answer",
+    () => node.stats().pendingBytes,
+  );
+  counter("bus_reconnects", "Reconnects of the bus", () => node.stats().reconnects);
+  counter("resyncs", "Watches whose reader was too slow", () => node.stats().resyncs);
+  counter("bugs", "Bugs of the library. Please report them", () => node.stats().bugs);
+}
+
+function addLeases({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  gauge(
+    "lease_servers",
+    "Lease servers, and how many of them are available or needed",
+    () => {
+      const { needed, reached, servers } = node.stats().leases;
+      return [
+        [{ which: "configured" }, servers],
+        [{ which: "reached" }, reached],
+        [{ which: "needed" }, needed],
+      ];
+    },
+    "which",
+  );
+  gauge("leases_held", "Strict names that processes of this node hold", () => node.stats().leases.held);
+  gauge("lease_waiters", "Registrations that wait for a strict name", () => node.stats().leases.waiting);
+  counter("lease_granted", "Leases granted", () => node.stats().leases.granted);
+  counter("lease_lost", "Leases lost", () => node.stats().leases.lost);
+  counter(
+    "lease_no_quorum",
+    "Registrations and lookups that failed without a majority",
+    () => node.stats().leases.noQuorum,
+  );
+}
+
+function addObjects({ node }: ServiceParts, gauge: AddMetric, counter: AddMetric): void {
+  gauge("object_types", "Object types that this node hosts", () => node.stats().objects.types);
+  gauge("object_shards", "Shards of object types that this node owns", () => node.stats().objects.shards);
+  gauge("objects", "Objects that run on this node", () => node.stats().objects.active);
+  gauge("object_bytes", "Memory that objects count against their limit", () => node.stats().objects.bytes);
+  counter("object_evictions", "Idle objects stopped to free memory", () => node.stats().objects.evictions);
+  counter("object_starts", "Objects started on this node", () => node.stats().objects.starts);
+  counter("object_ends", "Objects ended on this node", () => node.stats().objects.ends);
+  counter(
+    "object_saves",
+    "Attempts to save an object, by outcome",
+    () => {
+      const { failedSaves, saves } = node.stats().objects;
+      return [
+        [{ outcome: "saved" }, saves],
+        [{ outcome: "failed" }, failedSaves],
+      ];
+    },
+    "outcome",
+  );
+  counter(
+    "object_calls_sent_on",
+    "Calls from this node that were redirected, because the object had moved",
+    () => node.stats().objects.sentOn,
+  );
+  counter(
+    "object_starts_refused",
+    "Starts of objects that failed or were refused",
+    () => node.stats().objects.refusedStarts,
+  );
+}
+
+function addService(parts: ServiceParts, webSockets: WebSockets, gauge: AddMetric, counter: AddMetric): void {
+  const { counts, operations, sessions, tableFeeds } = parts;
+  gauge("http_sessions", "Open sessions", () => sessions.size);
+  counter("http_sessions_opened", "Sessions opened", () => sessions.opened);
+  gauge("http_session_events", "Events waiting for the clients of sessions", () => sessions.waiting);
+  gauge("http_websockets", "Open WebSockets", () => webSockets.size);
+  gauge("http_watchers", "Open streams of watchers", () => tableFeeds.watchers);
+  gauge("http_waits", "Requests waiting for the cluster", () => operations.waits);
+  counter(
+    "http_requests",
+    "Requests answered, by status",
+    () => Array.from(counts.requests, ([status, count]) => [{ status: String(status) }, count]),
+    "status",
+  );
+  counter(
+    "http_problems",
+    "Problem responses, by code",
+    () => Array.from(counts.problems, ([code, count]) => [{ code }, count]),
+    "code",
+  );
+}

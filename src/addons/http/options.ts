@@ -1,0 +1,171 @@
+import { isIP } from "node:net";
+import { z } from "zod";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { invalidOption, type OptionRules } from "../../kernel/options.ts";
+import { strictObject } from "../../kernel/strict-object.ts";
+import { isText } from "../../kernel/text.ts";
+import type { Logger } from "../../runtime/logger.ts";
+import { type AccessToken, checkToken } from "./access.ts";
+import { DEFAULT_LIMITS, type ServiceLimits } from "./limits.ts";
+import type { ListenAddress } from "./listen.ts";
+
+/** Where `/livez`, `/readyz` and `/metrics` are served without the API. Clients need no token there. */
+export interface ProbeAddress {
+  /** The address to listen on, such as `0.0.0.0` in a container. Default: the service's `host`, or else `127.0.0.1`. */
+  readonly host?: string | undefined;
+  /** The port to listen on, or 0 for any free port. Default: 4790. */
+  readonly port?: number | undefined;
+}
+
+/** Options of `startProbes`. All are optional. */
+export interface ProbeOptions extends ProbeAddress, Pick<ServiceOptions, "processMetrics" | "logger"> {}
+
+/** Options of `startService`. All are optional. */
+export interface ServiceOptions {
+  /** The address to listen on. A non-loopback address requires `tokens`. Default: `127.0.0.1`. */
+  readonly host?: string | undefined;
+  /** The port to listen on, or 0 for any free port. Default: 4780. */
+  readonly port?: number | undefined;
+  /** Bearer tokens and their permissions. Default: none; on loopback, any client may then read and write, but not evict names or use the routes for states. */
+  readonly tokens?: readonly AccessToken[] | undefined;
+  /** The scopes that clients may use, besides `default`. The service opens them on the node. */
+  readonly scopes?: readonly string[] | undefined;
+  /** Host names that clients may use for the service, besides `localhost`. If empty and `tokens` is set, any name is accepted. */
+  readonly hosts?: readonly string[] | undefined;
+  /** Origins of web pages that may use the service, such as `https://admin.example`. Default: only the service's own origin. */
+  readonly origins?: readonly string[] | undefined;
+  /**
+   * Whether `/metrics` includes process metrics: memory, CPU, handles, event loop. Enable it for only one service per program.
+   * Default: false.
+   */
+  readonly processMetrics?: boolean | undefined;
+  /** Also serves `/livez`, `/readyz` and `/metrics` on a port of their own, without tokens. Default: no such port. */
+  readonly probes?: ProbeAddress | undefined;
+  readonly limits?: { readonly [K in keyof ServiceLimits]?: number | undefined } | undefined;
+  readonly logger?: Logger | undefined;
+}
+
+export interface ServiceSettings {
+  readonly host: string;
+  readonly port: number;
+  readonly tokens: readonly AccessToken[];
+  readonly scopes: readonly string[];
+  readonly hosts: readonly string[];
+  readonly origins: readonly string[];
+  readonly processMetrics: boolean;
+  readonly probes: ListenAddress | undefined;
+  readonly limits: ServiceLimits;
+  /** True if `limits.totalInboxBytes` is the default, which applies only when memory is short. */
+  readonly hasDefaultInboxBytes: boolean;
+}
+
+const DEFAULT_HOST = "127.0.0.1";
+const DEFAULT_PORT = 4_780;
+const DEFAULT_PROBE_PORT = 4_790;
+const LOOPBACK = /^(127\.\d{1,3}\.\d{1,3}\.\d{1,3}|::1|localhost)$/;
+
+const EXPECTED_LIMIT = "a whole number from 1 to 1000000000";
+const limits = strictObject(
+  Object.fromEntries(
+    Object.entries(DEFAULT_LIMITS).map(([key, usual]) => [
+      key,
+      z.int(EXPECTED_LIMIT).min(1, EXPECTED_LIMIT).max(1e9, EXPECTED_LIMIT).default(usual),
+    ]),
+  ),
+);
+
+const EXPECTED: Readonly<Record<string, string>> = {
+  host: "an IP address or host name, such as 127.0.0.1",
+  port: "a whole number from 0 to 65535",
+  tokens: "an array of { scope, token }",
+  scopes: "an array of scope names",
+  hosts: "an array of host names without ports",
+  origins: "an array of origins, such as https://admin.example",
+  processMetrics: "true or false",
+  probes: "an object, such as { port: 4790 }",
+  limits: "an object with limits",
+};
+
+/** A URL would fail at the name lookup, whose error repeats it, login and all. */
+const host = z
+  .string()
+  .refine((text) => isIP(text.trim().replace(/%[^@/]*$/, "")) !== 0 || /^[^\s:@/=?,]+$/.test(text));
+const port = z.int().min(0).max(65_535);
+
+const schema = strictObject({
+  host: host.default(DEFAULT_HOST),
+  port: port.default(DEFAULT_PORT),
+  tokens: z.array(strictObject({ scope: z.enum(["read", "write", "admin"]), token: z.string() })).default([]),
+  scopes: z.array(z.string().refine((scope) => isText(scope))).default([]),
+  hosts: z.array(z.string().toLowerCase()).default([]),
+  origins: z
+    .array(z.string().refine((origin) => URL.canParse(origin) && new URL(origin).origin === origin))
+    .default([]),
+  processMetrics: z.boolean().default(false),
+  probes: strictObject({ host: host.optional(), port: port.default(DEFAULT_PROBE_PORT) }).optional(),
+  limits: limits.default({}),
+  logger: z.unknown().optional(),
+});
+
+const probeSchema = strictObject({
+  host: host.default(DEFAULT_HOST),
+  port: port.default(DEFAULT_PROBE_PORT),
+  processMetrics: z.boolean().default(false),
+  logger: z.unknown().optional(),
+});
+
+/**
+ * Validates the options and applies defaults.
+ *
+ * @throws InvalidArgumentError for the first invalid option
+ */
+export function parseServiceOptions(options: ServiceOptions): ServiceSettings {
+  const parsed = schema.safeParse(options);
+  if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], OPTION_RULES);
+  const { tokens: tokenInput, ...rest } = parsed.data;
+  const tokens = tokenInput.map(({ scope, token }) => ({ scope, token: checkToken(token) }));
+  if (tokens.length === 0 && !isLoopback(rest.host))
+    throw new InvalidArgumentError(
+      "host",
+      rest.host,
+      "a loopback address such as 127.0.0.1, unless you also set tokens (ROLLCALL_TOKEN)",
+    );
+  const probes = rest.probes && { host: rest.probes.host ?? rest.host, port: rest.probes.port };
+  const hasDefaultInboxBytes = rest.limits["totalInboxBytes"] === undefined;
+  return { ...rest, tokens, probes, hasDefaultInboxBytes, limits: { ...DEFAULT_LIMITS, ...rest.limits } };
+}
+
+/** @throws InvalidArgumentError for the first invalid option */
+export function parseProbeOptions(
+  options: ProbeOptions,
+): ListenAddress & { readonly processMetrics: boolean } {
+  const parsed = probeSchema.safeParse(options);
+  if (!parsed.success) throw invalidOption(options, parsed.error.issues[0], PROBE_RULES);
+  return parsed.data;
+}
+
+const PROBE_RULES: OptionRules = {
+  owner: "startProbes()",
+  known: () => ["host", "port", "processMetrics", "logger"],
+  expected: ([option = ""]) => EXPECTED[option],
+};
+
+const OPTION_RULES: OptionRules = {
+  owner: "startService()",
+  known([option]) {
+    if (option === "probes") return ["host", "port"];
+    return option === "tokens" ? undefined : Object.keys(option === "limits" ? DEFAULT_LIMITS : EXPECTED);
+  },
+  expected([option = "", key]) {
+    if (option === "probes") return EXPECTED[key ?? option];
+    return option === "limits" && key !== undefined ? EXPECTED_LIMIT : EXPECTED[option];
+  },
+  pathText: (path) =>
+    path[0] === "limits" && !Object.hasOwn(DEFAULT_LIMITS, path[1] ?? "")
+      ? "limits"
+      : path.join(".") || "options",
+};
+
+export function isLoopback(host: string): boolean {
+  return LOOPBACK.test(host);
+}

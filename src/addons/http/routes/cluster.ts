@@ -1,0 +1,234 @@
+import type { OpenAPIHono } from "@hono/zod-openapi";
+import { z } from "@hono/zod-openapi";
+import { InvariantError } from "../../../kernel/errors.ts";
+import { checkText } from "../../../kernel/text.ts";
+import type { ServiceEnv, ServiceParts } from "../context.ts";
+import { holderJson, memberJson, nodeJson, registrationJson } from "../feeds/tables.ts";
+import { nodeLoad } from "../reports.ts";
+import * as schemas from "../schemas.ts";
+import { endpoint, jsonBody } from "./endpoint.ts";
+
+const next = z
+  .string()
+  .optional()
+  .openapi({ description: "Pass it as `after` to get the next page. The last page has none" });
+const paged = <T extends z.ZodType>(item: T) => z.object({ items: z.array(item), next });
+const named = { params: z.object({ name: schemas.nameSchema }) };
+const grouped = { params: z.object({ group: schemas.nameSchema }) };
+const groupRow = z.object({ group: schemas.nameSchema, members: z.number() });
+
+const listNodes = endpoint({
+  method: "get",
+  path: "/v1/nodes",
+  tag: "cluster",
+  summary: "List the live nodes, as this node sees them",
+  request: {},
+  status: 200,
+  returns: "The nodes. `self` is this node",
+  body: z.object({ self: z.string(), cluster: z.string(), items: z.array(schemas.nodeView) }),
+});
+
+const showLoad = endpoint({
+  method: "get",
+  path: "/v1/nodes/{node}/load",
+  tag: "cluster",
+  summary: "Show the load, memory and queues of any live node, given by its name or id",
+  request: { params: z.object({ node: z.string().min(1).openapi({ example: "web-1" }) }) },
+  status: 200,
+  returns:
+    "Current sizes, and counters since the node's start. `load` is null for a node of an earlier version",
+  body: z.object({ node: z.string(), load: nodeLoad.nullable() }),
+});
+
+const stats = endpoint({
+  method: "get",
+  path: "/v1/stats",
+  tag: "cluster",
+  summary: "Show the counters of this node, as from `node.stats()`",
+  request: {},
+  status: 200,
+  returns: "See the documentation of the library",
+  body: z.looseObject({}),
+});
+
+const listNames = endpoint({
+  method: "get",
+  path: "/v1/names",
+  tag: "names",
+  summary: "List the registered non-strict names and their holders, sorted by name",
+  request: { query: schemas.pageQuery },
+  status: 200,
+  returns: "A page",
+  body: paged(schemas.registrationView),
+});
+
+const whereis = endpoint({
+  method: "get",
+  path: "/v1/names/{name}",
+  tag: "names",
+  summary: "Show the holder of a non-strict name, as this node knows it",
+  request: { ...named, query: schemas.scopeQuery },
+  status: 200,
+  returns: "The holder",
+  body: schemas.registrationView,
+});
+
+const evict = endpoint({
+  method: "delete",
+  path: "/v1/names/{name}",
+  tag: "names",
+  summary: "Free a non-strict name, regardless of its holder",
+  request: { ...named, query: schemas.scopeQuery },
+  status: 200,
+  returns: "The name is free",
+  body: z.object({ name: schemas.nameSchema }),
+});
+
+const listStrict = endpoint({
+  method: "get",
+  path: "/v1/strict-names",
+  tag: "names",
+  summary: "List the strict names that this node knows of. The list may be incomplete or outdated",
+  request: { query: schemas.pageQuery },
+  status: 200,
+  returns: "A page",
+  body: paged(schemas.holderView),
+});
+
+const lookup = endpoint({
+  method: "get",
+  path: "/v1/strict-names/{name}",
+  tag: "names",
+  summary: "Ask a majority of the lease servers for the holder of a strict name (linearizable)",
+  request: { ...named, query: schemas.waitQuery },
+  status: 200,
+  returns: "The holder",
+  body: schemas.holderView,
+});
+
+const listGroups = endpoint({
+  method: "get",
+  path: "/v1/groups",
+  tag: "groups",
+  summary: "List the groups and their sizes, in order",
+  request: { query: schemas.pageQuery },
+  status: 200,
+  returns: "A page",
+  body: paged(groupRow),
+});
+
+const listMembers = endpoint({
+  method: "get",
+  path: "/v1/groups/{group}/members",
+  tag: "groups",
+  summary: "List the members of a group, in the order of their pids",
+  request: { ...grouped, query: schemas.pageQuery },
+  status: 200,
+  returns: "A page. It is empty if the group has no members",
+  body: paged(schemas.memberView),
+});
+
+const publish = endpoint({
+  method: "post",
+  path: "/v1/groups/{group}/publish",
+  tag: "messages",
+  summary: "Send a message to every member of a group",
+  request: { ...grouped, query: schemas.scopeQuery, body: jsonBody(schemas.publish) },
+  status: 202,
+  returns: "The number of members that this node sent it to",
+  body: z.object({ members: z.number().openapi({ example: 3 }) }),
+});
+
+const send = endpoint({
+  method: "post",
+  path: "/v1/send",
+  tag: "messages",
+  summary: "Send a message to one process, at most once. There is no error if the process does not exist",
+  request: { body: jsonBody(schemas.send) },
+  status: 202,
+  returns: "The message was sent",
+  body: z.object({}),
+});
+
+const call = endpoint({
+  method: "post",
+  path: "/v1/call",
+  tag: "messages",
+  summary: "Call a process and wait for its answer",
+  request: { body: jsonBody(schemas.call) },
+  status: 200,
+  returns: "The answer",
+  body: z.object({ result: z.unknown() }),
+});
+
+/** Adds the routes that read cluster state or send messages. */
+export function addClusterRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+  const { node, operations } = parts;
+  app.openapi(listNodes, (c) =>
+    c.json({ self: node.id, cluster: node.cluster, items: node.nodes().map(nodeJson) }, 200),
+  );
+  app.openapi(showLoad, async (c) => c.json(await operations.loadOfNode(c.req.valid("param").node), 200));
+  app.openapi(stats, (c) => c.json(node.stats(), 200));
+  app.openapi(evict, async (c) => {
+    const { name } = c.req.valid("param");
+    await operations.evict(c.req.valid("query").scope, name);
+    return c.json({ name }, 200);
+  });
+  app.openapi(publish, (c) => {
+    const { group } = c.req.valid("param");
+    const members = operations.publish(c.req.valid("query").scope, group, c.req.valid("json"));
+    return c.json({ members }, 202);
+  });
+  app.openapi(send, (c) => {
+    operations.send(c.req.valid("json"));
+    return c.json({}, 202);
+  });
+  app.openapi(call, async (c) => {
+    const result = await operations.call(c.req.valid("json"), c.req.raw.signal);
+    return c.json({ result }, 200);
+  });
+  addLists(app, parts);
+}
+
+function addLists(app: OpenAPIHono<ServiceEnv>, { operations, tableFeeds: watching }: ServiceParts): void {
+  const tablesOf = (scope: string) => {
+    // Throws for an unknown scope, or if the node has stopped and its tables are stale.
+    operations.scope(scope).names.count();
+    const tables = watching.scope(scope);
+    if (tables === undefined) throw new InvariantError("every scope of the service is watched");
+    return tables;
+  };
+  app.openapi(listNames, (c) => {
+    const query = c.req.valid("query");
+    const { items, ...rest } = tablesOf(query.scope).namesTable.page(query);
+    return c.json({ items: items.map(([, { value }]) => registrationJson(value)), ...rest }, 200);
+  });
+  app.openapi(whereis, (c) => {
+    const { name } = c.req.valid("param");
+    return c.json(operations.whereis(c.req.valid("query").scope, name), 200);
+  });
+  app.openapi(listStrict, (c) => {
+    const query = c.req.valid("query");
+    const { items, ...rest } = tablesOf(query.scope).strictTable.page(query);
+    return c.json({ items: items.map(([key, { value }]) => holderJson(key, value)), ...rest }, 200);
+  });
+  app.openapi(lookup, async (c) => {
+    const { name } = c.req.valid("param");
+    const { scope, timeoutMs } = c.req.valid("query");
+    return c.json(await operations.lookupStrict(scope, name, timeoutMs), 200);
+  });
+  app.openapi(listGroups, (c) => {
+    const query = c.req.valid("query");
+    const { items, ...rest } = tablesOf(query.scope).groupsTable.page(query);
+    return c.json({ items: items.map(([group, { size }]) => ({ group, members: size })), ...rest }, 200);
+  });
+  app.openapi(listMembers, (c) => {
+    const { group } = c.req.valid("param");
+    const query = c.req.valid("query");
+    const { items, ...rest } = tablesOf(query.scope).groupsTable.pageOfMembers(
+      checkText(group, "group"),
+      query,
+    );
+    return c.json({ items: items.map(([, { value }]) => memberJson(group, value)), ...rest }, 200);
+  });
+}

@@ -1,0 +1,237 @@
+import { type OpenAPIHono, z } from "@hono/zod-openapi";
+import { withoutPollution } from "../../../kernel/strict-object.ts";
+import type { ServiceEnv, ServiceParts } from "../context.ts";
+import * as schemas from "../schemas.ts";
+import { endpoint, jsonBody } from "./endpoint.ts";
+
+const sessionParams = z.object({ session: z.string() });
+const nameParams = sessionParams.extend({ name: schemas.nameSchema });
+const groupParams = sessionParams.extend({ group: schemas.nameSchema });
+const emptyBody = z.object({});
+const scoped = { query: schemas.scopeQuery };
+
+const open = endpoint({
+  method: "post",
+  path: "/v1/sessions",
+  tag: "sessions",
+  summary: "Open a session: a process that registers, joins and receives for you",
+  description: "It ends when it is closed, or when no request has used its id for `ttlMs`.",
+  request: { body: jsonBody(schemas.openSession, false) },
+  status: 201,
+  returns: "The session; `location` is its address",
+  body: schemas.sessionView,
+});
+
+const show = endpoint({
+  method: "get",
+  path: "/v1/sessions/{session}",
+  tag: "sessions",
+  summary: "Show what a session holds. This also keeps it alive, as every request with its id does",
+  request: { params: sessionParams },
+  status: 200,
+  returns: "The session",
+  body: schemas.sessionView,
+});
+
+const close = endpoint({
+  method: "delete",
+  path: "/v1/sessions/{session}",
+  tag: "sessions",
+  summary: "Close a session. It loses everything that it holds",
+  request: { params: sessionParams },
+  status: 200,
+  returns: "The session is closed",
+  body: emptyBody,
+});
+
+const register = endpoint({
+  method: "put",
+  path: "/v1/sessions/{session}/names/{name}",
+  tag: "sessions",
+  summary: "Register a non-strict name. In a network split, each side may have a holder",
+  request: { params: nameParams, ...scoped, body: jsonBody(schemas.register, false) },
+  status: 201,
+  returns: "The session holds it",
+  body: schemas.registrationView,
+});
+
+const unregister = endpoint({
+  method: "delete",
+  path: "/v1/sessions/{session}/names/{name}",
+  tag: "sessions",
+  summary: "Release a name",
+  request: { params: nameParams, ...scoped },
+  status: 200,
+  returns: "The name is free",
+  body: emptyBody,
+});
+
+const registerStrict = endpoint({
+  method: "put",
+  path: "/v1/sessions/{session}/strict-names/{name}",
+  tag: "sessions",
+  summary: "Register a strict name. It never has two holders, and needs a majority of the lease servers",
+  description:
+    "Pass the token on to whatever the name protects. If the lease is lost, the session gets the event `leaseLost`. `remainingMs` is how long the lease lasts without renewal.",
+  request: { params: nameParams, ...scoped, body: jsonBody(schemas.registerStrict, false) },
+  status: 201,
+  returns: "The session holds it",
+  body: schemas.grant,
+});
+
+const releaseStrict = endpoint({
+  method: "delete",
+  path: "/v1/sessions/{session}/strict-names/{name}",
+  tag: "sessions",
+  summary: "Release a strict name",
+  request: { params: nameParams, ...scoped },
+  status: 200,
+  returns: "The session no longer holds the name",
+  body: emptyBody,
+});
+
+const join = endpoint({
+  method: "put",
+  path: "/v1/sessions/{session}/groups/{group}",
+  tag: "sessions",
+  summary: "Join a group. A member that joins again only changes its metadata",
+  request: { params: groupParams, ...scoped, body: jsonBody(schemas.join, false) },
+  status: 201,
+  returns: "The session is a member",
+  body: emptyBody,
+});
+
+const leave = endpoint({
+  method: "delete",
+  path: "/v1/sessions/{session}/groups/{group}",
+  tag: "sessions",
+  summary: "Leave a group",
+  request: { params: groupParams, ...scoped },
+  status: 200,
+  returns: "The session is not a member",
+  body: emptyBody,
+});
+
+const monitor = endpoint({
+  method: "post",
+  path: "/v1/sessions/{session}/monitors",
+  tag: "sessions",
+  summary: "Monitor a process or node. When it dies, the session gets one event `down`",
+  request: { params: sessionParams, body: jsonBody(schemas.monitor) },
+  status: 201,
+  returns: "The monitor; `location` is its address",
+  body: z.object({ monitor: z.string().openapi({ example: "m1" }) }),
+});
+
+const demonitor = endpoint({
+  method: "delete",
+  path: "/v1/sessions/{session}/monitors/{monitor}",
+  tag: "sessions",
+  summary: "End a monitor that has not fired yet",
+  request: { params: sessionParams.extend({ monitor: z.string() }) },
+  status: 200,
+  returns: "The monitor is ended",
+  body: emptyBody,
+});
+
+const reply = endpoint({
+  method: "post",
+  path: "/v1/sessions/{session}/replies",
+  tag: "sessions",
+  summary: "Answer a call that arrived as an event `call`",
+  request: { params: sessionParams, body: jsonBody(schemas.reply) },
+  status: 200,
+  returns: "The caller got the answer",
+  body: emptyBody,
+});
+
+export function addSessionRoutes(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+  const { operations, sessions } = parts;
+  app.openapi(open, (c) => {
+    // Parse again, because the schema's defaults are not applied to a request without a body.
+    const { ttlMs } = schemas.openSession.parse(withoutPollution(c.req.valid("json")));
+    const session = sessions.open(ttlMs);
+    return c.json(operations.sessionView(session), 201, { location: `${c.req.path}/${session.id}` });
+  });
+  app.openapi(show, (c) =>
+    c.json(operations.sessionView(touchSession(parts, c.req.valid("param").session)), 200),
+  );
+  app.openapi(close, async (c) => {
+    await sessions.get(c.req.valid("param").session).close();
+    return c.json({}, 200);
+  });
+  app.openapi(monitor, (c) => {
+    const session = touchSession(parts, c.req.valid("param").session);
+    const monitor = operations.monitor(session, c.req.valid("json").target);
+    return c.json({ monitor }, 201, { location: `${c.req.path}/${monitor}` });
+  });
+  app.openapi(demonitor, (c) => {
+    const { monitor, session } = c.req.valid("param");
+    operations.demonitor(touchSession(parts, session), monitor);
+    return c.json({}, 200);
+  });
+  app.openapi(reply, (c) => {
+    operations.reply(touchSession(parts, c.req.valid("param").session), c.req.valid("json"));
+    return c.json({}, 200);
+  });
+  addNames(app, parts);
+  addGroups(app, parts);
+}
+
+function addNames(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+  const { operations } = parts;
+  app.openapi(register, async (c) => {
+    const { name, session } = c.req.valid("param");
+    const { scope } = c.req.valid("query");
+    const options = c.req.valid("json");
+    return c.json(
+      await operations.register(touchSession(parts, session), scope, name, options, c.req.raw.signal),
+      201,
+    );
+  });
+  app.openapi(unregister, async (c) => {
+    const { name, session } = c.req.valid("param");
+    await operations.unregister(touchSession(parts, session), c.req.valid("query").scope, name);
+    return c.json({}, 200);
+  });
+  app.openapi(registerStrict, async (c) => {
+    const { name, session } = c.req.valid("param");
+    const { scope } = c.req.valid("query");
+    const options = c.req.valid("json");
+    return c.json(
+      await operations.registerStrict(touchSession(parts, session), scope, name, options, c.req.raw.signal),
+      201,
+    );
+  });
+  app.openapi(releaseStrict, async (c) => {
+    const { name, session } = c.req.valid("param");
+    await operations.releaseStrict(touchSession(parts, session), c.req.valid("query").scope, name);
+    return c.json({}, 200);
+  });
+}
+
+function addGroups(app: OpenAPIHono<ServiceEnv>, parts: ServiceParts): void {
+  const { operations } = parts;
+  app.openapi(join, (c) => {
+    const { group, session } = c.req.valid("param");
+    operations.join(
+      touchSession(parts, session),
+      c.req.valid("query").scope,
+      group,
+      c.req.valid("json").meta,
+    );
+    return c.json({}, 201);
+  });
+  app.openapi(leave, (c) => {
+    const { group, session } = c.req.valid("param");
+    operations.leave(touchSession(parts, session), c.req.valid("query").scope, group);
+    return c.json({}, 200);
+  });
+}
+
+/** Returns the session and resets its expiry timer. */
+function touchSession({ sessions }: ServiceParts, id: string) {
+  const session = sessions.get(id);
+  session.touch();
+  return session;
+}

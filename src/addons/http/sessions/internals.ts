@@ -1,0 +1,172 @@
+import type { ClusterNode } from "../../../api/cluster-node.ts";
+import { UNHOSTED_GROUP } from "../../../features/objects/caller/unhosted-types.ts";
+import { hostMetaOf, typeOfGroup } from "../../../features/objects/host-meta.ts";
+import { isCandidateStatus, singletonOfGroup } from "../../../features/singleton/singleton.ts";
+import { SHARD_SCOPE } from "../../../global/table-limits.ts";
+import type { Member } from "../../../index.ts";
+import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
+import { CHANNELS_GROUP_PREFIX, type MessageFilter } from "../../../kernel/internal.ts";
+import { quote } from "../../../kernel/quote.ts";
+import { looseFields } from "../../../kernel/unknown-fields.ts";
+import type { Scope } from "../../../node/types.ts";
+import { SERVICE_SCOPE } from "../health.ts";
+import { ServiceError } from "../problem.ts";
+
+/** The object types of channel histories. */
+const OWN_TYPE = /^rollcall\.history\./;
+const SOCKET_IO_PREFIX = "socket.io:";
+const TOPIC_GROUP = /^(?:pubsub|presence):([\w-]{1,64}):/;
+const DISCONNECT_GROUP = /^pubsub:[\w-]{1,64}:phoenix$/;
+const DEFAULT_CHANNELS_NAME = /^channels(?:-[0-9a-f]{12})?$/;
+
+/** A kind of group that Rollcall's processes join. Programs may use the same names, so only the members tell whose a group is. */
+interface GroupKind {
+  hasName(group: string): boolean;
+  /** Recognizes Rollcall's members by their metadata. Nodes of 0.2.0 and earlier have no private pids. */
+  isOwn(meta: unknown): boolean;
+  /** Recognizes incomplete metadata, for which those nodes would still ask the member for states. */
+  isTrusted?(meta: unknown): boolean;
+}
+
+const GROUP_KINDS: readonly GroupKind[] = [
+  {
+    hasName: (group) => typeOfGroup(group) !== undefined,
+    isOwn: (meta) => hostMetaOf({ meta }) !== undefined,
+    isTrusted: (meta) => looseFields<"stateVersion">(meta).stateVersion !== undefined,
+  },
+  {
+    hasName: (group) => singletonOfGroup(group) !== undefined,
+    isOwn: isCandidateStatus,
+    isTrusted: (meta) => looseFields<"hands">(meta).hands === true,
+  },
+  {
+    hasName: (group) => group.startsWith(SOCKET_IO_PREFIX),
+    isOwn: (meta) => Boolean(looseFields<"isServer">(meta).isServer),
+  },
+  { hasName: (group) => group === UNHOSTED_GROUP, isOwn: Array.isArray },
+  { hasName: (group) => group.startsWith(CHANNELS_GROUP_PREFIX), isOwn: () => false },
+];
+
+/**
+ * Keeps clients away from Rollcall's own processes. These trust their messages, because only nodes send them: an object host
+ * takes states from them, and a Socket.IO server emits. No token lifts this, since states have routes of their own.
+ */
+export class Internals {
+  readonly #node: ClusterNode;
+  readonly #services: Scope;
+
+  /** @param services the scope in which each HTTP service registers its relay */
+  constructor(node: ClusterNode, services: Scope) {
+    this.#node = node;
+    this.#services = services;
+  }
+
+  /** True if the pid is the relay of an HTTP service. */
+  isService(pid: Pid): boolean {
+    return this.#services.names.namesOf(pid).length > 0;
+  }
+
+  /** @throws ServiceError if clients may not send to this process */
+  checkPid(pid: string): void {
+    // The node explains what is wrong with an invalid pid.
+    if (!isPid(pid)) return;
+    if (this.#isOwn(pid) || this.isService(pid)) throw forbidden("process", pid);
+  }
+
+  /**
+   * Keeps the first messages of a new server from a session that has not been removed from its group yet. Servers join before they
+   * send. Socket.IO servers send to each member, and channel servers of 0.2.0 publish without a sender.
+   */
+  mayReach(session: Pid, ...[delivery, scope, group]: Parameters<MessageFilter>): boolean {
+    const { from } = delivery;
+    if (from !== undefined && isPrivatePid(from)) return false;
+    if (group !== undefined) return scope !== "default" || !this.#isChannelTopic(group);
+    if (from === undefined) return true;
+    if (this.#isOwn(from)) return false;
+    // After a split or a lost frame, the server's join may still be on its way.
+    return !(
+      isSocketIoFrame(delivery.message) &&
+      this.#node.groups.groupsOf(session).some((joined) => joined.startsWith(SOCKET_IO_PREFIX))
+    );
+  }
+
+  /** @throws ServiceError if clients may not register or call the names of this scope */
+  checkScope(scope: string): void {
+    if (scope === SHARD_SCOPE || scope === SERVICE_SCOPE) throw forbidden("scope", scope);
+  }
+
+  /** @throws ServiceError if clients may not call objects of this type */
+  checkObjectType(type: string): void {
+    if (OWN_TYPE.test(type)) throw forbidden("object type", type);
+  }
+
+  /** @throws ServiceError if clients may not join this group or publish to it */
+  checkGroup(scope: string, group: string): void {
+    this.checkScope(scope);
+    if (scope === "default" && this.#isClosed(group)) throw forbidden("group", group);
+  }
+
+  /**
+   * Returns the groups that sessions must leave now that this one has a new member. Topics and presences cannot ignore a member
+   * that came first, and neither do the Socket.IO servers of 0.2.0.
+   */
+  closedBy(group: string): readonly string[] {
+    if (group.startsWith(SOCKET_IO_PREFIX)) return this.#isClosed(group) ? [group] : [];
+    const isOfServers = group.startsWith(CHANNELS_GROUP_PREFIX) || DISCONNECT_GROUP.test(group);
+    if (!isOfServers || !this.#isClosed(group)) return [];
+    return this.#node.groups.list().filter((other) => this.#isChannelTopic(other));
+  }
+
+  /** @throws ServiceError if a session with this metadata would pass for one of Rollcall's processes, which may join later */
+  checkMeta(scope: string, group: string, meta: unknown): void {
+    const kind = scope === "default" ? kindOf(group) : undefined;
+    if (kind?.isOwn(meta) || kind?.isTrusted?.(meta)) throw forbidden("metadata for the group", group);
+  }
+
+  #isOwn(pid: Pid): boolean {
+    return (
+      isPrivatePid(pid) ||
+      this.#node.groups.groupsOf(pid).some((group) => this.#ownMembers(group).some((own) => own.pid === pid))
+    );
+  }
+
+  #isClosed(group: string): boolean {
+    return this.#ownMembers(group).length > 0 || this.#isChannelTopic(group);
+  }
+
+  #ownMembers(group: string): readonly Member[] {
+    const kind = kindOf(group);
+    if (kind === undefined) return [];
+    return this.#node.groups
+      .sharedMembers(group)
+      .filter(({ meta, pid }) => isPrivatePid(pid) || kind.isOwn(meta));
+  }
+
+  #isChannelTopic(group: string): boolean {
+    const name = TOPIC_GROUP.exec(group)?.[1];
+    if (name === undefined) return false;
+    if (this.#ownMembers(CHANNELS_GROUP_PREFIX + name).length > 0) return true;
+    // Channel servers of 0.2.0 do not join that group, but each subscribes to this topic.
+    return DEFAULT_CHANNELS_NAME.test(name) && this.#node.groups.count(`pubsub:${name}:phoenix`) > 0;
+  }
+}
+
+/** A frame of the Socket.IO adapter has eight numbers and then its text. */
+function isSocketIoFrame(message: unknown): boolean {
+  return (
+    Array.isArray(message) &&
+    message.length === 9 &&
+    message.every((field, index) => typeof field === (index < 8 ? "number" : "string"))
+  );
+}
+
+function kindOf(group: string): GroupKind | undefined {
+  return GROUP_KINDS.find((kind) => kind.hasName(group));
+}
+
+function forbidden(what: string, name: string): ServiceError {
+  return new ServiceError(
+    "FORBIDDEN",
+    `The ${what} ${quote(name)} is internal to Rollcall. Clients cannot use it.`,
+  );
+}

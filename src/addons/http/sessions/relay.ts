@@ -1,0 +1,158 @@
+import type { IncomingMessage } from "node:http";
+import { z } from "zod";
+import type { ClusterNode } from "../../../api/cluster-node.ts";
+import type { Clock } from "../../../kernel/clock.ts";
+import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../../kernel/errors.ts";
+import type { Gauges } from "../../../kernel/gauges.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { asInternal } from "../../../kernel/internal.ts";
+import type { Random } from "../../../kernel/random.ts";
+import type { HandlerContext, Process } from "../../../runtime/types.ts";
+import type { ServiceLimits } from "../limits.ts";
+import { ServiceError } from "../problem.ts";
+import { secretId } from "../secrets.ts";
+import { serverGoneError } from "./session-id.ts";
+import { Tunnel, type TunnelMessage } from "./tunnel.ts";
+
+interface RelayOptions {
+  readonly node: ClusterNode;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly limits: ServiceLimits;
+}
+
+/** Minimum time that the other end of a tunnel has to accept a message, in milliseconds. `stallMs` applies if it is longer. */
+const MIN_SEND_TIMEOUT_MS = 10_000;
+/** Maximum messages in flight per tunnel, such as data, a liveness check and the end marker. */
+const MESSAGES_PER_TUNNEL = 4;
+
+const line = z.string().max(64);
+const tunnelMessage: z.ZodType<TunnelMessage> = z.discriminatedUnion("kind", [
+  z.object({ kind: z.literal("open"), line, client: z.string().max(64) }),
+  z.object({ kind: z.literal("data"), line, bytes: z.instanceof(Uint8Array) }),
+  z.object({ kind: z.literal("end"), line }),
+  z.object({ kind: z.literal("close"), line }),
+]);
+
+/** Manages the tunnels between this service and others in the cluster, which carry requests to the server that owns a session. */
+export class Relay {
+  readonly #options: RelayOptions;
+  /** The process at which this service is reached, also by its self-check. It outlives `close`, because a reply may be in flight. */
+  readonly process: Process;
+  /** Resolves when the node begins to drain. */
+  readonly draining: Promise<void>;
+  readonly #tunnels = new Map<string, Tunnel>();
+  /** Outgoing tunnels. The value is true if the request only waits for events, so that its client can retry on another server. */
+  readonly #outgoing = new Map<Tunnel, boolean>();
+  #onTunnel: (line: Tunnel) => void = () => {};
+  #onEmpty: () => void = () => {};
+
+  constructor(options: RelayOptions) {
+    this.#options = options;
+    // There may be `connections` tunnels in each direction.
+    const maxInFlight = 2 * options.limits.connections * MESSAGES_PER_TUNNEL;
+    let onDraining = (): void => {};
+    this.draining = new Promise((resolve) => {
+      onDraining = resolve;
+    });
+    this.process = options.node.spawn(
+      (message, context) => this.#receive(message, context),
+      asInternal({
+        concurrency: Math.min(maxInFlight, 1_000_000),
+        mailbox: Math.min(maxInFlight, 10_000_000),
+        onNotice: ({ kind }) => kind === "draining" && onDraining(),
+      }),
+    );
+  }
+
+  /** Sets the handler for tunnels that other servers open. */
+  serve(onTunnel: (line: Tunnel) => void): void {
+    this.#onTunnel = onTunnel;
+  }
+
+  /**
+   * Opens a tunnel to another server.
+   *
+   * @param isWaiting true if the tunnel may be closed when this server shuts down, because its client will reconnect
+   * @throws LimitExceededError
+   */
+  open(to: Pid, client: string, isWaiting: boolean): Tunnel {
+    const { limits, random } = this.#options;
+    // The limit on sockets does not bound this, because a client may pipeline many requests on one connection.
+    if (this.#outgoing.size >= limits.connections)
+      throw new LimitExceededError(
+        "connections",
+        limits.connections,
+        "Too many requests are being forwarded to other servers",
+      );
+    const opened = this.#add(secretId(random), client, to);
+    this.#outgoing.set(opened, isWaiting);
+    opened.once("close", () => this.#outgoing.delete(opened));
+    return opened.open();
+  }
+
+  /** Closes the tunnels of waiting requests, and resolves when all tunnels have closed. */
+  async close(): Promise<void> {
+    for (const [line, isWaiting] of [...this.#outgoing])
+      if (isWaiting)
+        line.destroy(new ServiceError("DRAINING", "The node is shutting down. Use another server."));
+    if (this.#tunnels.size > 0)
+      await new Promise<void>((resolve) => {
+        this.#onEmpty = resolve;
+      });
+  }
+
+  terminate(): void {
+    for (const line of [...this.#tunnels.values()]) line.destroy();
+  }
+
+  readGauges(gauges: Gauges): void {
+    gauges.releases({ tunnels: this.#tunnels.size, outgoingTunnels: this.#outgoing.size });
+  }
+
+  #receive(received: unknown, { from }: HandlerContext): unknown {
+    if (typeof received === "string") return "here";
+    const message = tunnelMessage.parse(received);
+    if (message.kind === "open" && from !== undefined) {
+      const { connections } = this.#options.limits;
+      if (this.#tunnels.size - this.#outgoing.size >= connections) return connections;
+      this.#onTunnel(this.#add(message.line, message.client, from));
+      return undefined;
+    }
+    const known = this.#tunnels.get(message.line);
+    if (known === undefined && message.kind !== "close") throw new Error("The connection was closed.");
+    return known?.receive(message);
+  }
+
+  #add(id: string, client: string, peer: Pid): Tunnel {
+    const { clock, limits, node } = this.#options;
+    const timeoutMs = Math.max(MIN_SEND_TIMEOUT_MS, limits.stallMs);
+    const line = new Tunnel({
+      id,
+      client,
+      clock,
+      send: (message) => node.call(peer, message, asInternal({ from: this.process, timeoutMs })),
+      onClose: () => {
+        this.#tunnels.delete(id);
+        if (this.#tunnels.size === 0) this.#onEmpty();
+      },
+    });
+    this.#tunnels.set(id, line);
+    return line;
+  }
+}
+
+/** True if another server authorized this request and forwarded it here. */
+export function isForwarded({ socket }: IncomingMessage): boolean {
+  return (socket as unknown) instanceof Tunnel;
+}
+
+/** Node's error codes for a request or stream that was cut off. */
+const DISCONNECT_CODES: ReadonlySet<unknown> = new Set(["ECONNRESET", "ERR_STREAM_PREMATURE_CLOSE"]);
+
+/** Converts a forwarding failure to `NO_SUCH_SESSION` if the session's server is unreachable or went away before replying. */
+export function toForwardingError(error: unknown, home: Pid): unknown {
+  const isCutOff = error instanceof Error && "code" in error && DISCONNECT_CODES.has(error.code);
+  if (!(isCutOff || error instanceof NodeDownError || error instanceof NoSuchProcessError)) return error;
+  return serverGoneError(home);
+}

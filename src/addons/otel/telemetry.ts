@@ -1,0 +1,45 @@
+import { type MeterProvider, metrics, type TracerProvider, trace } from "@opentelemetry/api";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
+import type { Telemetry } from "../../runtime/telemetry.ts";
+import { observeMailboxes, openSeries } from "./metrics.ts";
+import { resume, startSpan } from "./spans.ts";
+
+/** The options of `openTelemetry`. */
+export interface OpenTelemetryOptions {
+  /** Default: the global one. */
+  readonly tracerProvider?: TracerProvider | undefined;
+  /** Default: the one that is global when the node starts. */
+  readonly meterProvider?: MeterProvider | undefined;
+}
+
+const OPTIONS = keysOf<OpenTelemetryOptions>({ tracerProvider: true, meterProvider: true });
+
+/** The name of the instrumentation scope. */
+const SCOPE = "rollcall";
+
+/**
+ * Returns the option `telemetry` of `startNode`, which reports spans and metrics to OpenTelemetry. Several nodes may share it.
+ * Without an SDK, nothing is recorded.
+ *
+ * @throws InvalidArgumentError
+ */
+export function openTelemetry(options?: OpenTelemetryOptions): Telemetry {
+  const { meterProvider, tracerProvider } = checkMethodOptions(options, "openTelemetry", OPTIONS) ?? {};
+  if (tracerProvider !== undefined && typeof tracerProvider?.getTracer !== "function")
+    throw new InvalidArgumentError("tracerProvider", tracerProvider, "a TracerProvider of OpenTelemetry");
+  if (meterProvider !== undefined && typeof meterProvider?.getMeter !== "function")
+    throw new InvalidArgumentError("meterProvider", meterProvider, "a MeterProvider of OpenTelemetry");
+  return {
+    attach(node) {
+      const tracer = (tracerProvider ?? trace).getTracer(SCOPE);
+      const meter = (meterProvider ?? metrics).getMeter(SCOPE);
+      return {
+        startSpan: (operation, parent) => startSpan(tracer, node, operation, parent),
+        resume,
+        series: (metric, labels) => openSeries(meter, metric, labels),
+        detach: observeMailboxes(meter, node),
+      };
+    },
+  };
+}

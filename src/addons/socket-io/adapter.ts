@@ -1,0 +1,280 @@
+import { Adapter, type BroadcastOptions, type Session as RestoredSession } from "socket.io-adapter";
+import type { ClusterNode } from "../../index.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { EVENT, Hub, type ServerOptions } from "./hub.ts";
+import type { Session } from "./journal.ts";
+import { type AdapterStats, after } from "./mesh.ts";
+import { type AdapterOptions, parseOptions } from "./options.ts";
+import type { Flags, Target } from "./router.ts";
+
+type Namespace = { readonly name: string; readonly server: object };
+type Packet = { readonly type: number; readonly data: unknown[]; readonly id?: number };
+
+/**
+ * Returns the value for the `adapter` option of a Socket.IO 4 server. Servers on nodes of the same cluster then act as one.
+ *
+ * @throws InvalidArgumentError
+ */
+export function createAdapter(
+  node: ClusterNode,
+  options?: AdapterOptions,
+): (nsp: Namespace) => RollcallAdapter {
+  const settings = parseOptions("createAdapter", node, options);
+  const hubs = new WeakMap<object, Hub>();
+  // Not an arrow function, because Socket.IO calls it with `new`.
+  return function adapterFor(nsp) {
+    const { server } = nsp as Namespace & { server: { opts: ServerOptions } };
+    const hub = hubs.get(server) ?? new Hub(node, settings, server.opts);
+    hubs.set(server, hub);
+    return new RollcallAdapter(nsp, hub);
+  };
+}
+
+/** Returns the adapter of a server's main namespace, or of a namespace. @throws InvalidArgumentError if it is another adapter */
+export function adapterOf(of: { readonly adapter: unknown; readonly sockets: unknown }): RollcallAdapter {
+  const { adapter } = (typeof of?.adapter === "function" ? of.sockets : (of ?? {})) as { adapter?: unknown };
+  if (adapter instanceof RollcallAdapter) return adapter;
+  throw new InvalidArgumentError(
+    "of",
+    "(not shown)",
+    "a Socket.IO server or namespace that uses createAdapter()",
+  );
+}
+
+/** The adapter of one namespace. Besides Socket.IO's interface, it counts sockets and rooms without asking other servers. */
+export class RollcallAdapter extends Adapter {
+  readonly #hub: Hub;
+  readonly #name: string;
+  readonly #joined: Promise<void>;
+
+  constructor(nsp: Namespace, hub: Hub) {
+    super(nsp);
+    this.#hub = hub;
+    this.#name = nsp.name;
+    this.#register();
+    // A lazy promise: a join costs a round trip only if it is awaited.
+    this.#joined = {
+      // biome-ignore lint/suspicious/noThenProperty: a native promise cannot tell whether it is awaited
+      then: (resolved, rejected) => hub.announced().then(resolved, rejected),
+      catch: (rejected) => hub.announced().catch(rejected),
+      finally: (settled) => hub.announced().finally(settled),
+      [Symbol.toStringTag]: "Promise",
+    };
+  }
+
+  /** The number of sockets in a room, or in the namespace, on all reachable servers. Unannounced rooms count only local sockets. */
+  socketCount(room?: string): number {
+    return this.#hub.socketCount(this.#name, room ?? null);
+  }
+
+  /** The number of sockets in each room, on all reachable servers. Every socket is also in a room with its own id. */
+  roomCounts(): Map<string, number> {
+    return this.#hub.roomCounts(this.#name);
+  }
+
+  /** The rooms on all reachable servers, as with the Redis adapter. */
+  async allRooms(): Promise<Set<string>> {
+    await this.#hub.announced();
+    return new Set(this.roomCounts().keys());
+  }
+
+  /** The figures of the whole server, not only of this namespace. */
+  stats(): AdapterStats & { readonly sessions: number; readonly recoveryBytes: number } {
+    const { mesh, recovery } = this.#hub;
+    return {
+      ...mesh.stats(),
+      sessions: recovery?.bySid.size ?? 0,
+      recoveryBytes: recovery?.journal.bytes ?? 0,
+    };
+  }
+
+  override async serverCount(): Promise<number> {
+    return this.#serverCount();
+  }
+
+  override close(): Promise<void> | undefined {
+    // The main namespace closes only with its server. Others also close when they are dynamic and empty.
+    if (this.#name === "/") return this.#hub.close();
+    const adapters = this.#hub.adapters.get(this.#name);
+    if (adapters?.delete(this) && adapters.size === 0) this.#hub.adapters.delete(this.#name);
+    this.#hub.changed(this.#name, null);
+    return undefined;
+  }
+
+  override addAll(id: string, rooms: Set<string>): Promise<void> {
+    // A socket can finish connecting after its dynamic namespace was closed.
+    if (!this.sids.has(id)) this.#register();
+    for (const room of rooms) this.#hub.changed(this.#name, room);
+    if (this.#hub.recovery !== undefined) this.#track(id, rooms);
+    super.addAll(id, rooms);
+    // Again, because a listener of "join-room" may have sent the announcement early.
+    if (this.listenerCount("join-room") + this.listenerCount("create-room") > 0)
+      for (const room of rooms) this.#hub.changed(this.#name, room);
+    return this.#joined;
+  }
+
+  override del(id: string, room: string): void {
+    const session = this.#sessionOf(id);
+    if (session !== undefined) this.#hub.recovery?.change(session, "leave", room);
+    super.del(id, room);
+    this.#hub.changed(this.#name, room);
+  }
+
+  override delAll(id: string): void {
+    const session = this.#sessionOf(id);
+    const rooms = this.sids.get(id);
+    if (session !== undefined) this.#hub.recovery?.abandon(session);
+    super.delAll(id);
+    for (const room of [null, ...(rooms ?? [])]) this.#hub.changed(this.#name, room);
+  }
+
+  override broadcast(packet: Packet, options: BroadcastOptions): void {
+    const hub = this.#hub;
+    try {
+      const target = this.#targetOf(options);
+      const flags = flagsOf(options);
+      const isLocal = options.flags?.local === true;
+      // With recovery, `socket.emit` with an acknowledgement comes here too. Only this server can receive the answer.
+      if (packet.id !== undefined || packet.type !== EVENT || (isLocal && hub.recovery === undefined))
+        super.broadcast({ ...packet }, options);
+      else
+        hub.deliver(target, flags, packet.data, undefined, ...hub.emit(target, flags, packet.data, isLocal));
+    } catch (error) {
+      hub.settings.onError(error);
+    }
+  }
+
+  /** Socket.IO finishes after `serverCount()` calls of `count`, and as many acknowledgements as these add up to. */
+  override broadcastWithAck(
+    packet: Packet,
+    options: BroadcastOptions,
+    count: (clients: number) => void,
+    ack: (value: unknown) => void,
+  ): void {
+    const flags = options.flags as Flags & { local?: boolean; expectSingleResponse?: boolean };
+    this.#hub.guard(() => {
+      let remote = 0;
+      let local = 0;
+      const onAck = (value: unknown): void => {
+        remote += 1;
+        ack(value);
+      };
+      const request = flags?.local
+        ? undefined
+        : this.#hub.emitWithAck(
+            this.#targetOf(options),
+            { ...flagsOf(options), timeout: flags?.timeout },
+            packet.data,
+            onAck,
+          );
+      for (let others = this.#serverCount() - 1; others > 0; others -= 1) count(0);
+      super.broadcastWithAck(packet, options, (clients) => (local = clients), ack);
+      // The last count is held back until the remote answers are known, so that the clients of a dead server are not waited for.
+      if (request === undefined) count(local);
+      request?.done
+        .then(({ waiting }) => {
+          // A single recipient that is gone times out, since success would feign its answer.
+          if (waiting.size === 0 && !(flags?.expectSingleResponse && local + remote === 0))
+            count(local + remote);
+        })
+        .catch(this.#hub.settings.onError);
+    });
+  }
+
+  override async fetchSockets(options: BroadcastOptions): Promise<unknown[]> {
+    const remote = options.flags?.local
+      ? []
+      : this.#hub.fetchSockets(this.#targetOf(options), options.flags?.timeout);
+    return (await Promise.all([super.fetchSockets(options), remote])).flat();
+  }
+
+  override addSockets(options: BroadcastOptions, rooms: string[]): void {
+    this.#command("join", options, rooms);
+  }
+
+  override delSockets(options: BroadcastOptions, rooms: string[]): void {
+    this.#command("leave", options, rooms);
+  }
+
+  override disconnectSockets(options: BroadcastOptions, close: boolean): void {
+    this.#command("disconnect", options, close);
+  }
+
+  override serverSideEmit(args: unknown[]): void {
+    this.#hub.guard(() => this.#hub.serverSideEmit(this.#name, args));
+  }
+
+  override persistSession({ data, sid }: { sid: string; data: unknown }): void {
+    const session = this.#sessionOf(sid);
+    if (session !== undefined) this.#hub.recovery?.park(session, data);
+  }
+
+  override async restoreSession(pid: string, offset: string): Promise<RestoredSession> {
+    const { recovery } = this.#hub;
+    const session = this.#hub.closed ? undefined : await recovery?.restore(this.#name, pid, offset);
+    // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
+    if (session === undefined)
+      await this.#hub.closed?.then(() => new Promise<void>((resolve) => after(0, resolve)));
+    // Socket.IO expects null, although its type does not say so.
+    if (session === undefined) return null as never;
+    return {
+      sid: session.sid,
+      pid,
+      rooms: recovery?.journal.roomsOf(session),
+      data: session.data,
+      // Socket.IO would send them before the middlewares have accepted the client.
+      missedPackets: [],
+    } as RestoredSession;
+  }
+
+  /** Keeps the session of a socket up to date. A socket has finished connecting when it joins a room while it is in `nsp.sockets`. */
+  #track(id: string, rooms: ReadonlySet<string>): void {
+    const { recovery } = this.#hub;
+    const socket = this.nsp.sockets.get(id);
+    const session = this.#sessionOf(id);
+    if (session !== undefined) for (const room of rooms) recovery?.change(session, "join", room);
+    if (socket?.pid === undefined || session?.state === "connected") return;
+    const missed = session && recovery?.resume(session);
+    for (const data of missed ?? []) socket.packet({ type: EVENT, data });
+    if (missed !== undefined) return;
+    if (socket.recovered) {
+      // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
+      socket.conn.close(true);
+      queueMicrotask(() => socket._onclose("forced close"));
+    } else recovery?.open(this.#name, id, socket.pid, [...(this.sids.get(id) ?? []), ...rooms], "connected");
+  }
+
+  /** The session of a socket that exists on this server. */
+  #sessionOf(id: string): Session | undefined {
+    const session = this.#hub.recovery?.bySid.get(id);
+    return session?.state === "connected" || session?.state === "resuming" ? session : undefined;
+  }
+
+  #command(
+    kind: "join" | "leave" | "disconnect",
+    options: BroadcastOptions,
+    argument: string[] | boolean,
+  ): void {
+    const target = this.#targetOf(options);
+    if (!options.flags?.local) this.#hub.guard(() => this.#hub.command(kind, target, argument));
+    this.#hub.apply(kind, target, argument);
+  }
+
+  #register(): void {
+    getOrCreate(this.#hub.adapters, this.#name, () => new Set()).add(this);
+    this.#hub.changed(this.#name, null);
+  }
+
+  #serverCount(): number {
+    return 1 + this.#hub.tables(this.#name).length;
+  }
+
+  #targetOf({ except = [] as never, rooms }: BroadcastOptions): Target {
+    return [this.#name, [...rooms], [...except]];
+  }
+}
+
+function flagsOf({ flags }: BroadcastOptions): Flags {
+  return { volatile: flags?.volatile, compress: flags?.compress };
+}

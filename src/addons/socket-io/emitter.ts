@@ -1,0 +1,182 @@
+import type { ClusterNode } from "../../index.ts";
+import { InvalidArgumentError, TimeoutError } from "../../kernel/errors.ts";
+import { REQUEST_MS } from "./mesh.ts";
+import { type EmitterOptions, parseOptions } from "./options.ts";
+import { type Flags, Router, type Target } from "./router.ts";
+
+const RESERVED_EVENTS = new Set([
+  "connect",
+  "connect_error",
+  "disconnect",
+  "disconnecting",
+  "newListener",
+  "removeListener",
+]);
+
+const NO_SERVERS =
+  "The emitter knows no Socket.IO server. Check that it has the same cluster, bus and key as the servers.";
+
+type Rooms = string | readonly string[];
+
+/** A socket on some server. */
+export interface SocketDetails {
+  readonly id: string;
+  readonly handshake: Record<string, unknown>;
+  readonly rooms: string[];
+  readonly data: unknown;
+}
+
+/**
+ * Returns an emitter for a process without a Socket.IO server. It is not counted as a server. Call `close()` before the process exits.
+ *
+ * @throws InvalidArgumentError
+ */
+export function createEmitter(node: ClusterNode, options?: EmitterOptions): Emitter {
+  return new Emitter(new Router(node, parseOptions("createEmitter", node, options), {}));
+}
+
+/** A selection of sockets. The methods work like those of Socket.IO's `io.to(room)`. */
+export class EmitterTarget {
+  readonly #router: Router;
+  readonly #target: Target;
+  readonly #flags: Flags;
+
+  constructor(router: Router, target: Target = ["/", [], []], flags: Flags = {}) {
+    this.#router = router;
+    this.#target = target;
+    this.#flags = flags;
+  }
+
+  of(namespace: string): EmitterTarget {
+    return new EmitterTarget(this.#router, [namespace.startsWith("/") ? namespace : `/${namespace}`, [], []]);
+  }
+
+  to(rooms: Rooms): EmitterTarget {
+    return new EmitterTarget(
+      this.#router,
+      [this.#target[0], this.#target[1].concat(rooms), this.#target[2]],
+      this.#flags,
+    );
+  }
+
+  in(rooms: Rooms): EmitterTarget {
+    return this.to(rooms);
+  }
+
+  except(rooms: Rooms): EmitterTarget {
+    return new EmitterTarget(
+      this.#router,
+      [this.#target[0], this.#target[1], this.#target[2].concat(rooms)],
+      this.#flags,
+    );
+  }
+
+  get volatile(): EmitterTarget {
+    return new EmitterTarget(this.#router, this.#target, { ...this.#flags, volatile: true });
+  }
+
+  compress(compress: boolean): EmitterTarget {
+    return new EmitterTarget(this.#router, this.#target, { ...this.#flags, compress });
+  }
+
+  /** Sets the timeout of `emitWithAck` and `fetchSockets`, in milliseconds. Default: 5,000. */
+  timeout(timeout: number): EmitterTarget {
+    return new EmitterTarget(this.#router, this.#target, { ...this.#flags, timeout });
+  }
+
+  /** @throws InvalidArgumentError for a reserved event name, or a callback */
+  emit(event: string, ...args: unknown[]): true {
+    checkEvent(event, args);
+    this.#send(() => this.#router.emit(this.#target, this.#flags, [event, ...args]));
+    return true;
+  }
+
+  /** Resolves with the clients' acknowledgements. @throws TimeoutError, with those that arrived in `responses` */
+  async emitWithAck(event: string, ...args: unknown[]): Promise<unknown[]> {
+    checkEvent(event, args);
+    const timeout = this.#flags.timeout ?? REQUEST_MS;
+    const responses = [] as unknown[];
+    const { done } = this.#router.emitWithAck(
+      this.#target,
+      { ...this.#flags, timeout },
+      [event, ...args],
+      (value) => responses.push(value),
+    );
+    if ((await done).waiting.size > 0)
+      throw Object.assign(new TimeoutError("emitWithAck", timeout), { responses });
+    return responses;
+  }
+
+  socketsJoin(rooms: Rooms): void {
+    this.#send(() => this.#router.command("join", this.#target, [rooms].flat()));
+  }
+
+  socketsLeave(rooms: Rooms): void {
+    this.#send(() => this.#router.command("leave", this.#target, [rooms].flat()));
+  }
+
+  disconnectSockets(close = false): void {
+    this.#send(() => this.#router.command("disconnect", this.#target, close));
+  }
+
+  fetchSockets(): Promise<SocketDetails[]> {
+    return this.#router.fetchSockets(this.#target, this.#flags.timeout) as Promise<SocketDetails[]>;
+  }
+
+  /** Emits on every server. A trailing function receives `(error, answers)`. */
+  serverSideEmit(event: string, ...args: unknown[]): void {
+    this.#send(() => this.#router.serverSideEmit(this.#target[0], [event, ...args]));
+  }
+
+  /** The number of sockets in a room, or in the namespace, without a request. A new emitter knows it after `flushed()`. */
+  socketCount(room?: string): number {
+    return this.#router.socketCount(this.#target[0], room ?? null);
+  }
+
+  /** The number of sockets in each room of the namespace, without a request. */
+  roomCounts(): Map<string, number> {
+    return this.#router.roomCounts(this.#target[0]);
+  }
+
+  #send(send: () => void): void {
+    if (this.#router.mesh.isClosed)
+      this.#router.settings.onError(new Error("The emitter or its node is closed, so nothing was sent."));
+    else this.#router.guard(send);
+    // At once, in case the program stops its node in this tick.
+    this.#router.mesh.flush();
+  }
+}
+
+/** All sockets of the main namespace. */
+export class Emitter extends EmitterTarget implements AsyncDisposable {
+  readonly #router: Router;
+
+  constructor(router: Router) {
+    super(router);
+    this.#router = router;
+  }
+
+  /** Resolves when all reachable servers have handled everything emitted so far. @throws TimeoutError after 5 s */
+  async flushed(): Promise<void> {
+    const { mesh } = this.#router;
+    const { waiting } = await mesh.ask(mesh.liveServers(), "ping");
+    if (mesh.servers().length === 0 && !mesh.isClosed) this.#router.settings.onError(new Error(NO_SERVERS));
+    if (waiting.size > 0) throw new TimeoutError("Sending the emits to the Socket.IO servers", REQUEST_MS);
+  }
+
+  /** Waits like `flushed()`, and leaves the application's group. Unreachable servers are reported to `onError`. @throws TimeoutError */
+  close(): Promise<void> {
+    return this.flushed().finally(() => this.#router.leave());
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}
+
+function checkEvent(event: string, args: readonly unknown[]): void {
+  if (RESERVED_EVENTS.has(event))
+    throw new InvalidArgumentError("event", event, "an event name that Socket.IO does not reserve");
+  if (typeof args.at(-1) === "function")
+    throw new InvalidArgumentError("args", args.at(-1), "data; use emitWithAck() for answers");
+}

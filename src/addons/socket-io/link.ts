@@ -1,0 +1,198 @@
+import { BoundedQueue } from "../../kernel/bounded-queue.ts";
+import { type Gauges, sumOf } from "../../kernel/gauges.ts";
+
+/** At most 96 KiB of UTF-8 per frame. Longer lines span several frames. */
+const CHUNK_CHARS = 32_768;
+/** How much may be in flight before the peer acknowledges. The peer does so after a quarter of it, or at its next tick. */
+const WINDOW_BYTES = 4 * 2 ** 20;
+/** What a frame or a queued line counts besides its text. */
+const OVERHEAD_BYTES = 64;
+/** How long without a frame until the peer is asked for its position: while data is unacknowledged, and otherwise. */
+const PROBE_MS = { busy: 250, idle: 2_000 } as const;
+/** Assumed upper bound on the difference between the rates of two clocks. */
+const CLOCK_DRIFT = 0.0005;
+
+/**
+ * The first three fields describe the sender's stream, and the next three what it has received of the peer's. `resendRound` echoes the
+ * `round` of a frame that revealed a gap, or is -1. An empty `text` asks for an acknowledgement; without `text` the frame is only one.
+ */
+export type Frame = readonly [
+  ...[epoch: number, seq: number, round: number],
+  ...[ackEpoch: number, ack: number, resendRound: number],
+  ...[clockMs: number, clockOffsetMs: number, text?: string],
+];
+
+export interface LinkOwner {
+  /** Returns false if the frame was not sent. */
+  transmit(frame: Frame): boolean;
+  onLine(line: string): void;
+  /** Either side has discarded lines. `incoming`: the peer has started a new stream. `outgoing`: it has forgotten ours. */
+  onBroken(direction: "incoming" | "outgoing"): void;
+}
+
+/** An ordered, exactly-once stream of lines in each direction, on top of ordered, at-most-once messages (go-back-N). */
+export class Link {
+  /** The size of everything that is not acknowledged. */
+  bytes = 0;
+  /** When the last frame arrived that showed no gap. */
+  caughtUpAtMs: number;
+  /** Add it to a time on the peer's clock to get a lower bound on this side's clock. The error is the fastest one-way latency. */
+  peerToLocalMs = 0;
+  readonly #owner: LinkOwner;
+  #out = newStream(0);
+  #in = { epoch: 0, next: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+  #clock: { offsetMs: number; atMs: number } | undefined;
+  #probedAtMs = 0;
+
+  constructor(owner: LinkOwner, nowMs: number) {
+    this.#owner = owner;
+    this.caughtUpAtMs = nowMs;
+  }
+
+  /** Discards what is queued. @param epoch higher than all earlier ones of this process */
+  restart(epoch: number): void {
+    this.#out = newStream(epoch);
+    this.bytes = 0;
+  }
+
+  write(line: string): void {
+    this.#out.lines.push(line);
+    this.bytes += line.length + OVERHEAD_BYTES;
+  }
+
+  get hasUnsent(): boolean {
+    return this.#out.lines.length > 0 || this.#out.rest !== "";
+  }
+
+  /** True if sent data has gone unacknowledged for that long. */
+  isStalled(nowMs: number, ms: number): boolean {
+    return this.#out.chunks.length > 0 && nowMs - this.#out.progressAtMs > ms;
+  }
+
+  flush(nowMs: number): void {
+    const out = this.#out;
+    while (out.sent < out.chunks.length || (out.inFlightBytes < WINDOW_BYTES && this.#cutChunk(nowMs))) {
+      if (!this.#transmit(nowMs, out.chunks[out.sent])) return;
+      out.sent += 1;
+    }
+  }
+
+  tick(nowMs: number): void {
+    this.flush(nowMs);
+    const isProbeDue =
+      nowMs - this.#probedAtMs >= (this.#out.chunks.length > 0 ? PROBE_MS.busy : PROBE_MS.idle);
+    if (isProbeDue) this.#probedAtMs = nowMs;
+    if (isProbeDue || this.#in.unackedBytes > 0) this.#transmit(nowMs, isProbeDue ? "" : undefined);
+  }
+
+  receive(
+    [epoch, seq, round, ackEpoch, ack, resendRound, clockMs, clockOffsetMs, text]: Frame,
+    nowMs: number,
+  ): void {
+    const earlierMs = this.#clock
+      ? this.#clock.offsetMs - (nowMs - this.#clock.atMs) * CLOCK_DRIFT
+      : -Infinity;
+    this.#clock = { offsetMs: Math.max(earlierMs, clockMs - nowMs), atMs: nowMs };
+    this.peerToLocalMs = clockOffsetMs;
+    if (epoch > this.#in.epoch) {
+      if (this.#in.epoch > 0) this.#owner.onBroken("incoming");
+      this.#in = { epoch, next: 0, partial: "", unackedBytes: 0, resendRound: -1 };
+    }
+    if (ackEpoch === this.#out.epoch) this.#acknowledged(ack, resendRound, nowMs);
+    const incoming = this.#in;
+    if (seq > incoming.next) incoming.resendRound = round;
+    else this.caughtUpAtMs = nowMs;
+    if (text && seq === incoming.next) this.#read(text);
+    if (text === "" || incoming.resendRound >= 0 || incoming.unackedBytes >= WINDOW_BYTES / 4)
+      this.#transmit(nowMs, undefined);
+  }
+
+  readGauges(gauges: Gauges): void {
+    const { chunks, inFlightBytes, lines, rest } = this.#out;
+    const sizeOf = (text: string): number => text.length + OVERHEAD_BYTES;
+    const chunkBytes = sumOf(chunks, sizeOf);
+    gauges.counts({ bufferBytes: this.bytes, inFlightBytes });
+    gauges.holds({ bufferBytes: chunkBytes + rest.length + sumOf(lines, sizeOf), inFlightBytes: chunkBytes });
+  }
+
+  #read(text: string): void {
+    const incoming = this.#in;
+    incoming.next += 1;
+    incoming.unackedBytes += text.length + OVERHEAD_BYTES;
+    let start = 0;
+    for (let end = text.indexOf("\n"); end >= 0; start = end + 1, end = text.indexOf("\n", start)) {
+      const line = incoming.partial + text.slice(start, end);
+      incoming.partial = "";
+      this.#owner.onLine(line);
+    }
+    incoming.partial += text.slice(start);
+  }
+
+  #acknowledged(ack: number, resendRound: number, nowMs: number): void {
+    const out = this.#out;
+    if (ack < out.acked) {
+      this.#owner.onBroken("outgoing");
+      return;
+    }
+    for (const chunk of out.chunks.splice(0, ack - out.acked)) {
+      out.inFlightBytes -= chunk.length + OVERHEAD_BYTES;
+      this.bytes -= chunk.length + OVERHEAD_BYTES;
+      out.progressAtMs = nowMs;
+      out.sent = Math.max(0, out.sent - 1);
+      out.acked += 1;
+    }
+    // All frames behind a lost one report the gap. Only the first report of a round rewinds.
+    if (resendRound === out.round) {
+      out.round = out.round + 1;
+      out.sent = 0;
+    }
+    this.flush(nowMs);
+  }
+
+  /** Returns false if nothing is queued. */
+  #cutChunk(nowMs: number): boolean {
+    const out = this.#out;
+    let text = out.rest;
+    while (text.length < CHUNK_CHARS && out.lines.length > 0) {
+      text += `${out.lines.shift()}\n`;
+      this.bytes -= OVERHEAD_BYTES - 1;
+    }
+    if (text === "") return false;
+    // Do not split a surrogate pair.
+    const end =
+      text.length > CHUNK_CHARS && text.charCodeAt(CHUNK_CHARS) >> 10 === 0x37
+        ? CHUNK_CHARS - 1
+        : CHUNK_CHARS;
+    const chunk = text.slice(0, end);
+    out.rest = text.slice(end);
+    if (out.chunks.push(chunk) === 1) out.progressAtMs = this.#probedAtMs = nowMs;
+    out.inFlightBytes += chunk.length + OVERHEAD_BYTES;
+    this.bytes += OVERHEAD_BYTES;
+    return true;
+  }
+
+  #transmit(nowMs: number, text: string | undefined): boolean {
+    const { acked, epoch, round, sent } = this.#out;
+    const incoming = this.#in;
+    const head = [epoch, acked + sent, round, incoming.epoch, incoming.next, incoming.resendRound] as const;
+    incoming.unackedBytes = 0;
+    incoming.resendRound = -1;
+    return this.#owner.transmit([...head, nowMs, this.#clock?.offsetMs ?? 0, text as string]);
+  }
+}
+
+/** `chunks` are unacknowledged and follow the `acked` earlier ones; `sent` of them were sent. `rest` is the uncut end of a long line. */
+function newStream(epoch: number) {
+  const lines = new BoundedQueue<string>({ name: "bufferBytes", items: Number.MAX_SAFE_INTEGER });
+  return {
+    epoch,
+    round: 0,
+    acked: 0,
+    sent: 0,
+    chunks: [] as string[],
+    inFlightBytes: 0,
+    progressAtMs: 0,
+    lines,
+    rest: "",
+  };
+}

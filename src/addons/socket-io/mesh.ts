@@ -1,0 +1,411 @@
+import type { ClusterNode, Member, Pid, Process } from "../../index.ts";
+import { BusClosedError, LimitExceededError } from "../../kernel/errors.ts";
+import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { announce, exposeGauges } from "../../kernel/gauges.ts";
+import { isPrivatePid } from "../../kernel/ids.ts";
+import { asInternal } from "../../kernel/internal.ts";
+import { decode, encode } from "./codec.ts";
+import { type Frame, Link, type LinkOwner } from "./link.ts";
+import type { Settings } from "./options.ts";
+
+const TIME_ORIGIN_MS = performance.timeOrigin;
+const TICK_MS = 100;
+const STOPPED_EARLY =
+  "The node stopped before all emits were sent. Await io.close() or emitter.close() first.";
+/** Socket.IO's default timeout for requests between servers. */
+export const REQUEST_MS = 5_000;
+const MAX_REQUESTS = 1_000_000;
+/** How many given-up peers are remembered, so that the return of one is recognized as a gap. */
+const MAX_EXPIRED = 1_000;
+
+/** `id` numbers a request, or is 0. Receivers ignore unknown kinds and extra fields, which later versions may add. */
+export type Operation = readonly [kind: string, id: number, ...fields: unknown[]];
+
+/** The metadata of a group member. An emitter has neither flag. */
+export interface Role {
+  readonly isServer?: boolean;
+  /** It has rooms that it does not announce. */
+  readonly isPartial?: boolean;
+}
+
+/** Another server or emitter. `away`: unreachable, but it may return. `gone`: it has closed. */
+export interface Peer {
+  readonly pid: Pid;
+  readonly link: Link;
+  role: Role;
+  status: "up" | "away" | "gone";
+  statusAtMs: number;
+  /** The size of the first operation of the current stream. */
+  snapshotBytes: number;
+  isHeard: boolean;
+}
+
+export interface AdapterStats {
+  /** Other servers that are reachable. */
+  readonly servers: number;
+  /** Counted against `bufferBytes`. */
+  readonly bufferedBytes: number;
+  /** How often the buffer for a server was discarded because of `bufferBytes`. */
+  readonly overflows: number;
+  readonly pendingRequests: number;
+}
+
+export interface MeshOwner {
+  /** A new stream to the peer has started. */
+  onOpen(peer: Peer): void;
+  onOperation(peer: Peer, operation: Operation, line: string): void;
+  /** Operations from some peer may have been lost for good. */
+  onLoss(): void;
+  /** The last chance to queue operations before frames are sent. */
+  beforeFlush(): void;
+  onTick(nowMs: number): void;
+  /** `node.drain()` waits for the result. */
+  onDraining(): Promise<unknown>;
+}
+
+export interface Request {
+  readonly id: number;
+  /** Peers that have neither replied nor left. After `done`, those that timed out. */
+  readonly waiting: Set<Peer>;
+  readonly replies: Map<Peer, unknown>;
+  readonly done: Promise<Request>;
+  /** A peer became unreachable before it replied. */
+  hasLostPeer: boolean;
+  /** Receives partial replies. */
+  onPart?(value: unknown): void;
+  finish(): void;
+}
+
+/** Milliseconds on a clock that never steps, and starts near the wall clock. */
+export const now = (): number => TIME_ORIGIN_MS + performance.now();
+
+/** Returns a function that cancels the timer. */
+export function after(ms: number, run: () => void): () => void {
+  const timer = setTimeout(run, Math.min(ms, 2 ** 31 - 1)).unref();
+  return () => clearTimeout(timer);
+}
+
+/** One process in the application's group, with a `Link` to every other server and emitter, and requests over these links. */
+export class Mesh {
+  isClosed = false;
+  /** Undefined if the node was stopping, in which case emits stay local. */
+  readonly process: Process | undefined;
+  readonly all = new Map<Pid, Peer>();
+  readonly #node: ClusterNode;
+  readonly #settings: Settings;
+  readonly #owner: MeshOwner;
+  readonly #group: string;
+  readonly #requests = new Map<number, Request>();
+  readonly #expired = new Map<Pid, true>();
+  #members: readonly Member<Role>[] | undefined;
+  #servers: readonly Peer[] = [];
+  #lastId = 0;
+  #overflows = 0;
+  /** An upper bound on the bytes in all links. */
+  #bytes = 0;
+  #isFlushDue = false;
+
+  constructor(node: ClusterNode, settings: Settings, role: Role, owner: MeshOwner) {
+    this.#node = node;
+    this.#settings = settings;
+    this.#owner = owner;
+    this.#group = `socket.io:${settings.key}`;
+    announce({ kind: "started", owner: this, name: this.#group });
+    exposeGauges(this, (gauges) => {
+      for (const { link } of this.all.values()) link.readGauges(gauges);
+      gauges.releases({ requests: this.#requests.size });
+    });
+    try {
+      this.process = node.spawn((frame, { from }) => from && this.#receive(from, frame as Frame), {
+        ...asInternal({ mailbox: 1_000_000 }),
+        onNotice: ({ kind }) => kind === "draining" && owner.onDraining(),
+      });
+      node.groups.join(this.#group, this.process, { meta: role });
+      this.process.signal.addEventListener("abort", () => this.#stopped());
+      void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
+      after(0, () => this.#tick());
+    } catch (error) {
+      settings.onError(error);
+      this.close();
+    }
+  }
+
+  /** The other servers, including those that are away. */
+  servers(): readonly Peer[] {
+    // The watch lags behind the table, so the table is checked on every use. The list is the same object until the group changes.
+    const members = this.#readMembers();
+    if (members === this.#members || members === undefined) return this.#servers;
+    this.#members = members;
+    const roles = new Map(
+      members.filter((member) => this.#isPeer(member)).map(({ meta, pid }) => [pid, meta ?? {}]),
+    );
+    for (const peer of this.all.values())
+      if (peer.status === "up" && !roles.has(peer.pid)) this.#setStatus(peer, "away");
+    for (const [pid, role] of roles) this.#setStatus(Object.assign(this.#peer(pid), { role }), "up");
+    this.flushSoon();
+    return this.#servers;
+  }
+
+  /** The other servers that are reachable. */
+  liveServers(): Peer[] {
+    return this.servers().filter(({ status }) => status === "up");
+  }
+
+  /** The servers and emitters that are reachable. */
+  reachable(): Peer[] {
+    this.servers();
+    return this.isClosed ? [] : [...this.all.values()].filter(({ status }) => status === "up");
+  }
+
+  send(peer: Peer, line: string): void {
+    if (peer.status === "gone" || this.isClosed) return;
+    peer.link.write(line);
+    this.#bytes += line.length + 128;
+    this.flushSoon();
+    if (this.#bytes > this.#settings.bufferBytes) this.#enforceLimit();
+  }
+
+  reply(peer: Peer, id: number, value: unknown, kind: "reply" | "part" = "reply"): void {
+    // The asker must know of all room changes that precede the reply.
+    this.#owner.beforeFlush();
+    this.send(peer, encode([kind, id, value]));
+  }
+
+  /** Starts to wait for replies. The caller sends the operation. @throws LimitExceededError */
+  open(peers: Iterable<Peer>, timeoutMs: number, id = this.nextId()): Request {
+    if (this.#requests.size >= MAX_REQUESTS)
+      throw new LimitExceededError(
+        "requests",
+        MAX_REQUESTS,
+        "Too many requests to other servers",
+        `${MAX_REQUESTS}`,
+      );
+    let finish = (): void => undefined;
+    const done = new Promise<Request>((resolve) => {
+      const cancel = after(timeoutMs, () => finish());
+      finish = () => {
+        cancel();
+        this.#requests.delete(id);
+        resolve(request);
+      };
+    });
+    const request: Request = {
+      id,
+      waiting: new Set(peers),
+      replies: new Map(),
+      done,
+      hasLostPeer: false,
+      finish,
+    };
+    this.#requests.set(id, request);
+    if (request.waiting.size === 0) finish();
+    return request;
+  }
+
+  /** Sends a request behind everything that was queued before, including room changes. */
+  async ask(
+    peers: readonly Peer[],
+    kind: string,
+    fields: readonly unknown[] = [],
+    timeoutMs = REQUEST_MS,
+  ): Promise<Request> {
+    const id = this.nextId();
+    const line = encode([kind, id, ...fields]);
+    const { done } = this.open(peers, timeoutMs, id);
+    this.#owner.beforeFlush();
+    for (const peer of peers) this.send(peer, line);
+    return done;
+  }
+
+  /** Numbers requests, emits and stream epochs. */
+  nextId(): number {
+    return ++this.#lastId;
+  }
+
+  flushSoon(): void {
+    if (!this.#isFlushDue) queueMicrotask(() => this.flush());
+    this.#isFlushDue = true;
+  }
+
+  flush(): void {
+    if (this.isClosed) return;
+    this.#owner.beforeFlush();
+    this.#isFlushDue = false;
+    const nowMs = now();
+    for (const { link, status } of this.all.values()) if (status === "up") link.flush(nowMs);
+  }
+
+  stats(): AdapterStats {
+    const servers = this.liveServers().length;
+    const bufferedBytes = this.#bufferedBytes();
+    return { servers, bufferedBytes, overflows: this.#overflows, pendingRequests: this.#requests.size };
+  }
+
+  close(): void {
+    announce({ kind: "stopping", owner: this });
+    this.isClosed = true;
+    for (const peer of this.all.values()) this.#setStatus(peer, "away");
+    this.all.clear();
+    this.#servers = [];
+    this.process?.exit();
+    announce({ kind: "stopped", owner: this });
+  }
+
+  #stopped(): void {
+    if (!this.isClosed && this.#servers.some(({ link, status }) => status === "up" && link.hasUnsent))
+      this.#settings.onError(new Error(STOPPED_EARLY));
+    this.close();
+  }
+
+  #bufferedBytes(): number {
+    return [...this.all.values()].reduce((sum, { link }) => sum + link.bytes, 0);
+  }
+
+  #readMembers(): readonly Member<Role>[] | undefined {
+    try {
+      return this.isClosed ? undefined : this.#node.groups.sharedMembers<Role>(this.#group);
+    } catch {
+      this.#stopped();
+      return undefined;
+    }
+  }
+
+  /** Any process can join the group. An emitter of 0.2.0 looks like one of those until its first frame, at its first tick. */
+  #isPeer({ meta, pid }: Member<Role>): boolean {
+    if (pid === this.process?.pid) return false;
+    return isPrivatePid(pid) || meta?.isServer === true || this.all.get(pid)?.isHeard === true;
+  }
+
+  #enforceLimit(): void {
+    const { bufferBytes, onError } = this.#settings;
+    this.#bytes = this.#bufferedBytes();
+    for (const peer of [...this.all.values()].sort((a, b) => b.link.bytes - a.link.bytes)) {
+      if (this.#bytes <= bufferBytes) return;
+      // Discarding gains nothing while the queue is mostly the snapshot, which would be queued again.
+      if (peer.link.bytes <= 2 * peer.snapshotBytes) continue;
+      this.#bytes -= peer.link.bytes;
+      this.#overflows += 1;
+      this.#restart(peer);
+      const what = `Emits for ${peer.pid} were dropped, because it is unreachable or too slow`;
+      onError(new LimitExceededError("bufferBytes", bufferBytes, what, `bufferBytes is ${bufferBytes}`));
+    }
+  }
+
+  #restart(peer: Peer): void {
+    peer.link.restart(this.nextId());
+    peer.snapshotBytes = Infinity;
+    this.#owner.onOpen(peer);
+    peer.snapshotBytes = peer.link.bytes;
+  }
+
+  #peer(pid: Pid, status: Peer["status"] = "away"): Peer {
+    const known = this.all.get(pid);
+    if (known !== undefined) return known;
+    if (this.#expired.delete(pid)) this.#owner.onLoss();
+    const owner: LinkOwner = {
+      transmit: (frame) => this.#transmit(pid, frame),
+      onLine: (line) => this.#handle(peer, line),
+      onBroken: (direction) => (direction === "incoming" ? this.#owner.onLoss() : this.#restart(peer)),
+    };
+    const peer: Peer = {
+      pid,
+      link: new Link(owner, now()),
+      role: {},
+      status,
+      statusAtMs: now(),
+      snapshotBytes: 0,
+      isHeard: false,
+    };
+    this.all.set(pid, peer);
+    if (status !== "gone") this.#restart(peer);
+    return peer;
+  }
+
+  #setStatus(peer: Peer, status: Peer["status"]): void {
+    if (peer.status !== status) {
+      peer.status = status;
+      peer.statusAtMs = now();
+    }
+    this.#servers = [...this.all.values()].filter((other) => other.role.isServer && other.status !== "gone");
+    if (status === "up") return;
+    if (status === "gone") peer.link.restart(this.nextId());
+    for (const request of this.#requests.values()) {
+      if (!request.waiting.delete(peer)) continue;
+      request.hasLostPeer = true;
+      if (request.waiting.size === 0) request.finish();
+    }
+  }
+
+  #transmit(to: Pid, frame: Frame): boolean {
+    try {
+      this.#node.send(to, frame, asInternal({ from: this.process }));
+      return true;
+    } catch (error) {
+      // The link retries at the next tick, so a full outbound queue is not an error.
+      const isFull = error instanceof LimitExceededError && error.limit === "outboundBytes";
+      if (!isFull && !(error instanceof BusClosedError)) this.#settings.onError(error);
+      return false;
+    }
+  }
+
+  #receive(from: Pid, frame: Frame): void {
+    this.servers();
+    if (this.isClosed) return;
+    // An unknown sender may have closed already. Its last frames still count.
+    const peer = this.#peer(from);
+    if (!peer.isHeard && peer.status === "away") {
+      peer.isHeard = true;
+      this.#members = undefined;
+      this.servers();
+    }
+    peer.link.receive(frame, now());
+  }
+
+  #handle(peer: Peer, line: string): void {
+    try {
+      const operation = decode<Operation>(line);
+      const [kind, id, value] = operation;
+      const request = kind === "reply" || kind === "part" ? this.#requests.get(id) : undefined;
+      if (kind === "ping") this.reply(peer, id, this.#lastId);
+      else if (kind === "part") request?.onPart?.(value);
+      else if (kind !== "reply") this.#owner.onOperation(peer, operation, line);
+      else if (request?.waiting.delete(peer)) {
+        request.replies.set(peer, value);
+        if (request.waiting.size === 0) request.finish();
+      }
+    } catch (error) {
+      this.#settings.onError(error);
+    }
+  }
+
+  async #watch(signal: AbortSignal): Promise<void> {
+    for await (const event of this.#node.groups.watch(this.#group, { signal })) {
+      this.servers();
+      if (event.kind !== "left" || this.isClosed || event.member.pid === this.process?.pid) continue;
+      const { member, reason } = event;
+      if (reason.kind !== "nodeDown" || reason.cause === "left")
+        this.#setStatus(this.#peer(member.pid, "gone"), "gone");
+    }
+  }
+
+  #tick(): void {
+    if (this.isClosed) return;
+    after(TICK_MS, () => this.#tick());
+    const nowMs = now();
+    for (const peer of this.all.values()) {
+      if (peer.status === "up") peer.link.tick(nowMs);
+      else if (
+        nowMs - peer.statusAtMs >
+        (peer.status === "gone" ? 2 * REQUEST_MS : this.#settings.peerTimeoutMs)
+      ) {
+        if (peer.status === "away") {
+          this.#owner.onLoss();
+          evictOldest(this.#expired.set(peer.pid, true), MAX_EXPIRED);
+        }
+        this.#setStatus(peer, "gone");
+        this.all.delete(peer.pid);
+      }
+    }
+    this.#owner.onTick(nowMs);
+  }
+}

@@ -1,0 +1,75 @@
+import { getHeapStatistics } from "node:v8";
+import type { ClusterNode } from "../../index.ts";
+import { InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { checkKeys } from "../../kernel/options.ts";
+import { checkText } from "../../kernel/text.ts";
+import { WarningFilter } from "../../kernel/warning-filter.ts";
+
+export interface EmitterOptions {
+  /** Separates Socket.IO applications in one cluster. Default: `default`. */
+  readonly key?: string | undefined;
+  /** Total size of the operations that other servers have not acknowledged. Default: 1/8 of the heap limit. */
+  readonly bufferBytes?: number | undefined;
+  /** How long emits are buffered for an unreachable server, in milliseconds. Default: 120,000. */
+  readonly peerTimeoutMs?: number | undefined;
+  /** Receives the errors that have no caller, such as a value that cannot be encoded. Default: `process.emitWarning`. */
+  readonly onError?: ((error: unknown) => void) | undefined;
+}
+
+export interface AdapterOptions extends EmitterOptions {
+  /** Return false for rooms that other servers should not track. Emits to these go to all servers. Use the same function everywhere. */
+  readonly announce?: ((room: string, namespace: string) => boolean) | undefined;
+  /** Total size of the events that are kept for connection state recovery. Default: 1/16 of the heap limit. */
+  readonly recoveryBytes?: number | undefined;
+}
+
+export type Settings = Required<{
+  [K in Exclude<keyof AdapterOptions, "announce">]: NonNullable<AdapterOptions[K]>;
+}> &
+  Pick<AdapterOptions, "announce">;
+
+const EMITTER_KEYS = ["key", "bufferBytes", "peerTimeoutMs", "onError"];
+const KEYS = { createEmitter: EMITTER_KEYS, createAdapter: [...EMITTER_KEYS, "announce", "recoveryBytes"] };
+
+/** @throws InvalidArgumentError */
+export function parseOptions(
+  owner: keyof typeof KEYS,
+  node: ClusterNode,
+  options: AdapterOptions = {},
+): Settings {
+  if (typeof node?.spawn !== "function")
+    throw new InvalidArgumentError("node", node, "the node that `await startNode()` returns");
+  checkKeys(options, new Set(KEYS[owner]), `${owner}()`, "options.");
+  const heapBytes = getHeapStatistics().heap_size_limit;
+  const {
+    bufferBytes = Math.floor(heapBytes / 8),
+    peerTimeoutMs = 120_000,
+    recoveryBytes = heapBytes / 16,
+  } = options;
+  for (const [name, value] of Object.entries({ bufferBytes, peerTimeoutMs, recoveryBytes }))
+    if (typeof value !== "number" || !(value > 0))
+      throw new InvalidArgumentError(`options.${name}`, value, "a number above 0");
+  const { announce, key = "default", onError = warnOnce() } = options;
+  for (const [name, value] of Object.entries({ announce, onError }))
+    if (value !== undefined && typeof value !== "function")
+      throw new InvalidArgumentError(`options.${name}`, value, "a function");
+  // A failing error handler must not throw into `emit` either.
+  const report = (error: unknown): void => void (async () => onError(error))().catch(warnOnce());
+  return {
+    key: checkText(key, "options.key", 256),
+    bufferBytes,
+    peerTimeoutMs,
+    recoveryBytes,
+    announce,
+    onError: report,
+  };
+}
+
+function warnOnce(): (error: unknown) => void {
+  const filter = new WarningFilter();
+  return (error) => {
+    const detail = error instanceof Error ? (error.stack ?? "") : "";
+    if (filter.allows(messageOf(error)))
+      process.emitWarning(messageOf(error), { code: "ROLLCALL_SOCKET_IO", detail });
+  };
+}

@@ -1,0 +1,330 @@
+import type { ClusterNode } from "../../index.ts";
+import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
+import { decode, encode } from "./codec.ts";
+import {
+  Mesh,
+  type MeshOwner,
+  now,
+  type Operation,
+  type Peer,
+  REQUEST_MS,
+  type Request,
+  type Role,
+} from "./mesh.ts";
+import type { Settings } from "./options.ts";
+
+/** How long emits are kept beyond the time up to which every server's joins are known. */
+const LATE_JOIN_MS = 3_000;
+/** The share of `bufferBytes` that those emits may take in addition. */
+const LATE_JOIN_SHARE = 1 / 8;
+/** An awaited join or a flush does not wait for a peer that has been silent this long. */
+export const STALLED_MS = 500;
+
+const CLOSED =
+  "An emit did not reach other servers, because the Socket.IO server, the emitter or their node has closed.";
+
+/** Socket.IO's types say string, but any value works. Only strings and numbers are announced. */
+export type Room = string | number;
+/** Socket counts by room; `null` stands for the namespace itself. A count of 0 keeps a room routed, and -1 removes it. */
+export type RoomCounts = readonly (readonly [
+  namespace: string,
+  rooms: readonly (readonly [Room | null, number])[],
+])[];
+
+/** The recipients of an operation. No rooms means every socket of the namespace. */
+export type Target = readonly [namespace: string, rooms: readonly Room[], except: readonly Room[]];
+export type Flags = {
+  readonly volatile?: boolean | undefined;
+  readonly compress?: boolean | undefined;
+  readonly timeout?: number | undefined;
+};
+
+interface RemoteRooms {
+  /** Undefined until the server's snapshot has arrived. Until then it gets everything. */
+  namespaces: Map<string, Map<Room | null, number>> | undefined;
+  /** Rooms that the server was told to join sockets to, and has not answered for. */
+  readonly joining: Map<Room, number>;
+}
+
+interface SentEmit {
+  readonly atMs: number;
+  readonly line: string;
+  /** Shared between emits with the same route. */
+  sentTo: readonly Peer[];
+  /** Decoded from `line` on demand, because keeping it for every emit costs much garbage collection. */
+  target: Target | undefined;
+  readonly request: Request | undefined;
+}
+
+/** Knows the rooms of all other servers, and sends each operation only to those that need it. Emitters use it as it is. */
+export class Router implements MeshOwner {
+  readonly mesh: Mesh;
+  readonly settings: Settings;
+  readonly #remote = new WeakMap<Peer, RemoteRooms>();
+  #sent: SentEmit[] = [];
+  #sentBytes = 0;
+  /** The emits of this tick, since its last command. */
+  readonly #fresh: SentEmit[] = [];
+
+  constructor(node: ClusterNode, settings: Settings, role: Role) {
+    this.settings = settings;
+    this.mesh = new Mesh(node, settings, role, this);
+    exposeGauges(this.mesh, (gauges) => {
+      gauges.counts({ sentBytes: this.#sentBytes });
+      gauges.holds({ sentBytes: sumOf(this.#sent, ({ line }) => sizeOf(line)) });
+    });
+  }
+
+  /** Returns the id of the emit, and its encoding. @throws if the data cannot be encoded */
+  emit(
+    target: Target,
+    flags: Flags,
+    data: readonly unknown[],
+    isLocal = false,
+  ): readonly [id: number, line: string] {
+    const id = this.mesh.nextId();
+    const line = encode(["emit", id, target, flags, data]);
+    if (isLocal) return [id, line];
+    const peers = this.route(target);
+    this.#send(line, flags.volatile ? peers.filter(({ status }) => status === "up") : peers);
+    return [id, line];
+  }
+
+  /** The request is done when the clients on all other servers have acknowledged, or those servers are down. */
+  emitWithAck(
+    target: Target,
+    flags: Flags,
+    data: readonly unknown[],
+    onAck: (value: unknown) => void,
+  ): Request {
+    const id = this.mesh.nextId();
+    const line = encode(["emitWithAck", id, target, flags, data]);
+    const peers = this.#routeRequest(target);
+    const request = Object.assign(this.mesh.open(peers, flags.timeout ?? 0, id), {
+      onPart: (values: unknown) => onAck((values as unknown[])[0]),
+    });
+    // A server that is away gets the event when it returns, but is not waited for.
+    this.#send(line, [...peers, ...this.route(target).filter(({ status }) => status === "away")], request);
+    return request;
+  }
+
+  /** Goes to all servers, so that it cannot miss a socket that has just joined the target. */
+  command(kind: "join" | "leave" | "disconnect", target: Target, argument: readonly Room[] | boolean): void {
+    const line = encode([kind, 0, target, argument]);
+    // So do the emits just before it. Forwarded late, they would find such a socket gone.
+    for (const sent of this.#fresh.splice(0))
+      for (const peer of this.mesh.liveServers()) this.#forward(sent, peer);
+    for (const peer of this.mesh.servers()) {
+      if (kind === "join") count(this.#roomsOf(peer).joining, argument as Room[], 1);
+      this.mesh.send(peer, line);
+    }
+  }
+
+  /** @throws Error after the timeout */
+  async fetchSockets(target: Target, timeoutMs = REQUEST_MS): Promise<unknown[]> {
+    const request = await this.mesh.ask(this.#routeRequest(target), "fetch", [target], timeoutMs);
+    if (request.waiting.size > 0) throw timeoutError(request.replies.size, request);
+    return [...request.replies.values()].flat();
+  }
+
+  /** A trailing function receives `(error, answers)`. */
+  serverSideEmit(namespace: string, args: readonly unknown[]): void {
+    const ack = args.at(-1);
+    if (typeof ack !== "function") {
+      const line = encode(["serverEmit", 0, namespace, args]);
+      for (const peer of this.mesh.servers()) this.mesh.send(peer, line);
+      return;
+    }
+    const peers = this.mesh.liveServers();
+    const answered = (request: Request): void => {
+      // A reply lists one list of values, or none if the server does not have the namespace.
+      const answers = ([...request.replies.values()] as unknown[][][]).flat().map(([answer]) => answer);
+      ack(request.waiting.size > 0 ? timeoutError(answers.length, request) : null, answers);
+    };
+    const asked = this.mesh.ask(peers, "serverEmit", [namespace, args.slice(0, -1)]);
+    asked.then(answered, (error) => ack(error, [])).catch(this.settings.onError);
+  }
+
+  /** The number of sockets in a room, or in the namespace, as last announced. */
+  socketCount(namespace: string, room: Room | null): number {
+    return this.tables(namespace).reduce((sum, rooms) => sum + (rooms.get(room) ?? 0), 0);
+  }
+
+  /** Socket counts by room, as last announced. */
+  roomCounts(namespace: string): Map<string, number> {
+    const counts = new Map<string, number>();
+    for (const rooms of this.tables(namespace))
+      for (const [room, sockets] of rooms)
+        if (room !== null && sockets > 0) count(counts, [room as string], sockets);
+    return counts;
+  }
+
+  /** The rooms of each reachable server that has the namespace. */
+  tables(namespace: string): ReadonlyMap<Room | null, number>[] {
+    const servers = this.mesh.liveServers();
+    return servers.flatMap((peer) => this.#roomsOf(peer).namespaces?.get(namespace) ?? []);
+  }
+
+  route([namespace, rooms]: Target): Peer[] {
+    return this.mesh.servers().filter((peer) => {
+      const { joining, namespaces } = this.#roomsOf(peer);
+      const known = namespaces?.get(namespace);
+      if (namespaces === undefined || (joining.size > 0 && rooms.some((room) => joining.has(room))))
+        return true;
+      if (known === undefined || rooms.length === 0) return known !== undefined;
+      // Without the same `announce` function, any room may be one that the server keeps to itself.
+      if (peer.role.isPartial && this.settings.announce === undefined) return true;
+      return rooms.some((room) => known.has(room) || !this.isAnnounced(namespace, room));
+    });
+  }
+
+  isAnnounced(namespace: string, room: unknown): boolean {
+    if (typeof room !== "string" && !Number.isFinite(room)) return false;
+    try {
+      return this.settings.announce?.(`${room}`, namespace) !== false;
+    } catch (error) {
+      this.settings.onError(error);
+      return true;
+    }
+  }
+
+  /** Leaves the group, and reports the servers that may never get what was queued for them. */
+  leave(): void {
+    for (const { link, pid, status } of this.mesh.servers())
+      if (link.isStalled(now(), STALLED_MS) || (status === "away" && link.bytes > 0))
+        this.settings.onError(
+          new Error(`Closed while ${pid} was unreachable. If it is still running, it may have missed emits.`),
+        );
+    this.mesh.close();
+  }
+
+  /** Reports what the function throws, so that it does not reach the caller of `emit`. */
+  guard(run: () => void): void {
+    try {
+      run();
+    } catch (error) {
+      this.settings.onError(error);
+    }
+  }
+
+  onOpen(peer: Peer): void {
+    this.#remote.get(peer)?.joining.clear();
+  }
+
+  onOperation(peer: Peer, [kind, , first, second]: Operation, _line: string): void {
+    const remote = this.#roomsOf(peer);
+    if (kind === "joined") count(remote.joining, first as Room[], -1);
+    if (kind !== "snapshot" && kind !== "rooms") return;
+    // The peer has discarded its queue, and perhaps answers with it.
+    if (kind === "snapshot" && remote.namespaces !== undefined) remote.joining.clear();
+    if (kind === "snapshot" || remote.namespaces === undefined) remote.namespaces = new Map();
+    for (const [namespace, changes] of second as RoomCounts) {
+      const known = remote.namespaces.get(namespace) ?? new Map<Room | null, number>();
+      for (const [room, sockets] of changes) sockets < 0 ? known.delete(room) : known.set(room, sockets);
+      if (known.size === 0) remote.namespaces.delete(namespace);
+      else remote.namespaces.set(namespace, known);
+    }
+    this.#forwardLate(peer, (first as number) + peer.link.peerToLocalMs, second as RoomCounts);
+  }
+
+  onDraining(): Promise<unknown> {
+    return this.mesh.ask(this.mesh.liveServers(), "ping");
+  }
+
+  onLoss(): void {}
+
+  beforeFlush(): void {}
+
+  onTick(nowMs: number): void {
+    const knownUntilMs = Math.min(nowMs, ...this.mesh.servers().map(({ link }) => link.caughtUpAtMs));
+    this.#trim(knownUntilMs - LATE_JOIN_MS, this.settings.bufferBytes * LATE_JOIN_SHARE);
+  }
+
+  /**
+   * 1. A socket joins a room on the peer. 2. Its client makes this server emit to the room. 3. Only then does the announcement arrive.
+   * So the emits since the join are sent now.
+   */
+  #forwardLate(peer: Peer, joinedAtMs: number, changes: RoomCounts): void {
+    const first = this.#sent.findLastIndex(({ atMs }) => atMs < joinedAtMs) + 1;
+    if (first === this.#sent.length) return;
+    const joined = new Map(
+      changes.map(([name, rooms]) => [name, new Map(rooms.filter(([, sockets]) => sockets >= 0))]),
+    );
+    for (const sent of this.#sent.slice(first)) {
+      if (sent.sentTo.includes(peer)) continue;
+      sent.target ??= decode<Operation>(sent.line)[2] as Target;
+      const { target } = sent;
+      const rooms = joined.get(target[0]);
+      if (rooms === undefined) continue;
+      const isRouted = (room: Room): boolean =>
+        rooms.has(room) || (rooms.has(null) && !this.isAnnounced(target[0], room));
+      if (target[1].length === 0 ? rooms.has(null) : target[1].some(isRouted)) this.#forward(sent, peer);
+    }
+  }
+
+  #forward(sent: SentEmit, peer: Peer): void {
+    const { line, request, sentTo } = sent;
+    if (sentTo.includes(peer)) return;
+    sent.sentTo = [...sentTo, peer];
+    if (request !== undefined && request.waiting.size > 0) request.waiting.add(peer);
+    this.mesh.send(peer, line);
+  }
+
+  #routeRequest(target: Target): Peer[] {
+    // A room that no server is known to have may have been joined a moment ago.
+    const isKnown = target[1].every((room) => this.socketCount(target[0], room) > 0);
+    return isKnown ? this.route(target).filter(({ status }) => status === "up") : this.mesh.liveServers();
+  }
+
+  #send(line: string, peers: readonly Peer[], request?: Request): void {
+    if (this.mesh.isClosed) {
+      this.settings.onError(new Error(CLOSED));
+      return;
+    }
+    for (const peer of peers) this.mesh.send(peer, line);
+    const last = this.#sent.at(-1)?.sentTo;
+    const sentTo =
+      last?.length === peers.length && peers.every((peer, index) => peer === last[index]) ? last : peers;
+    const sent = { atMs: now(), line, sentTo, request, target: undefined };
+    this.#sent.push(sent);
+    if (this.#fresh.push(sent) === 1) queueMicrotask(() => this.#fresh.splice(0));
+    this.#sentBytes += sizeOf(line);
+    const maxBytes = this.settings.bufferBytes * LATE_JOIN_SHARE;
+    if (this.#sentBytes > maxBytes) this.#trim(0, maxBytes / 2);
+  }
+
+  #trim(beforeMs: number, maxBytes: number): void {
+    let dropped = 0;
+    for (const { atMs, line } of this.#sent) {
+      if (atMs >= beforeMs && this.#sentBytes <= maxBytes) break;
+      this.#sentBytes -= sizeOf(line);
+      dropped += 1;
+    }
+    if (dropped > 0) this.#sent = this.#sent.slice(dropped);
+  }
+
+  #roomsOf(peer: Peer): RemoteRooms {
+    let remote = this.#remote.get(peer);
+    if (remote === undefined) {
+      remote = { namespaces: undefined, joining: new Map() };
+      this.#remote.set(peer, remote);
+    }
+    return remote;
+  }
+}
+
+/** An estimate of the memory of a kept emit. */
+export const sizeOf = (line: string): number => line.length + 384;
+
+export function count<K>(counts: Map<K, number>, keys: readonly K[], change: number): void {
+  for (const key of keys) {
+    const next = (counts.get(key) ?? 0) + change;
+    if (next > 0) counts.set(key, next);
+    else counts.delete(key);
+  }
+}
+
+/** Has the wording of Socket.IO's own cluster adapters. */
+function timeoutError(received: number, { waiting }: Request): Error {
+  return new Error(`timeout reached: only ${received} responses received out of ${received + waiting.size}`);
+}

@@ -1,0 +1,124 @@
+import { z } from "zod";
+import { embeddedBus } from "../bus/embedded/bus.ts";
+import { defaultBus } from "../bus/from-environment.ts";
+import { natsBus } from "../bus/nats.ts";
+import type { Bus } from "../bus/port.ts";
+import { parseAddress, splitServers } from "../clients/nats/address.ts";
+import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
+import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
+import { type EnvVariables, readVariable } from "../kernel/variables.ts";
+import { MIN_SECRET_CHARS } from "../node/options.ts";
+
+/** The options of `startNode` that environment variables set. */
+export interface EnvironmentOptions {
+  readonly cluster: string;
+  readonly bus: Bus;
+  /** The current secret, then earlier ones that are still accepted. Missing if `ROLLCALL_SECRET` is not set. */
+  readonly secret?: readonly string[];
+}
+
+/**
+ * Returns the `cluster`, `bus` and `secret` that the command line would use, from `ROLLCALL_CLUSTER` (default `default`),
+ * `NATS_URL`, `NATS_CREDS`, `ROLLCALL_BUS_PORT` and `ROLLCALL_SECRET`. Pass the result to `startNode`, or spread it into other
+ * options.
+ *
+ * @throws InvalidArgumentError whose `path` is the invalid variable. The error contains no secret or password
+ */
+export function optionsFromEnvironment(environment: EnvVariables = process.env): EnvironmentOptions {
+  const variables = readClusterVariables((name) => readVariable(environment, name));
+  const { cluster, secrets } = variables;
+  return { cluster, bus: busOf(variables, defaultBus), ...(secrets.length === 0 ? {} : { secret: secrets }) };
+}
+
+/** The validated environment variables that configure how to join a cluster. */
+export interface ClusterVariables {
+  readonly cluster: string;
+  /** The current secret, then earlier ones that are still accepted. If empty, frames are not signed. */
+  readonly secrets: readonly string[];
+  /** The NATS server addresses. If undefined, the embedded bus is used. */
+  readonly nats: readonly string[] | undefined;
+  readonly natsCredentials: string | undefined;
+  /** The port of the embedded bus. If undefined, its default port is used. */
+  readonly busPort: number | undefined;
+}
+
+export const wholeNumber = (min: number, max: number) =>
+  z
+    .string()
+    .regex(/^\d+$/)
+    .transform(Number)
+    .refine((value) => value >= min && value <= max);
+
+export const commaList = z.string().transform((text) => text.split(",").map((part) => part.trim()));
+
+const EXPECTED_VALUES = {
+  ROLLCALL_CLUSTER: `a non-empty string of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
+  ROLLCALL_SECRET: `one or more secrets of at least ${MIN_SECRET_CHARS} characters, separated by commas, with the current one first`,
+  ROLLCALL_BUS_PORT: "a TCP port from 1 to 65535",
+  NATS_URL: "servers such as nats://127.0.0.1:4222, separated by commas",
+  NATS_CREDS: "the path of a .creds file",
+};
+
+const schema = z.object({
+  ROLLCALL_CLUSTER: z
+    .string()
+    .refine((text) => isText(text))
+    .default("default"),
+  ROLLCALL_SECRET: commaList
+    .refine((secrets) => secrets.every((text) => text.length >= MIN_SECRET_CHARS && text.isWellFormed()))
+    .default([]),
+  ROLLCALL_BUS_PORT: wholeNumber(1, 65_535).optional(),
+  NATS_URL: z
+    .string()
+    .transform(splitServers)
+    .refine((parts) => parts.length > 0 && parts.every((part) => parseAddress(part) !== undefined))
+    .optional(),
+  NATS_CREDS: z.string().optional(),
+} satisfies Record<keyof typeof EXPECTED_VALUES, z.ZodType>);
+
+/** Returns the value of an environment variable, or of the command-line flag that overrides it. */
+type ReadValue = (name: string) => string | undefined;
+
+/** @throws InvalidArgumentError */
+export function readClusterVariables(read: ReadValue): ClusterVariables {
+  const parsed = parseVariables(schema, EXPECTED_VALUES, read);
+  return {
+    cluster: parsed.ROLLCALL_CLUSTER,
+    secrets: parsed.ROLLCALL_SECRET,
+    nats: parsed.NATS_URL,
+    natsCredentials: parsed.NATS_CREDS,
+    busPort: parsed.ROLLCALL_BUS_PORT,
+  };
+}
+
+/**
+ * @param expectation describes the valid values of each variable, for error messages
+ * @throws InvalidArgumentError for the first invalid variable
+ */
+export function parseVariables<T>(
+  variables: z.ZodType<T>,
+  expectation: Readonly<Record<string, string>>,
+  read: ReadValue,
+): T {
+  const result = variables.safeParse(
+    Object.fromEntries(Object.keys(expectation).map((name) => [name, read(name)])),
+  );
+  if (result.success) return result.data;
+  const name = String(result.error.issues[0]?.path[0]);
+  throw invalidSetting(name, read(name), expectation[name] ?? "");
+}
+
+/**
+ * @param fallback creates the bus if no variable selects one
+ * @throws InvalidArgumentError if `NATS_CREDS` cannot be used
+ */
+export function busOf(variables: ClusterVariables, fallback: () => Bus = embeddedBus): Bus {
+  const { busPort, nats, natsCredentials } = variables;
+  if (nats === undefined) return busPort === undefined ? fallback() : embeddedBus({ port: busPort });
+  try {
+    return natsBus({ servers: nats, credentialsFile: natsCredentials });
+  } catch (error) {
+    if (!(error instanceof InvalidArgumentError) || !error.path.endsWith("credentialsFile")) throw error;
+    throw invalidSetting("NATS_CREDS", natsCredentials, error.expected);
+  }
+}

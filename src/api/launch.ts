@@ -1,0 +1,215 @@
+import { existsSync } from "node:fs";
+import { hostname } from "node:os";
+import { isEmbeddedBus } from "../bus/embedded/bus.ts";
+import { defaultBus, isDefaultBus } from "../bus/from-environment.ts";
+import type { Bus, BusConnection, BusConnectOptions, BusStatus, PingServers } from "../bus/port.ts";
+import { ObjectMetrics } from "../features/objects/metrics.ts";
+import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { InvariantError, TimeoutError } from "../kernel/errors.ts";
+import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
+import type { MemorySource } from "../kernel/memory-gauge.ts";
+import { quote } from "../kernel/quote.ts";
+import type { Random } from "../kernel/random.ts";
+import { realClock } from "../kernel/real-clock.ts";
+import { type EnvVariables, isPadded, readVariable } from "../kernel/variables.ts";
+import { withLeases } from "../lease/embedded.ts";
+import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
+import { type NodeOptions, type NodeSettings, parseOptions } from "../node/options.ts";
+import { Shell } from "../node/shell.ts";
+import { safeLogger } from "../runtime/logger.ts";
+import { ProcessMemory } from "../runtime/process-memory.ts";
+import { SystemRandom } from "../runtime/system-random.ts";
+import { checkMaxPayload } from "../wire/payload-limit.ts";
+import type { ClusterNode } from "./cluster-node.ts";
+import { RunningNode } from "./running-node.ts";
+
+/** A node's external dependencies: real in production, simulated in tests. */
+export interface Environment {
+  readonly clock: Clock;
+  readonly random: Random;
+  /** The host name. */
+  readonly host: string;
+  readonly bus: Bus;
+  /** Default: the memory of this OS process, which a simulated node can run out of too. */
+  readonly memory?: MemorySource | undefined;
+}
+
+const SUFFIX_CHARS = 6;
+const MAX_HOST_CHARS = 100;
+
+/** Starts a node in the given environment. `startNode` calls this with the real environment. */
+export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
+  const metrics = new ObjectMetrics();
+  const shell = await launchShell(settings, environment, metrics);
+  const scope = shell.parts.scopes.get(DEFAULT_SCOPE);
+  if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
+  const node = new RunningNode(shell, scope, metrics);
+  const { signal } = settings;
+  const onAbort = (): void => void node.stop();
+  signal?.addEventListener("abort", onAbort, { once: true });
+  void node.closed.then(() => signal?.removeEventListener("abort", onAbort));
+  if (signal?.aborted === true) onAbort();
+  return node;
+}
+
+/** Starts a node and returns its internal `Shell`, without the public wrapper. */
+export async function launchShell(
+  settings: NodeSettings,
+  environment: Environment,
+  metrics = new ObjectMetrics(),
+): Promise<Shell> {
+  const { clock, memory = new ProcessMemory(), random } = environment;
+  const { signal } = settings;
+  const { startMs } = settings.limits;
+  signal?.throwIfAborted();
+  const name = settings.name ?? makeName(environment.host, random);
+  const id = makeNodeId(name, makeIncarnation(clock.now().wallMs, [random.u32(), random.u32()]));
+  const beganAtMs = monotonicNow(clock);
+  const callbacks = new DeferredBusCallbacks();
+  const connection = await connect(environment, id, callbacks, startMs, signal);
+  const payloadError = checkMaxPayload(connection.maxPayload);
+  if (payloadError !== undefined) {
+    await connection.close();
+    throw payloadError;
+  }
+  const mailboxBytes = () => metrics.mailboxBytes();
+  const shell = new Shell({ id, settings, clock, random, memory, connection, mailboxBytes });
+  const { tracer } = shell.parts.core;
+  if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
+  callbacks.attach(shell);
+  const spentMs = monotonicNow(clock) - beganAtMs;
+  await shell.start({ operation: "startNode", timeoutMs: Math.max(1, startMs - spentMs), signal });
+  return shell;
+}
+
+async function connect(
+  environment: Environment,
+  id: NodeId,
+  callbacks: DeferredBusCallbacks,
+  startMs: number,
+  signal: AbortSignal | undefined,
+): Promise<BusConnection> {
+  const controller = new AbortController();
+  const onAbort = (): void => controller.abort(signal?.reason);
+  signal?.addEventListener("abort", onAbort, { once: true });
+  const cancel = environment.clock.after(startMs, () =>
+    controller.abort(new TimeoutError("startNode()", startMs)),
+  );
+  try {
+    return await environment.bus.connect({
+      clientName: id,
+      clock: environment.clock,
+      random: environment.random.fork("bus"),
+      signal: controller.signal,
+      onMessage: callbacks.onMessage,
+      onNoResponders: callbacks.onNoResponders,
+      onStatus: callbacks.onStatus,
+      pingServers: callbacks.pingServers,
+    });
+  } finally {
+    cancel();
+    signal?.removeEventListener("abort", onAbort);
+  }
+}
+
+type Callbacks = Required<
+  Pick<BusConnectOptions, "onMessage" | "onNoResponders" | "onStatus" | "pingServers">
+>;
+
+/** Forwards bus callbacks to a target that is attached later: the connection needs its callbacks before the shell exists. */
+class DeferredBusCallbacks {
+  #target: Callbacks | undefined;
+  /** Status events from before `attach`. There are no subscriptions until then, so no other events can occur. */
+  readonly #bufferedStatuses: BusStatus[] = [];
+
+  attach(target: Callbacks): void {
+    this.#target = target;
+    for (const status of this.#bufferedStatuses) target.onStatus(status);
+  }
+
+  readonly onMessage = (subject: string, data: Uint8Array): void => this.#target?.onMessage(subject, data);
+
+  readonly onNoResponders = (subject: string): void => this.#target?.onNoResponders(subject);
+
+  readonly pingServers: PingServers = async (signal) => this.#target?.pingServers(signal);
+
+  readonly onStatus = (status: BusStatus): void => {
+    if (this.#target === undefined) this.#bufferedStatuses.push(status);
+    else this.#target.onStatus(status);
+  };
+}
+
+/** Builds a default node name from the sanitized host name and a random suffix, which separates nodes on the same host. */
+export function makeName(host: string, random: Random): string {
+  const clean =
+    host
+      .replace(/[^A-Za-z0-9._-]/g, "-")
+      .replace(/^[^A-Za-z0-9]+/, "")
+      .slice(0, MAX_HOST_CHARS) || "node";
+  return `${clean}-${random.u32().toString(36).padStart(7, "0").slice(-SUFFIX_CHARS)}`;
+}
+
+/**
+ * Starts a node and joins its cluster. When the promise resolves, the node knows the names and groups of all other nodes, and
+ * they know the node. A node that is alone first waits for `failureDetection.discoveryMs`.
+ *
+ * @throws InvalidArgumentError naming the invalid option
+ * @throws DuplicateNodeError if a live node in the cluster has the same name
+ * @throws IncompatibleVersionError if the node has no protocol version in common with its peers
+ * @throws UnauthorizedError if the bus rejects the credentials, or forbids a subject that the node needs
+ * @throws BusClosedError if the bus is unreachable, rejects a subscription, or has too small a maximum message size
+ * @throws TimeoutError after `limits.startMs`, or the signal's reason if it aborts first. No resources are left open.
+ */
+export async function startNode(options: NodeOptions): Promise<ClusterNode> {
+  const settings = parseOptions(options);
+  const bus = settings.bus ?? defaultBus();
+  const warnings = [
+    isDefaultBus(bus) ? busWarning(process.env, settings.bus !== undefined) : undefined,
+    secretWarning(process.env, settings),
+    clusterNameWarning(settings),
+  ];
+  for (const warning of warnings) if (warning !== undefined) safeLogger(settings.logger).warn({}, warning);
+  const environment = { clock: realClock, random: new SystemRandom(), host: hostname() };
+  if (!isEmbeddedBus(bus)) return launch(settings, { ...environment, bus });
+  const embedded = withLeases(bus, settings.cluster, realClock);
+  const leases = settings.leases ?? embedded.leases;
+  return launch({ ...settings, leases }, { ...environment, bus: embedded.bus });
+}
+
+function secretWarning(environment: EnvVariables, { secrets }: NodeSettings): string | undefined {
+  if (secrets.length > 0 || readVariable(environment, "ROLLCALL_SECRET") === undefined) return undefined;
+  return "ROLLCALL_SECRET is set, but startNode was given no secret. This node does not sign its messages, and cannot meet nodes that do. Use startNode(optionsFromEnvironment()), or pass secret.";
+}
+
+/** Warns of a padded cluster name. The name cannot be trimmed, because running nodes may already use it. */
+function clusterNameWarning({ cluster }: NodeSettings): string | undefined {
+  if (!isPadded(cluster)) return undefined;
+  return `The cluster name ${quote(cluster)} has blanks, a line break or quotation marks around it. This node meets only nodes with exactly this name. If that is not intended, correct ROLLCALL_CLUSTER or the option cluster.`;
+}
+
+/** Marker files that Docker and Podman create in each container. */
+const CONTAINER_FILES = ["/.dockerenv", "/run/.containerenv"];
+
+const UNREACHABLE_WARNING = "Nodes on other machines cannot find this node";
+const EMBEDDED_BUS_HINT = "If all nodes of the cluster run on this machine, pass bus: embeddedBus().";
+
+/**
+ * Returns a warning if the default embedded bus is probably used by mistake. The mistake is otherwise silent: each machine forms
+ * its own working cluster, with its own holder of each name.
+ *
+ * @param isGiven true if the node was given a bus that was meant to be configured by environment variables
+ */
+export function busWarning(
+  environment: EnvVariables,
+  isGiven: boolean,
+  hasFile: (path: string) => boolean = existsSync,
+): string | undefined {
+  if (!isGiven && readVariable(environment, "NATS_URL") !== undefined)
+    return `${UNREACHABLE_WARNING}: NATS_URL is set, but startNode was given no bus. Pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
+  const isProduction = environment["NODE_ENV"] === "production";
+  const isContainer =
+    environment["KUBERNETES_SERVICE_HOST"] !== undefined || CONTAINER_FILES.some((path) => hasFile(path));
+  if (!isProduction && !isContainer) return undefined;
+  if (isGiven) return `${UNREACHABLE_WARNING}: NATS_URL is not set. ${EMBEDDED_BUS_HINT}`;
+  return `${UNREACHABLE_WARNING}: startNode was given no bus. Set NATS_URL and pass bus: busFromEnvironment(). ${EMBEDDED_BUS_HINT}`;
+}

@@ -1,0 +1,115 @@
+import { getHeapStatistics } from "node:v8";
+import { monotonicNow } from "../kernel/clock.ts";
+import type { Reporter } from "../node/addressing.ts";
+import type { NodeCore } from "../node/core.ts";
+import type { ReplyTo } from "../runtime/reply.ts";
+import type { NodeStats } from "./stats.ts";
+
+/** A question to a node. Newer versions may add kinds and fields. */
+export type ReportRequest =
+  /** The reply is a `NodeLoad`. */
+  | { readonly kind: "load" }
+  /** The reply is the type's entry in `stats().objects.byType`, or null if it has none. */
+  | { readonly kind: "calls"; readonly type: string };
+
+/** Requests share one reading for this long, because `stats()` visits every process. */
+const REUSE_MS = 250;
+
+interface Usage {
+  readonly used: number;
+  readonly limit: number;
+}
+
+/** A node's load, memory and queues. Times and `rssBytes` and `heapBytes` are those of the whole OS process. */
+export interface NodeLoad {
+  readonly uptimeMs: number;
+  readonly cpuMs: number;
+  readonly worstStallMs: number;
+  readonly delivered: number;
+  readonly refused: number;
+  readonly bytesSent: number;
+  readonly bytesReceived: number;
+  readonly processes: number;
+  readonly objects: number;
+  readonly rssBytes: number;
+  readonly heapBytes: Usage;
+  readonly tableBytes: Usage;
+  readonly objectBytes: Usage;
+  readonly mailboxes: number;
+  readonly objectMailboxBytes: number;
+  readonly inboundBytes: Usage;
+  readonly outboundBytes: Usage;
+  readonly pendingCalls: Usage;
+  readonly pendingRequests: Usage;
+}
+
+interface Reading {
+  readonly atMs: number;
+  readonly stats: NodeStats;
+  readonly load: NodeLoad;
+}
+
+/** Answers other nodes' questions about this node, so that one HTTP service can show all of them. */
+export class NodeReporter implements Reporter {
+  readonly #core: NodeCore;
+  readonly #stats: () => NodeStats;
+  #reading: Reading | undefined;
+
+  constructor(core: NodeCore, stats: () => NodeStats) {
+    this.#core = core;
+    this.#stats = stats;
+  }
+
+  /** Returns undefined for a request that this version does not know. */
+  report(request: unknown): unknown {
+    const { kind, type } = (request ?? {}) as { readonly kind?: unknown; readonly type?: unknown };
+    if (kind === "load") return this.#read().load;
+    if (kind !== "calls" || typeof type !== "string") return undefined;
+    const { byType } = this.#read().stats.objects;
+    return Object.hasOwn(byType, type) ? byType[type] : null;
+  }
+
+  answer(request: unknown, reply: ReplyTo): void {
+    try {
+      reply.answer(this.report(request));
+    } catch (error) {
+      reply.fail({ cause: "threw", error });
+    }
+  }
+
+  #read(): Reading {
+    const atMs = monotonicNow(this.#core.clock);
+    if (this.#reading === undefined || atMs - this.#reading.atMs >= REUSE_MS) {
+      const stats = this.#stats();
+      this.#reading = { atMs, stats, load: loadOf(stats, this.#core) };
+    }
+    return this.#reading;
+  }
+}
+
+function loadOf(stats: NodeStats, { limits, memory }: NodeCore): NodeLoad {
+  const { frames, messages, objects } = stats;
+  const { heapUsed, rss } = process.memoryUsage();
+  const { system, user } = process.cpuUsage();
+  return {
+    uptimeMs: process.uptime() * 1_000,
+    cpuMs: (system + user) / 1_000,
+    worstStallMs: stats.worstStallMs,
+    delivered: messages.delivered,
+    refused: messages.mailboxFull + messages.shedCalls,
+    bytesSent: frames.bytesSent,
+    bytesReceived: frames.bytesReceived,
+    processes: stats.processes,
+    objects: objects.active,
+    rssBytes: rss,
+    heapBytes: { used: heapUsed, limit: getHeapStatistics().heap_size_limit },
+    tableBytes: { used: stats.tableBytes, limit: Math.floor(memory.tables.allowed) },
+    objectBytes: { used: objects.bytes, limit: Math.floor(memory.objects.allowed) },
+    mailboxes: stats.mailboxes,
+    objectMailboxBytes: Object.values(objects.byType).reduce((sum, type) => sum + type.mailboxBytes, 0),
+    inboundBytes: { used: stats.inboundBytes, limit: Math.floor(memory.inbound.allowed) },
+    outboundBytes: { used: stats.outbound.queuedBytes, limit: limits.outboundBytes },
+    pendingCalls: { used: stats.pendingCalls, limit: limits.pendingCalls },
+    pendingRequests: { used: stats.pendingRequests, limit: limits.pendingRequests },
+  };
+}

@@ -1,0 +1,378 @@
+import { nameOfCall } from "../features/objects/caller/object-call.ts";
+import type { ObjectMetrics } from "../features/objects/metrics.ts";
+import { isObjectAddress, ObjectMessaging } from "../features/objects/object-messaging.ts";
+import type { Objects } from "../features/objects/objects.ts";
+import { openObjects } from "../features/objects/open.ts";
+import type { States } from "../features/objects/states/types.ts";
+import type { Key } from "../features/objects/store.ts";
+import type {
+  AnyObjectType,
+  Args,
+  HostOptions,
+  ObjectCallOptions,
+  ObjectHost,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Read,
+  Remote,
+  Result,
+} from "../features/objects/types.ts";
+import { openPubSub } from "../features/pubsub/create.ts";
+import { attachFactory, PUBSUB_FACTORY } from "../features/pubsub/factories.ts";
+import { openSingleton } from "../features/singleton/singleton.ts";
+import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
+import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { MAX_TIMER_MS } from "../kernel/clock.ts";
+import { describeValue } from "../kernel/describe.ts";
+import { InvalidArgumentError } from "../kernel/errors.ts";
+import { exposeGauges, type GaugeReader } from "../kernel/gauges.ts";
+import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
+import { isInternal } from "../kernel/internal.ts";
+import { printAs } from "../kernel/print.ts";
+import { quote } from "../kernel/quote.ts";
+import { checkText } from "../kernel/text.ts";
+import type { NodeEvent, NodeView } from "../monitor/types.ts";
+import { holderOf } from "../node/addressing.ts";
+import { checkOptions, checkSpawnOptions, toPid } from "../node/arguments.ts";
+import { spawnProcess } from "../node/core.ts";
+import { MonitorHandles } from "../node/monitor-handles.ts";
+import type { NodeParts } from "../node/parts.ts";
+import { drain, type Shell } from "../node/shell.ts";
+import type { StrictNames } from "../node/strict/types.ts";
+import { startOutgoing } from "../node/tracing.ts";
+import type {
+  Address,
+  CallOptions,
+  DrainOptions,
+  GroupAddress,
+  Groups,
+  Monitor,
+  MonitorTarget,
+  MulticallResult,
+  Names,
+  NodeClosed,
+  ObjectAddress,
+  Scope,
+  ScopeOptions,
+  SendOptions,
+} from "../node/types.ts";
+import { callerCodeOf } from "../runtime/metrics.ts";
+import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
+import { spanOf } from "../runtime/span-context.ts";
+import type { Tracer } from "../runtime/tracer.ts";
+import type {
+  Handler,
+  Process,
+  SpawnOptions,
+  WaitingOptions,
+  WatchIterator,
+  WatchOptions,
+} from "../runtime/types.ts";
+import { Wait, type WaitOptions } from "../runtime/waits.ts";
+import type { ClusterNode } from "./cluster-node.ts";
+import { NodeReporter, type ReportRequest } from "./node-report.ts";
+import { type NodeStats, statsOf } from "./stats.ts";
+
+const EXPECTED_TARGET = "a pid, a process, { node }, or { name, scope? }";
+
+const partsOfNodes = new WeakMap<object, NodeParts>();
+
+/**
+ * Returns the table memory budget, for code that copies the node's tables. Undefined for a node from another copy of this
+ * package.
+ */
+export function tableBudgetOf(node: ClusterNode): ByteBudget | undefined {
+  return partsOfNodes.get(node)?.core.machine.budgets.tables;
+}
+
+/** Adds gauges to those of a node. Does nothing for a node from another copy of this package. */
+export function exposeWithNode(node: ClusterNode, read: GaugeReader): void {
+  const core = partsOfNodes.get(node)?.core;
+  if (core !== undefined) exposeGauges(core, read);
+}
+
+/** Undefined for a node without the option `telemetry`, or from another copy of this package. */
+export function tracerOf(node: ClusterNode): Tracer | undefined {
+  return partsOfNodes.get(node)?.core.tracer;
+}
+
+const REPORT_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
+
+/**
+ * Asks `target`, which may be `node` itself, for a report. Resolves with undefined if `node` is from another copy of this package.
+ *
+ * @throws NoSuchProcessError if `target` runs an earlier version; NodeDownError, TimeoutError
+ */
+export async function askNode(node: ClusterNode, target: NodeId, request: ReportRequest): Promise<unknown> {
+  const parts = partsOfNodes.get(node);
+  if (target === node.id) return parts?.inbox.reporter?.report(request);
+  return parts?.messaging.callNode(target, request, reportTimeoutMs(node));
+}
+
+/** Returns how long `node` waits for another node's report. */
+export function reportTimeoutMs(node: ClusterNode): number {
+  return partsOfNodes.get(node)?.core.roundTrips.waitMs(REPORT_TIMEOUT) ?? REPORT_TIMEOUT.minMs;
+}
+
+/** @throws InvalidArgumentError if `node` was not returned by `startNode` */
+export function partsOf(node: ClusterNode): NodeParts {
+  const parts = typeof node === "object" && node !== null ? partsOfNodes.get(node) : undefined;
+  if (parts === undefined) throw new InvalidArgumentError("node", node, "a node that startNode() returned");
+  return parts;
+}
+
+/** The public `ClusterNode` that `startNode` returns. */
+export class RunningNode implements ClusterNode {
+  static {
+    printAs(RunningNode, "ClusterNode", ({ id, name, cluster }) => ({ id, name, cluster }));
+  }
+
+  readonly id: NodeId;
+  readonly name: string;
+  readonly cluster: string;
+  readonly names: Names;
+  readonly strictNames: StrictNames;
+  readonly groups: Groups;
+  readonly #shell: Shell;
+  readonly #parts: NodeParts;
+  readonly #objects: Objects;
+  readonly #objectMessaging: ObjectMessaging;
+
+  constructor(shell: Shell, defaultScope: Scope, objectMetrics: ObjectMetrics) {
+    const { cluster, self } = shell.parts.core;
+    this.id = self;
+    this.name = nameOfNode(self);
+    this.cluster = cluster;
+    this.names = defaultScope.names;
+    this.strictNames = defaultScope.strictNames;
+    this.groups = defaultScope.groups;
+    this.#shell = shell;
+    this.#parts = shell.parts;
+    partsOfNodes.set(this, shell.parts);
+    this.#objects = openObjects(this, shell.parts, objectMetrics);
+    this.#objectMessaging = new ObjectMessaging(shell.parts, this.#objects);
+    shell.parts.inbox.reporter = new NodeReporter(shell.parts.core, () =>
+      statsOf(this.#parts, this.#objects),
+    );
+    attachFactory(this, PUBSUB_FACTORY, (options) => openPubSub(partsOf(this), options));
+  }
+
+  get closed(): Promise<NodeClosed> {
+    return this.#shell.closed;
+  }
+
+  async scope(scope: string, options?: ScopeOptions): Promise<Scope> {
+    this.#shell.checkOpen();
+    checkText(scope, "scope");
+    const resolve = checkOptions(options, "scope")?.resolve;
+    if (resolve !== undefined)
+      checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
+    const { limits } = this.#parts.core;
+    const wait = toWaitOptions("scope", options, limits.startMs, scope);
+    return this.#parts.scopes.open(scope, resolve, wait);
+  }
+
+  nodes(): readonly NodeView[] {
+    this.#shell.checkOpen();
+    return this.#parts.core.machine.nodes();
+  }
+
+  watchNodes(options?: WatchOptions): WatchIterator<NodeEvent> {
+    this.#shell.checkOpen();
+    return this.#parts.nodes.open(undefined, checkSignal(checkOptions(options, "watchNodes")?.signal));
+  }
+
+  spawn<Message, Answer>(
+    handler?: Handler<Message, Answer>,
+    options?: SpawnOptions,
+  ): Process<Message, Answer> {
+    this.#shell.checkOpen();
+    const { core } = this.#parts;
+    const process = spawnProcess(core, checkSpawnOptions(handler as Handler, options, core.limits.mailbox));
+    return process.handle as Process<Message, Answer>;
+  }
+
+  singleton<T>(name: string, start: (role: Role<T>) => Started<T>, options?: SingletonOptions): Singleton {
+    return openSingleton(this, this.#parts.core, name, start, options);
+  }
+
+  host(type: AnyObjectType, options?: HostOptions): ObjectHost {
+    this.#parts.core.checkAcceptsWork();
+    return this.#objects.host(type, options);
+  }
+
+  object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D> {
+    this.#shell.checkOpen();
+    return this.#objects.object(type, key, options);
+  }
+
+  watch<D extends AnyObjectType, R extends Read<D>>(
+    type: D,
+    key: Key,
+    read: R,
+    options?: ObjectWatchOptions<Args<Remote<D>[R]>>,
+  ): ObjectWatch<Result<Remote<D>[R]>> {
+    this.#shell.checkOpen();
+    return this.#objects.watch(type, key, read as string, options) as ObjectWatch<Result<Remote<D>[R]>>;
+  }
+
+  states(type: AnyObjectType | string): States {
+    this.#shell.checkOpen();
+    return this.#objects.states(type);
+  }
+
+  monitor(target: MonitorTarget): Monitor {
+    this.#shell.checkOpen();
+    const { monitors } = this.#parts;
+    if (typeof target === "object" && target !== null && !("pid" in target)) {
+      if ("node" in target) return monitors.monitorNode(checkNodeId(target.node, "target.node"));
+      if (isObjectAddress(target)) return this.#objectMessaging.monitor(target);
+      if ("name" in target) {
+        const { machine, self } = this.#parts.core;
+        const holder = holderOf(machine, target, "target");
+        if (holder === undefined)
+          return MonitorHandles.fired({ node: self, reason: { kind: "noSuchProcess" } });
+        return monitors.monitorPid(holder);
+      }
+      throw new InvalidArgumentError("target", target, EXPECTED_TARGET);
+    }
+    return monitors.monitorPid(toPid(target, "target"));
+  }
+
+  send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void {
+    try {
+      this.#shell.checkOpen();
+      const checked = checkOptions(options, "send");
+      if (isObjectAddress(to)) this.#objectMessaging.send(to, message, checked);
+      else this.#parts.messaging.send(to, message, checked);
+    } catch (error) {
+      this.#parts.core.sendFailures.handle(error);
+    }
+  }
+
+  async call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T> {
+    this.#shell.checkOpen();
+    const checked = checkOptions(options, "call");
+    const { failures, outgoing, tracer } = this.#parts.core;
+    const isOwn = isInternal(checked);
+    // Object calls are counted and traced further down.
+    const isObject = isObjectAddress(to);
+    const counts = isOwn || isObject ? undefined : outgoing.process;
+    const span = tracer === undefined || isObject ? undefined : startOutgoing(tracer, "call", to, checked);
+    const site = isOwn ? undefined : failures.capture();
+    counts?.began();
+    let answer: Promise<unknown> | undefined;
+    try {
+      answer = isObject
+        ? this.#objectMessaging.call(to, message, checked)
+        : this.#parts.messaging.call(to, message, checked, span?.context);
+      // The reply type is a contract between caller and callee, and is not checked.
+      return (await answer) as T;
+    } catch (error) {
+      if (!isOwn) failures.explain(error, site, nameOfCallee(to, message), span ?? spanOf(answer));
+      counts?.failed(error);
+      span?.fail(error, callerCodeOf(error));
+      throw error;
+    } finally {
+      span?.end();
+    }
+  }
+
+  async multicall<T = unknown>(
+    to: GroupAddress | readonly Address[],
+    message: unknown,
+    options?: CallOptions,
+  ): Promise<MulticallResult<T>> {
+    this.#shell.checkOpen();
+    return (await this.#parts.messaging.multicall(
+      to,
+      message,
+      checkOptions(options, "multicall"),
+    )) as MulticallResult<T>;
+  }
+
+  async settled(options?: WaitingOptions): Promise<void> {
+    this.#shell.checkOpen();
+    const { limits, requests } = this.#parts.core;
+    const wait = toWaitOptions("settled", checkOptions(options, "settled"), limits.registerMs);
+    await requests.submit(wait, (request) => ({ kind: "settle", request }));
+  }
+
+  async flushed(options?: WaitingOptions): Promise<void> {
+    this.#shell.checkOpen();
+    const wait = toWaitOptions("flushed", checkOptions(options, "flushed"), this.#parts.core.limits.callMs);
+    await waitUntilFlushed(this.#shell, wait);
+  }
+
+  stats(): NodeStats {
+    this.#shell.checkOpen();
+    return statsOf(this.#parts, this.#objects);
+  }
+
+  async drain(options?: DrainOptions): Promise<void> {
+    this.#shell.checkOpen();
+    const deadlineMs = checkOptions(options, "drain")?.deadlineMs ?? this.#parts.core.limits.drainMs;
+    if (typeof deadlineMs !== "number" || !(deadlineMs >= 0 && deadlineMs <= MAX_TIMER_MS)) {
+      throw new InvalidArgumentError(
+        "deadlineMs",
+        deadlineMs,
+        `a number of milliseconds from 0 to ${MAX_TIMER_MS}`,
+      );
+    }
+    await drain(this.#shell, deadlineMs, () => this.#objects.waitForFinalStops());
+  }
+
+  stop(): Promise<void> {
+    return this.#shell.close("stopped");
+  }
+
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.stop();
+  }
+}
+
+function nameOfCallee(to: Address | ObjectAddress, message: unknown): string {
+  if (typeof to !== "object" || to === null) return isPid(to) ? to : describeValue(to);
+  if (isObjectAddress(to))
+    return nameOfCall({
+      type: to.object,
+      key: to.key,
+      method: String((message as { call?: unknown } | null)?.call),
+    });
+  if ("pid" in to) return to.pid;
+  return quote("strictName" in to ? to.strictName : to.name);
+}
+
+/** Waits until the bus has accepted everything sent so far, across any number of reconnects. */
+class FlushedWait extends Wait<void> {
+  readonly #shell: Shell;
+  #cancelRetry: (() => void) | undefined;
+
+  constructor(shell: Shell, options: WaitOptions) {
+    super(shell.parts.core.waits, options);
+    this.#shell = shell;
+    this.#attempt();
+  }
+
+  protected override onSettled(): void {
+    this.#cancelRetry?.();
+  }
+
+  readonly #attempt = (): void => {
+    const { outbox } = this.#shell.parts.core;
+    const { epoch } = this.#shell.connection;
+    outbox.confirm().then(
+      () => this.resolve(),
+      () => {
+        if (this.settled) return;
+        // The bus may have reconnected already.
+        if (outbox.isFlowing && this.#shell.connection.epoch !== epoch) this.#attempt();
+        else this.#cancelRetry = this.#shell.onceResumed(this.#attempt);
+      },
+    );
+  };
+}
+
+async function waitUntilFlushed(shell: Shell, options: WaitOptions): Promise<void> {
+  await new FlushedWait(shell, options).promise;
+}

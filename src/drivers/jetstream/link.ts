@@ -1,0 +1,445 @@
+import type { ServerAddress } from "../../clients/nats/address.ts";
+import { TlsError } from "../../clients/nats/tls.ts";
+import type { Cancel } from "../../kernel/clock.ts";
+import { messageOf } from "../../kernel/errors.ts";
+import { fraction } from "../../kernel/random.ts";
+import { encodeEntry, type LogEntry, type LogNote } from "../../lease/codec/entry.ts";
+import { LOG_START } from "../../lease/codec/log-mark.ts";
+import { type LinkDependencies, type LinkHandlers, ReconnectBackoff } from "../../lease/link.ts";
+import type { LeaseReply, LeaseRequest, SessionId } from "../../lease/requests.ts";
+import { type ConnectionSettings, JetstreamConnection } from "./connection.ts";
+import { isFull, type JetstreamFailure, NO_ANSWER, NO_RESPONDERS, permissionWarning } from "./errors.ts";
+import { CATCH_UP_TIMEOUT_MS, LOSS_REPORTS_PER_TTL, MAX_EXPIRIES_PER_CHECK, REDIAL_MS } from "./limits.ts";
+import { LogCompactor } from "./log-compactor.ts";
+import { LogLossTracker } from "./log-loss-tracker.ts";
+import { type LogMessage, LogReader } from "./log-reader.ts";
+import { LogResetTracker } from "./log-reset-tracker.ts";
+import { LogWarnings } from "./log-warnings.ts";
+import type { JetstreamLeasesSettings } from "./options.ts";
+import { RequestOutcomes } from "./outcomes.ts";
+import { RefusalBackoff } from "./refusal-backoff.ts";
+import { LeaseReplica } from "./replica.ts";
+import { ServerFinder } from "./server-finder.ts";
+import { StaleReplyFilter } from "./stale-reply-filter.ts";
+import { lastReadableSequence, planOf, type StreamSpec } from "./stream.ts";
+
+interface LinkSettings {
+  readonly jetstream: JetstreamLeasesSettings;
+  readonly configuration: string;
+  /** A globally unique string. */
+  readonly nonce: string;
+  readonly silentMs: number;
+}
+
+/** The state of one connection to NATS. Not a lease session. */
+interface ConnectionState {
+  readonly author: string;
+  address: ServerAddress | undefined;
+  connection: JetstreamConnection | undefined;
+  /** Cancels the timeout for opening the connection. */
+  cancelDeadline: Cancel;
+  /** The log's last sequence number at connect time. Requests are accepted once the log has been read up to there. */
+  catchUpTo: number;
+  isOpen: boolean;
+  compactor: LogCompactor | undefined;
+  /** Entries up to this number were sent before `onDisconnected` was reported, so they get no reply. */
+  abandonedUpTo: number;
+  readonly outcomes: RequestOutcomes;
+  readonly staleReplies: StaleReplyFilter;
+  readonly refusalBackoff: RefusalBackoff;
+  /** The last message read before this connection. Reading restarts there, to verify that the message still exists. */
+  lastRead: { readonly at: number; readonly writtenMs: number } | undefined;
+}
+
+/** This node's link to the lease log. It reconnects when the connection ends, and keeps its replica across connections. */
+export class JetstreamLink {
+  readonly #dependencies: LinkDependencies;
+  readonly #settings: LinkSettings;
+  readonly #plan: StreamSpec;
+  readonly #warnings: LogWarnings;
+  readonly #servers: ServerFinder;
+  #hasFlowControl = true;
+  readonly #handlers: LinkHandlers;
+  #replica: LeaseReplica;
+  #reader: LogReader | undefined;
+  #session: ConnectionState | undefined;
+  readonly #losses: LogLossTracker;
+  #isTrusted = true;
+  readonly #resets = new LogResetTracker();
+  #dialing: Promise<void>;
+  readonly #redial: ReconnectBackoff;
+  #cancelCheck: Cancel = () => undefined;
+  #connectionCount = 0;
+  #lastEntryNumber = 0;
+  #isClosed = false;
+
+  constructor(settings: LinkSettings, needs: LinkDependencies, handlers: LinkHandlers) {
+    this.#settings = settings;
+    this.#dependencies = needs;
+    this.#redial = new ReconnectBackoff(needs, REDIAL_MS, settings.jetstream.lease.ttlMs);
+    this.#handlers = handlers;
+    const { bucket, maxBytes, nats, replicas } = settings.jetstream;
+    const { clock, random } = needs;
+    this.#plan = planOf(bucket, replicas, maxBytes);
+    this.#warnings = new LogWarnings(this.#plan, clock, (message) =>
+      handlers.onWarning(`JetStream ${bucket}: ${message}`),
+    );
+    this.#servers = new ServerFinder(nats, clock, random);
+    this.#losses = new LogLossTracker(random, settings.jetstream.lease.ttlMs / LOSS_REPORTS_PER_TTL);
+    this.#replica = this.#makeReplica();
+    this.#dialing = this.#dial();
+    this.#checkTimeouts();
+    handlers.onConnecting();
+  }
+
+  send(id: number, request: LeaseRequest): void {
+    const session = this.#session;
+    if (session?.isOpen !== true) return;
+    if (request.kind === "open") this.#resets.opened(request.session);
+    if ("session" in request && this.#resets.hasEnded(request.session))
+      this.#replyNoSession(session, id, request);
+    else this.#publish(session, id, request);
+  }
+
+  /** Replies `noSession`, asynchronously because the caller is still sending. */
+  #replyNoSession(
+    session: ConnectionState,
+    id: number,
+    { connection, session: ended }: Extract<LeaseRequest, { readonly session: SessionId }>,
+  ): void {
+    // Close the session in the log, so that other nodes need not wait for it to expire.
+    if (this.#isTrusted) this.#publish(session, 0, { kind: "close", session: ended, connection });
+    this.#dependencies.clock.endOfTurn(this.#replyLater(session, id, { kind: "noSession" }));
+  }
+
+  /** @returns a function that delivers the reply, unless `onDisconnected` has been reported in the meantime */
+  #replyLater(session: ConnectionState, id: number, reply: LeaseReply): () => void {
+    const { abandonedUpTo } = session;
+    return () => {
+      const isSame = this.#session === session && session.abandonedUpTo === abandonedUpTo;
+      if (isSame) this.#handlers.onReply(id, reply);
+    };
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#servers.stop();
+    this.#redial.stop();
+    this.#cancelCheck();
+    const session = this.#session;
+    this.#session = undefined;
+    session?.cancelDeadline();
+    session?.refusalBackoff.stop();
+    await session?.connection?.close();
+    // A connection attempt in progress closes its connection when it completes.
+    await this.#dialing;
+  }
+
+  async #dial(): Promise<void> {
+    this.#connectionCount += 1;
+    const author = `${this.#settings.nonce}-${this.#connectionCount}`;
+    const session: ConnectionState = {
+      author,
+      address: undefined,
+      connection: undefined,
+      catchUpTo: 0,
+      isOpen: false,
+      compactor: undefined,
+      abandonedUpTo: 0,
+      outcomes: new RequestOutcomes(),
+      staleReplies: new StaleReplyFilter(this.#settings.silentMs),
+      refusalBackoff: new RefusalBackoff(this.#dependencies.clock, this.#dependencies.random),
+      lastRead: undefined,
+      cancelDeadline: () => undefined,
+    };
+    this.#session = session;
+    const { dialTimeoutMs } = this.#settings.jetstream.nats;
+    session.cancelDeadline = this.#dependencies.clock.after(CATCH_UP_TIMEOUT_MS + 2 * dialTimeoutMs, () => {
+      this.#onFailed(session, "reading the lease log took too long");
+    });
+    try {
+      await this.#connect(session);
+    } catch (error) {
+      const isTls = error instanceof TlsError;
+      this.#onFailed(
+        session,
+        isTls ? `${session.address?.label}: ${error.message}. ${error.remedy}` : messageOf(error),
+      );
+    }
+  }
+
+  async #connect(session: ConnectionState): Promise<void> {
+    const { author } = session;
+    const { bucket, nats } = this.#settings.jetstream;
+    const server = await this.#servers.find();
+    if (this.#session !== session) return;
+    session.address = server.address;
+    const settings: ConnectionSettings = {
+      ...{ nats, bucket, plan: this.#plan, hasFlowControl: this.#hasFlowControl },
+      ...{ silentMs: this.#settings.silentMs, clock: this.#dependencies.clock },
+      clientName: this.#dependencies.clientName,
+      inbox: `${nats.inboxPrefix}.${bucket}.${author}`,
+    };
+    const connection = await JetstreamConnection.open(server, settings, {
+      onMessage: (message) => this.#read(session, message),
+      onRefused: (id, refusal) => this.#onRefused(session, id, refusal),
+      onForbidden: (operation, subject) => this.#onForbidden(session, operation, subject),
+      onEnd: (reason) => this.#onFailed(session, reason),
+    });
+    if (this.#session !== session) {
+      await connection.close();
+      return;
+    }
+    session.connection = connection;
+    session.compactor = new LogCompactor({
+      ...{ connection, author, plan: this.#plan, warnings: this.#warnings },
+      isTrusted: () => this.#session === session && session.isOpen && this.#isTrusted,
+      isHanging: () => session.staleReplies.hasTimedOut(this.#dependencies.clock.now().monotonicMs),
+    });
+    const greeting = await connection.checkStream();
+    if (this.#session !== session) return;
+    if (greeting.kind === "refused") {
+      connection.fail(greeting.message);
+      return;
+    }
+    this.#handlers.onConnecting();
+    for (const warning of greeting.warnings) this.#warnings.warn(warning);
+    const { first_seq, last_seq } = greeting.info.state;
+    session.catchUpTo = lastReadableSequence(greeting.info.state);
+    const from = this.#firstToRead(session, first_seq, last_seq);
+    const { max_bytes } = greeting.info.config;
+    if (this.#reader !== undefined)
+      this.#reader.maxStreamBytes = max_bytes > 0 ? max_bytes : Number.POSITIVE_INFINITY;
+    await connection.read(greeting.info, from);
+    if (this.#session === session) this.#openIfCaughtUp(session);
+  }
+
+  /** Returns the sequence number to read from: where the previous connection stopped, if the stream still has that position. */
+  #firstToRead(session: ConnectionState, first: number, end: number): number {
+    const last = this.#reader?.last;
+    const isShorter = last !== undefined && last.at > end;
+    if (isShorter) this.#onLogLost();
+    const reader = this.#reader;
+    if (
+      reader !== undefined &&
+      last !== undefined &&
+      reader.hasFullState &&
+      first <= last.at + 1 &&
+      last.at > 0
+    ) {
+      session.lastRead = first <= last.at ? last : undefined;
+      return Math.max(first, last.at);
+    }
+    if (reader !== undefined) this.#losses.rememberHighest(reader);
+    this.#resets.recordReset();
+    this.#replica = this.#makeReplica();
+    this.#reader = new LogReader(this.#replica, Math.max(1, first));
+    return Math.max(1, first);
+  }
+
+  /** Called when the log is not the one that this node has read: it was deleted, or its servers lost unsynced writes. */
+  #onLogLost(): void {
+    if (this.#reader !== undefined) this.#losses.markLost(this.#reader);
+    this.#warnings.warn(
+      "A part of the lease log was lost. No strict names can be registered until ttlMs has passed.",
+    );
+    this.#discardReader();
+  }
+
+  /** Discards the reader, so that a new one reads the log from the beginning. */
+  #discardReader(): void {
+    if (this.#reader !== undefined) this.#losses.rememberHighest(this.#reader);
+    this.#reader = undefined;
+  }
+
+  #read(session: ConnectionState, message: LogMessage): void {
+    const reader = this.#reader;
+    if (this.#session !== session || reader === undefined) return;
+    const { lastRead } = session;
+    if (lastRead !== undefined) {
+      session.lastRead = undefined;
+      if (message.at !== lastRead.at) {
+        // The message was deleted or is missing from this copy, so the replica's state can no longer be verified.
+        this.#discardReader();
+        session.connection?.fail("the last message that was read has been deleted");
+        return;
+      }
+      if (message.writtenMs !== lastRead.writtenMs) {
+        this.#onLogLost();
+        session.connection?.fail("the lease log has been replaced");
+        return;
+      }
+    }
+    const result = reader.take(message);
+    if (result.kind === "gap") {
+      this.#discardReader();
+      session.connection?.fail("entries were deleted before they were read");
+      return;
+    }
+    const own = result.kind === "applied" && result.entry.author === session.author ? result : undefined;
+    if (own !== undefined && own.entry.id !== 0 && session.outcomes.record(own.entry.id, "read"))
+      reader.markForked();
+    this.#updateTrust(session, reader, result.kind === "restarted");
+    if (own !== undefined) this.#onOwnEntry(session, own.entry, own.reply);
+    if (result.kind === "snapshot") void session.compactor?.truncate(result.at);
+    this.#openIfCaughtUp(session);
+    this.#reportLoss(session);
+  }
+
+  #updateTrust(session: ConnectionState, reader: LogReader, hasRestarted = false): void {
+    const wasTrusted = this.#isTrusted;
+    this.#isTrusted = this.#losses.trusts(reader, this.#replica.maxToken);
+    if (hasRestarted || (wasTrusted && !this.#isTrusted)) this.#endSessions(session);
+  }
+
+  #onOwnEntry(session: ConnectionState, { id, number }: LogEntry, reply: LeaseReply | undefined): void {
+    const reader = this.#reader;
+    if (reader?.isSnapshotDue === true && this.#isTrusted) session.compactor?.writeSnapshot(reader);
+    session.refusalBackoff.reset();
+    this.#warnings.onAccepted();
+    const isLate = session.staleReplies.isLate(number, this.#dependencies.clock.now().monotonicMs);
+    if (reply === undefined || id === 0 || !session.isOpen || number <= session.abandonedUpTo) return;
+    if (!this.#isTrusted) this.#handlers.onReply(id, COPIES_DIFFER);
+    else this.#handlers.onReply(id, isLate ? TOO_LATE : reply);
+  }
+
+  /** Reports a reconnect, so that the caller renews its lease session immediately and learns that it has ended. */
+  #endSessions(session: ConnectionState): void {
+    this.#resets.recordReset();
+    if (!session.isOpen) return;
+    session.abandonedUpTo = this.#lastEntryNumber;
+    this.#handlers.onDisconnected();
+    if (this.#session === session) this.#handlers.onConnected();
+  }
+
+  /** Writes a `lost` note if the log is not trusted. A misconfigured node leaves that to nodes with the log's settings. */
+  #reportLoss(session: ConnectionState): void {
+    const reader = this.#reader;
+    if (this.#isTrusted || this.#session !== session || !session.isOpen || reader === undefined) return;
+    if (!this.#replica.accepts(this.#settings.configuration)) return;
+    const note = this.#losses.lostNote(reader, this.#dependencies.clock.now().monotonicMs);
+    if (note === undefined) return;
+    if (reader.isForked) {
+      this.#warnings.warn(
+        "The servers have different copies of the lease log. No strict names can be registered until ttlMs has passed.",
+      );
+    }
+    this.#publish(session, 0, note);
+  }
+
+  #openIfCaughtUp(session: ConnectionState): void {
+    const reader = this.#reader;
+    if (session.isOpen || this.#session !== session || reader === undefined) return;
+    if (reader.last.at < session.catchUpTo) return;
+    if (!reader.hasFullState) {
+      if (!reader.startWithoutHistory()) {
+        session.connection?.fail("entries were deleted while they were read");
+        return;
+      }
+      this.#warnings.warn(
+        "The beginning of the lease log is missing. It was probably deleted. No strict names can be registered until ttlMs has passed.",
+      );
+    }
+    session.isOpen = true;
+    session.cancelDeadline();
+    this.#redial.reset();
+    this.#warnings.onUsable();
+    this.#isTrusted = this.#losses.trusts(reader, this.#replica.maxToken);
+    // The `lost` note must precede all other requests from this node.
+    this.#reportLoss(session);
+    this.#handlers.onConnected();
+  }
+
+  #onFailed(session: ConnectionState, reason: string): void {
+    if (this.#session !== session) return;
+    this.#session = undefined;
+    session.cancelDeadline();
+    session.refusalBackoff.stop();
+    this.#servers.failed(session.address, session.connection !== undefined);
+    void session.connection?.close();
+    if (this.#isClosed) return;
+    const wasAnswering = session.isOpen && session.connection?.isSilent === false;
+    this.#redial.schedule(() => {
+      this.#dialing = this.#dial();
+      if (wasAnswering) this.#handlers.onConnecting();
+    });
+    if (session.isOpen) {
+      this.#handlers.onDisconnected();
+      return;
+    }
+    this.#warnings.warn(`Cannot use the lease log, and will keep trying: ${reason}`);
+    this.#handlers.onConnectFailed();
+  }
+
+  #onRefused(session: ConnectionState, id: number, refusal: JetstreamFailure): void {
+    const reader = this.#reader;
+    if (this.#session !== session || !session.isOpen || reader === undefined) return;
+    this.#warnings.onRefused(refusal);
+    if (id === 0) return;
+    if (refusal.code !== NO_RESPONDERS && session.outcomes.record(id, "refused")) {
+      reader.markForked();
+      this.#updateTrust(session, reader);
+      this.#reportLoss(session);
+      return;
+    }
+    if (isFull(refusal)) void session.compactor?.makeRoom(reader, refusal);
+    session.refusalBackoff.add(
+      this.#replyLater(session, id, { kind: "failed", message: refusal.description }),
+    );
+  }
+
+  #onForbidden(session: ConnectionState, operation: string, subject: string): void {
+    if (this.#session !== session) return;
+    this.#warnings.warn(permissionWarning(operation, subject));
+    if (!subject.startsWith("$JS.FC.")) return;
+    // The server would wait forever for the flow-control reply. Without flow control, a slow node is disconnected and then
+    // resumes.
+    this.#hasFlowControl = false;
+    session.connection?.fail("flow control is not allowed, so the node reads without it");
+  }
+
+  #publish(session: ConnectionState, id: number, request: LeaseRequest | LogNote): void {
+    this.#lastEntryNumber += 1;
+    const { configuration } = this.#settings;
+    session.staleReplies.onSent(this.#lastEntryNumber, this.#dependencies.clock.now().monotonicMs);
+    const mark = this.#reader?.mark ?? LOG_START;
+    const entry = { author: session.author, number: this.#lastEntryNumber, id, configuration, mark, request };
+    session.connection?.publish("entry", encodeEntry(entry), id);
+  }
+
+  /** Periodic check for expired sessions, finished guard periods and an unresponsive stream. */
+  #checkTimeouts(): void {
+    const { clock, random } = this.#dependencies;
+    const { ttlMs } = this.#settings.jetstream.lease;
+    const session = this.#session;
+    if (session !== undefined) this.#reportLoss(session);
+    // Entries were neither accepted nor rejected. A server with a full disk may not reply at all.
+    if (session?.isOpen === true && session.staleReplies.hasTimedOut(clock.now().monotonicMs)) {
+      this.#warnings.onRefused(NO_ANSWER);
+    }
+    if (session?.isOpen === true && this.#isTrusted) {
+      for (const note of this.#replica.dueNotes(ttlMs / 6, MAX_EXPIRIES_PER_CHECK))
+        this.#publish(session, 0, note);
+    }
+    // Add jitter so that nodes do not all check at once. The first node's note is enough for all.
+    const everyMs = (ttlMs / CHECKS_PER_TTL) * (0.5 + fraction(random));
+    this.#cancelCheck = clock.after(everyMs, () => this.#checkTimeouts());
+  }
+
+  #makeReplica(): LeaseReplica {
+    const { clock } = this.#dependencies;
+    return new LeaseReplica(this.#settings.jetstream.lease, () => clock.now().monotonicMs);
+  }
+}
+
+/** The reply while this copy of the log is not trusted. */
+const COPIES_DIFFER: LeaseReply = {
+  kind: "failed",
+  message: "the servers have different copies of the lease log",
+};
+
+/** The reply for a late entry, which may exist in only one copy of the log. The caller retries the request. */
+const TOO_LATE: LeaseReply = { kind: "failed", message: "the lease log did not answer in time" };
+
+/** Number of expiry checks per `ttlMs`. Sessions expire about one check interval late. */
+const CHECKS_PER_TTL = 50;

@@ -1,0 +1,61 @@
+import { randomId } from "../../kernel/random.ts";
+import { handlersOf } from "../../lease/link.ts";
+import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../../lease/port.ts";
+import type { LeaseRequest } from "../../lease/requests.ts";
+import type { LeaseSettings } from "../../lease/settings.ts";
+import { SILENCE_TIMEOUT_MS } from "./limits.ts";
+import { JetstreamLink } from "./link.ts";
+import type { JetstreamLeasesSettings } from "./options.ts";
+
+/** Version of the format and semantics of entries and snapshots. Changes when older nodes would compute different replies. */
+const LAYOUT = 3;
+
+/** The stream counts as a single lease server, however many NATS servers replicate it. */
+const SERVER_INDEX = 0;
+
+export class JetstreamLeaseStore implements LeaseStore {
+  readonly kind = "jetstream";
+  readonly servers: readonly string[];
+  readonly settings: LeaseSettings;
+  readonly #jetstream: JetstreamLeasesSettings;
+
+  constructor(settings: JetstreamLeasesSettings) {
+    this.#jetstream = settings;
+    this.settings = settings.lease;
+    this.servers = [`JetStream ${settings.bucket}`];
+  }
+
+  open(options: LeaseOpenOptions): LeaseLinks {
+    const { lease } = this.#jetstream;
+    const { clockRateBound, ttlMs } = lease;
+    const link = new JetstreamLink(
+      {
+        jetstream: this.#jetstream,
+        configuration: JSON.stringify({ layout: LAYOUT, ttlMs, clockRateBound }),
+        nonce: randomId(options.random),
+        silentMs: Math.min(SILENCE_TIMEOUT_MS.max, Math.max(SILENCE_TIMEOUT_MS.min, ttlMs / 3)),
+      },
+      options,
+      handlersOf(SERVER_INDEX, options),
+    );
+    return new JetstreamLinks(link);
+  }
+}
+
+class JetstreamLinks implements LeaseLinks {
+  readonly #link: JetstreamLink;
+  #closing: Promise<void> | undefined;
+
+  constructor(link: JetstreamLink) {
+    this.#link = link;
+  }
+
+  send(server: number, id: number, request: LeaseRequest): void {
+    if (server === SERVER_INDEX) this.#link.send(id, request);
+  }
+
+  close(): Promise<void> {
+    this.#closing ??= this.#link.close();
+    return this.#closing;
+  }
+}

@@ -1,0 +1,184 @@
+import { connect, type NetConnectOpts, type Socket } from "node:net";
+import type { StoreRequest } from "../../features/objects/store.ts";
+import { extendWhileReceiving, withDeadline } from "../../features/objects/stores/request.ts";
+import { realClock } from "../../kernel/real-clock.ts";
+import { isRecord, valueAt } from "../../kernel/unknown-fields.ts";
+import { isConflict } from "./errors.ts";
+
+/** The subset of a `Pool` of package `pg` that Rollcall uses. */
+export interface PostgresPool {
+  query(statement: {
+    readonly text: string;
+    readonly values?: unknown[];
+  }): Promise<{ readonly rows: readonly Readonly<Record<string, unknown>>[] }>;
+  on?(event: "error", listener: () => void): unknown;
+}
+
+/** A real `Pool`. Programs may also pass a `Client`, or a wrapper with only `query`. */
+interface FullPool extends PostgresPool {
+  readonly idleCount: number;
+  connect(): Promise<PooledClient>;
+}
+
+interface PooledClient {
+  readonly host?: string;
+  readonly port?: number;
+  readonly processID?: unknown;
+  readonly secretKey?: unknown;
+  /** The underlying connection. Missing with `pg-native`. */
+  readonly connection?: { readonly stream?: Socket };
+  query(statement: Statement): Promise<unknown>;
+  on(event: "error", listener: () => void): unknown;
+  off(event: "error", listener: () => void): unknown;
+  release(destroy: boolean): void;
+}
+
+export interface Statement {
+  readonly text: string;
+  readonly values?: unknown[];
+}
+
+/** Replaces the program's type parsers. Every column is selected as text, which also reads the same in binary mode. */
+const AS_TEXT = { getTypeParser: () => String };
+
+/** Timeout for pinging an idle connection, and for sending a cancel request. */
+const PING_MS = 1_000;
+const CANCEL_REQUEST_CODE = 80_877_102;
+
+const ignore = (): void => undefined;
+
+/** Sends statements so that none keeps a connection after its deadline. By default, `pg` waits for ever. */
+export class Connections {
+  readonly #pool: PostgresPool;
+  #isPinging = false;
+  #isWatchingConnects = false;
+
+  constructor(pool: PostgresPool) {
+    this.#pool = pool;
+  }
+
+  /** @throws what `pg` throws; the signal's reason, as soon as it aborts */
+  query(statement: Statement, request: StoreRequest): Promise<unknown> {
+    const { signal, timeoutMs } = request;
+    signal.throwIfAborted();
+    const pool = this.#pool;
+    // At its `query_timeout`, a pool drops the connection, and a client removes the statement from its queue.
+    const limited = () => ({ ...statement, types: AS_TEXT, query_timeout: timeoutMs });
+    const result = isPlainPool(pool) ? queryOnClient(pool, statement, request) : pool.query(limited());
+    return new Promise((resolve, reject) => {
+      const onAbort = (): void => {
+        reject(signal.reason);
+        this.#dropSilentConnections(timeoutMs);
+        this.#dropStuckConnects(timeoutMs);
+      };
+      signal.addEventListener("abort", onAbort);
+      void Promise.resolve(result)
+        .finally(() => signal.removeEventListener("abort", onAbort))
+        .then(resolve, reject);
+    });
+  }
+
+  /**
+   * Pings idle connections and drops dead ones. They usually die together, and each would otherwise cost a request its whole
+   * deadline.
+   */
+  #dropSilentConnections(timeoutMs: number): void {
+    const pool = this.#pool;
+    if (this.#isPinging || !isFullPool(pool)) return;
+    this.#isPinging = true;
+    const ping = (request: StoreRequest) => queryOnClient(pool, { text: "SELECT 1" }, request);
+    const pings = Array.from({ length: pool.idleCount }, () =>
+      withDeadline(Math.min(PING_MS, timeoutMs), ping),
+    );
+    void Promise.allSettled(pings).then(() => {
+      this.#isPinging = false;
+    });
+  }
+
+  /**
+   * Closes connections that are stuck in their login. Without `connectionTimeoutMillis`, they keep their pool slots for ever. The
+   * pool has no public way to end them, and setting that option would also limit how long the program's own queries wait for a
+   * slot.
+   */
+  #dropStuckConnects(graceMs: number): void {
+    const clients = valueAt(this.#pool, ["_clients"]);
+    const hasOwnLimit = Number(valueAt(this.#pool, ["options", "connectionTimeoutMillis"])) > 0;
+    if (this.#isWatchingConnects || hasOwnLimit || !Array.isArray(clients)) return;
+    const isConnecting = (client: unknown): boolean => valueAt(client, ["_connecting"]) === true;
+    const suspects: readonly PooledClient[] = clients.filter(isConnecting);
+    if (suspects.length === 0) return;
+    this.#isWatchingConnects = true;
+    realClock.after(graceMs, () => {
+      this.#isWatchingConnects = false;
+      for (const client of suspects.filter(isConnecting)) client.connection?.stream?.destroy();
+    });
+  }
+}
+
+function isFullPool(pool: PostgresPool): pool is FullPool {
+  return typeof valueAt(pool, ["idleCount"]) === "number" && typeof valueAt(pool, ["connect"]) === "function";
+}
+
+/** False if the program has replaced `query`: its version must not be bypassed. */
+function isPlainPool(pool: PostgresPool): pool is FullPool {
+  let prototype: unknown = pool;
+  while (isRecord(prototype) && !Object.hasOwn(prototype, "newClient"))
+    prototype = Object.getPrototypeOf(prototype);
+  return isFullPool(pool) && valueAt(prototype, ["query"]) === pool.query;
+}
+
+/** Like `pool.query`, but extends the deadline while the reply is arriving, and destroys the connection when the signal aborts. */
+async function queryOnClient(pool: FullPool, statement: Statement, request: StoreRequest): Promise<unknown> {
+  const { signal } = request;
+  const client = await pool.connect();
+  if (signal.aborted) {
+    client.release(false);
+    throw signal.reason;
+  }
+  const onAbort = (): void => void cancel(client).then(() => client.release(true));
+  signal.addEventListener("abort", onAbort);
+  // The query rejects with the same error. Without a listener, it would end the program.
+  client.on("error", ignore);
+  extendWhileReceiving(request, () => client.connection?.stream?.bytesRead ?? 0);
+  let isBroken = false;
+  try {
+    const asText = { ...statement, types: AS_TEXT };
+    return await client.query(asText);
+  } catch (error) {
+    // Discard the connection, as `pool.query` does. After a failover, for example, only a new one reaches the new primary.
+    isBroken = !isConflict(error);
+    throw error;
+  } finally {
+    if (!signal.aborted) {
+      signal.removeEventListener("abort", onAbort);
+      client.off("error", ignore);
+      client.release(isBroken);
+    }
+  }
+}
+
+/**
+ * Sends the protocol's CancelRequest. A backend that waits for a lock does not notice that its connection was closed, so each retry
+ * would leave one behind until the server has no connections left. Never rejects.
+ */
+async function cancel(client: PooledClient): Promise<void> {
+  const { processID, secretKey } = client;
+  const address = addressOf(client);
+  if (address === undefined || typeof processID !== "number" || typeof secretKey !== "number") return;
+  const message = Buffer.alloc(16);
+  for (const [index, word] of [message.length, CANCEL_REQUEST_CODE, processID, secretKey].entries())
+    message.writeInt32BE(word | 0, 4 * index);
+  await new Promise((resolve) => {
+    const socket = connect(address).on("error", ignore).on("close", resolve);
+    socket.unref().resume().write(message);
+    realClock.after(PING_MS, () => socket.destroy());
+  });
+}
+
+/** Returns the server's address, or undefined if the program connects through a custom stream. */
+function addressOf({ connection, host, port }: PooledClient): NetConnectOpts | undefined {
+  const { remoteAddress, remotePort } = connection?.stream ?? {};
+  if (remoteAddress !== undefined && remotePort !== undefined)
+    return { host: remoteAddress, port: remotePort };
+  return host?.startsWith("/") === true ? { path: `${host}/.s.PGSQL.${port}` } : undefined;
+}

@@ -1,0 +1,24 @@
+import { valueAt } from "../../kernel/unknown-fields.ts";
+
+/** The SQLSTATE, if the server has sent the error. */
+function codeOf(error: unknown): string {
+  return String(valueAt(error, ["code"]));
+}
+
+/** True for a deadlock, or a conflict at an isolation level above READ COMMITTED. The statement had no effect. */
+export function wasRolledBack(error: unknown): boolean {
+  return codeOf(error).startsWith("40") && codeOf(error) !== "40003";
+}
+
+export function isLockTimeout(error: unknown): boolean {
+  return codeOf(error) === "55P03";
+}
+
+/** True if the statement conflicted with another transaction. The connection is still usable. */
+export function isConflict(error: unknown): boolean {
+  return wasRolledBack(error) || isLockTimeout(error);
+}
+
+export function isTableMissing(error: unknown): boolean {
+  return codeOf(error) === "42P01";
+}

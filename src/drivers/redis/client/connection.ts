@@ -1,0 +1,131 @@
+import { isIP } from "node:net";
+import type { ConnectionOptions } from "node:tls";
+import { Redis } from "ioredis";
+import { messageWithoutValue, withoutHostName } from "../../../clients/options.ts";
+import { messageOf } from "../../../kernel/errors.ts";
+import type { RedisAddress } from "./address.ts";
+
+/** An argument of a Redis command. */
+export type Argument = string | number | Uint8Array;
+
+/** How long `close` waits for pending writes and for the server to hang up, so that a hung server cannot block it. */
+const CLOSE_MS = 1_000;
+
+export interface ConnectionSettings {
+  readonly address: RedisAddress;
+  readonly tls: ConnectionOptions | undefined;
+  /** The connection is closed if a command gets no reply for this long. */
+  readonly silentMs: number;
+  /** If true, the caller detects unresponsive servers itself, and `silentMs` is only the connect timeout. */
+  readonly isWatched?: boolean;
+}
+
+/**
+ * A single TCP connection to one Redis server. `ioredis` can reconnect, queue commands while offline, and resend unanswered
+ * commands. All of that is disabled, and each client is used for one connection only, so every command runs at most once.
+ */
+export class RedisConnection {
+  readonly #client: Redis;
+  readonly #ended: Promise<void>;
+  #lastError: string | undefined;
+  #isBatching = false;
+
+  /** @param onOpen called when the server has accepted the connection, before anything is sent */
+  constructor(settings: ConnectionSettings, onOpen: () => void, onEnd: (reason: string) => void) {
+    const { address, silentMs, tls } = settings;
+    const serverName = isIP(address.host) === 0 ? { servername: address.host.replace(/\.$/, "") } : {};
+    this.#client = new Redis({
+      host: address.host,
+      port: address.port,
+      family: address.family,
+      ...(address.tls ? { tls: { ...serverName, ...tls } } : {}),
+      protocol: 2,
+      // Rollcall does the handshake and login itself, because `ioredis` would print its warnings to the console.
+      disableClientInfo: true,
+      enableReadyCheck: false,
+      enableOfflineQueue: false,
+      autoResendUnfulfilledCommands: false,
+      autoResubscribe: false,
+      maxRetriesPerRequest: 0,
+      retryStrategy: () => null,
+      reconnectOnError: null,
+      connectTimeout: silentMs,
+      ...(settings.isWatched === true ? {} : { socketTimeout: silentMs }),
+      disconnectTimeout: CLOSE_MS,
+      lazyConnect: true,
+    });
+    this.#client.on("error", (error: unknown) => {
+      this.#lastError ??= messageWithoutValue(withoutHostName(error));
+    });
+    this.#client.once("ready", onOpen);
+    this.#ended = new Promise((resolve) => {
+      this.#client.once("end", () => {
+        resolve();
+        onEnd(this.#lastError ?? "the server closed the connection");
+      });
+    });
+    // The promise rejects when the connection ends, which the `end` event reports too.
+    this.#client.connect().catch(() => undefined);
+  }
+
+  /** The `ioredis` client, exposed only to monitor its socket and command queue. */
+  get client(): unknown {
+    return this.#client;
+  }
+
+  /**
+   * Sends a command immediately. Rejects with the server's error, or if the connection ends before the reply. Strings in the
+   * reply are Buffers.
+   */
+  command(name: string, ...args: readonly Argument[]): Promise<unknown> {
+    return this.#client.callBuffer(name, args as (string | Buffer | number)[]);
+  }
+
+  /**
+   * Batches all commands of this tick into one socket write. For many small commands, separate writes would cost more than
+   * everything else.
+   */
+  batchWrites(): void {
+    if (this.#isBatching) return;
+    this.#isBatching = true;
+    const { stream } = this.#client;
+    stream.cork();
+    process.nextTick(() => {
+      this.#isBatching = false;
+      stream.uncork();
+    });
+  }
+
+  /** Sets whether the connection keeps the OS process alive. Initially it does. */
+  keepProcessAlive(isNeeded: boolean): void {
+    if (isNeeded) this.#client.stream.ref();
+    else this.#client.stream.unref();
+  }
+
+  /** Sends what is pending, then hangs up. Resolves when the socket is gone. Idempotent. */
+  close(): Promise<void> {
+    this.#client.disconnect();
+    return this.#ended;
+  }
+}
+
+interface CommandResult {
+  readonly answer?: unknown;
+  readonly error?: string;
+  /** True if the error is a reply from the server. Otherwise the connection has ended, or is about to. */
+  readonly isAnswer?: boolean;
+}
+
+/**
+ * Converts a command's promise to a result, and never rejects. Keeps only an error's message, because `ioredis` attaches the
+ * command, including any password.
+ */
+export function toResult(answer: Promise<unknown>): Promise<CommandResult> {
+  return answer.then(
+    (value): CommandResult => ({ answer: value }),
+    (error: unknown): CommandResult => ({
+      error: messageOf(error),
+      isAnswer: error instanceof Error && error.name === "ReplyError",
+    }),
+  );
+}

@@ -1,0 +1,203 @@
+import { MalformedError } from "../../../kernel/malformed.ts";
+import type {
+  AcquireItem,
+  AcquireResult,
+  ConfirmItem,
+  ConfirmResult,
+  LeaseReply,
+  LeaseRequest,
+  QueuePosition,
+  ReadResult,
+  ReleaseItem,
+  ReleaseResult,
+  SessionId,
+  Vote,
+} from "../../../lease/requests.ts";
+import type { Argument } from "../client/connection.ts";
+
+/**
+ * Returns the script's arguments from `ARGV[6]` on.
+ *
+ * @param configuration the full configuration, which the first `recover` stores
+ */
+export function argumentsOf(request: LeaseRequest, configuration: string): readonly Argument[] {
+  switch (request.kind) {
+    case "status":
+      return [];
+    case "recover":
+      return [request.guard, request.floor, request.first ? 1 : 0, configuration];
+    case "read":
+      return request.names;
+    case "open":
+    case "renew":
+    case "close":
+      return [request.session, request.connection];
+    default:
+      return [request.session, request.connection, packItems(request.items)];
+  }
+}
+
+type Item = AcquireItem | ConfirmItem | ReleaseItem;
+
+/** Maximum size of an item apart from its name and value: three lengths, the digits of a claim, and two numbers. */
+const ITEM_OVERHEAD_BYTES = 9 + 16 + 16;
+
+/**
+ * Packs all items into one argument for the script's `each` function, because the client spends more time per argument than the
+ * server per name. Little-endian: name (4-byte length), claim (1-byte length, digits), then either one byte for `leave`, or the
+ * token or proposal (a double), the value (4-byte length) and, with a proposal, the ticket (a double, -1 for none).
+ */
+function packItems(items: readonly Item[]): Buffer {
+  let maxBytes = 0;
+  for (const item of items)
+    maxBytes += 3 * item.name.length + ("value" in item ? item.value.length : 0) + ITEM_OVERHEAD_BYTES;
+  const packed = Buffer.allocUnsafe(maxBytes);
+  let at = 0;
+  for (const item of items) {
+    const nameBytes = packed.write(item.name, at + 4);
+    at = packed.writeUInt32LE(nameBytes, at) + nameBytes;
+    const claim = String(item.claim);
+    at = packed.writeUInt8(claim.length, at);
+    for (let digit = 0; digit < claim.length; digit += 1) at = packed.writeUInt8(claim.charCodeAt(digit), at);
+    if ("leave" in item) at = packed.writeUInt8(item.leave ? 1 : 0, at);
+    else {
+      at = packed.writeDoubleLE("token" in item ? item.token : item.proposal, at);
+      at = packed.writeUInt32LE(item.value.length, at);
+      packed.set(item.value, at);
+      at += item.value.length;
+      if ("proposal" in item) at = packed.writeDoubleLE(item.ticket ?? -1, at);
+    }
+  }
+  return packed.subarray(0, at);
+}
+
+/**
+ * Decodes the script's reply. Strings arrive as byte arrays, because values are binary.
+ * @throws MalformedError if the script cannot have produced this reply
+ */
+export function decodeReply(reply: unknown, request: LeaseRequest): LeaseReply {
+  const [kind, ...rest] = list(reply);
+  const [first, second] = rest;
+  switch (text(kind)) {
+    case "ready":
+      return { kind: "ready", maxToken: readInteger(first) };
+    case "guarded":
+      return {
+        kind: "guarded",
+        guard: text(first),
+        waitMs: readInteger(second),
+        needsFloor: readInteger(rest[2]) === 1,
+        empty: readInteger(rest[3]) === 1,
+        upMs: readInteger(rest[4]),
+        ageMs: readInteger(rest[5]),
+      };
+    case "kept": {
+      const kept = { kind: "kept", serverMs: readInteger(first), maxToken: readInteger(second) } as const;
+      const waitMs = readInteger(rest[2] ?? 0);
+      return waitMs === 0 ? kept : { ...kept, waitMs };
+    }
+    case "noSession":
+      return { kind: "noSession" };
+    case "stale":
+      return { kind: "stale" };
+    case "closed":
+      return { kind: "closed" };
+    case "misconfigured":
+      return { kind: "misconfigured", theirs: text(first) };
+    case "acquired": {
+      const requested = request.kind === "acquire" ? request.items : [];
+      const items = itemResults(first, request, 1);
+      return { kind: "acquired", items: requested.map((item, index) => readAcquired(items[index], item)) };
+    }
+    case "confirmed":
+      return { kind: "confirmed", items: itemResults(first, request, 1).map(readConfirmed) };
+    case "released":
+      return { kind: "released", items: itemResults(first, request, 0).map(readReleased) };
+    case "read":
+      return { kind: "read", items: list(first).map(readVote) };
+    default:
+      throw new MalformedError(`an answer of the lease script that begins with ${text(kind)}`);
+  }
+}
+
+/** Returns the per-item results. The script sends a list, or just the item count if every result was `usual`. */
+function itemResults(value: unknown, request: LeaseRequest, usual: number): readonly unknown[] {
+  return "items" in request && value === request.items.length ? request.items.map(() => usual) : list(value);
+}
+
+function readAcquired(item: unknown, { proposal }: AcquireItem): AcquireResult {
+  if (item === 1) return { kind: "granted", token: proposal };
+  const [kind, ...rest] = list(item);
+  switch (text(kind)) {
+    case "granted":
+      return { kind: "granted", token: readInteger(rest[0]) };
+    case "held":
+      return {
+        kind: "held",
+        vote: vote(rest),
+        leftMs: readInteger(rest[4]),
+        ...readPosition(rest[5], rest[6]),
+      };
+    case "reserved":
+      return {
+        kind: "reserved",
+        next: text(rest[3]) as SessionId,
+        leftMs: readInteger(rest[0]),
+        ...readPosition(rest[1], rest[2]),
+      };
+    case "exhausted":
+      return { kind: "exhausted" };
+    case "full":
+      return { kind: "full", reason: text(rest[0]) };
+    default:
+      throw new MalformedError(`an answer to acquire that begins with ${text(kind)}`);
+  }
+}
+
+function readConfirmed(item: unknown): ConfirmResult {
+  return { kind: readInteger(item) === 1 ? "stored" : "lost" };
+}
+
+function readReleased(item: unknown): ReleaseResult {
+  return { next: item === 0 ? undefined : (text(item) as SessionId) };
+}
+
+function readVote(item: unknown): ReadResult {
+  const [kind, ...rest] = list(item);
+  if (text(kind) === "none") return { kind: "none" };
+  return { kind: "vote", vote: vote(rest), leftMs: readInteger(rest[4]) };
+}
+
+function vote([session, claim, token, value]: readonly unknown[]): Vote {
+  if (!(value instanceof Uint8Array)) throw new MalformedError("a vote whose value is not bytes");
+  // Copy the value, because the client returns a view into a larger socket buffer.
+  return {
+    session: text(session) as SessionId,
+    claim: readInteger(claim),
+    token: readInteger(token),
+    value: new Uint8Array(value),
+  };
+}
+
+function readPosition(ticket: unknown, ahead: unknown): QueuePosition {
+  const number = readInteger(ticket);
+  return { ticket: number === 0 ? undefined : number, ahead: readInteger(ahead) };
+}
+
+function list(value: unknown): readonly unknown[] {
+  if (Array.isArray(value)) return value;
+  throw new MalformedError(`an answer of the lease script that is ${typeof value} instead of a list`);
+}
+
+function text(value: unknown): string {
+  if (typeof value === "string") return value;
+  if (value instanceof Uint8Array) return (Buffer.isBuffer(value) ? value : Buffer.from(value)).toString();
+  throw new MalformedError(`an answer of the lease script that is ${typeof value} instead of a string`);
+}
+
+/** Parses an integer. Tokens arrive as strings, because the client's parser can be off by one for 16-digit numbers. */
+function readInteger(value: unknown): number {
+  const number = typeof value === "number" ? value : Number(text(value));
+  if (Number.isSafeInteger(number)) return number;
+  throw new MalformedError(`an answer of the lease script that is ${number} instead of a whole number`);
+}

@@ -1,0 +1,40 @@
+import type { S3Client } from "@aws-sdk/client-s3";
+import { z } from "zod";
+import { checkBusOptions } from "../../clients/options.ts";
+import type { ObjectStore } from "../../features/objects/store.ts";
+import { hasMethod } from "../../kernel/unknown-fields.ts";
+import { SystemRandom } from "../../runtime/system-random.ts";
+import { BucketFiles } from "./bucket.ts";
+import { S3ObjectStore } from "./store.ts";
+
+export interface S3ObjectsOptions {
+  /** A client of `@aws-sdk/client-s3`. You create and destroy it. */
+  readonly client: S3Client;
+  readonly bucket: string;
+  /** The prefix of all keys in the bucket. Clusters that share a bucket each need their own prefix. Default `rollcall/`. */
+  readonly prefix?: string | undefined;
+}
+
+const EXPECTED = {
+  client: "an S3Client of @aws-sdk/client-s3",
+  bucket: "the name of a bucket",
+  prefix: "a string of at most 256 characters",
+};
+
+const schema: z.ZodType<S3ObjectsOptions> = z.strictObject({
+  client: z.custom<S3Client>((client) => hasMethod(client, "send")),
+  bucket: z.string().min(1),
+  prefix: z.string().max(256).optional(),
+});
+
+/**
+ * Keeps the states of objects in a bucket of Amazon S3, or of an S3-compatible server with conditional writes. A save takes as
+ * long as a request to the bucket, so this is for objects that change rarely. See `docs/s3.md`.
+ *
+ * @throws InvalidArgumentError naming the invalid option
+ */
+export function s3Objects(options: S3ObjectsOptions): ObjectStore {
+  const { bucket, client, prefix = "rollcall/" } = checkBusOptions("s3Objects", schema, options, EXPECTED);
+  const random = new SystemRandom();
+  return new S3ObjectStore(new BucketFiles(client, bucket, prefix, random), random);
+}

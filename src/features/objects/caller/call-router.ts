@@ -1,0 +1,288 @@
+import type { Cancel } from "../../../kernel/clock.ts";
+import { CallFailedError, LimitExceededError } from "../../../kernel/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import type { Cluster } from "../cluster.ts";
+import { groupOf, hostMetaOf, TOGETHER_DIFFERS } from "../host-meta.ts";
+import { CALL, type HostReply, type HostRequest, NOT_OWNER } from "../messages.ts";
+import { Placement } from "../placement.ts";
+import { hasRoom } from "../queue-capacity.ts";
+import type { Key } from "../store.ts";
+
+/** Retry interval after a host replies that it does not own a shard. It covers the loss of the update that names the new owner. */
+const RETRY_MS = 100;
+/** Spacing between the random starting points of queue ids, so that the ids of different nodes do not overlap. */
+const QUEUE_IDS_PER_NODE = 0x10_0000;
+/** How often finished and abandoned calls are removed from the queues. */
+const SWEEP_MS = 5_000;
+
+/** A call that is being routed to the owner of its object. */
+export interface RoutedCall {
+  /** The context of the caller's span. */
+  readonly span?: string | undefined;
+  readonly isForOnStop?: boolean;
+  /** Sequence number, set by `CallRouter`. Calls from one node to one shard start in this order. */
+  order?: number;
+  /** The host may correct this, because the caller may not know the type's `together` function. */
+  shard: number;
+  /** How often a host has corrected `shard`. More than once means that the hosts disagree on `together`. */
+  corrections?: number;
+  readonly request: HostRequest;
+  /** True if the caller has given up or already has a reply. */
+  isDone(): boolean;
+  remainingMs(): number;
+  /** How long ago the call was first sent, if an earlier attempt may have been saved. */
+  ageMs?(): number | undefined;
+  readonly signal: AbortSignal | undefined;
+  /** Called when the call is sent. From then on it may have started. */
+  onSent(): void;
+  /** Called when the host sends the call back without starting it. The call is queued again. */
+  onSentBack(): void;
+  onReply(answer: HostReply, by: Pid): void;
+  /** @returns true if the call may be retried */
+  onError(error: unknown): boolean;
+  /** Fails the call without a retry. */
+  fail(error: unknown): void;
+}
+
+interface ShardQueue {
+  /** Calls that are waiting to be sent or resent. */
+  waiting: RoutedCall[];
+  /** Number of calls in flight to `owner`. No other owner is used until they complete, which keeps calls in order. */
+  inFlight: number;
+  owner: Pid | undefined;
+  /** The host that replied that it is not the owner. Cleared at the next host update or retry. */
+  refusedBy: Pid | undefined;
+  /** The id by which the owner knows this queue, and how many sent-back calls have arrived here. See `SentBackCalls`. */
+  id: number;
+  returned: number;
+  /** How many calls the owner says it sent back, and how many ended without a reply. The latter may be among the former. */
+  reported: number;
+  unanswered: number;
+}
+
+interface RouterListener {
+  /** Called when no node hosts the type and no call is waiting, so that made-up type names do not leak memory. */
+  onUnused(): void;
+  /** Called when a call timed out because no node hosts the type. */
+  onUnhosted(): void;
+  /** Called when an owner with this claim number has saved a call. */
+  onSaved(key: Key, turn: bigint): void;
+}
+
+/** Routes calls for one object type to the nodes that own the objects. */
+export class CallRouter {
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  readonly #group: string;
+  readonly #queues = new Map<number, ShardQueue>();
+  readonly #unwatch: () => void;
+  readonly #placement: Placement;
+  #calls = 0;
+  #lastId: number;
+  #cancelRetry: Cancel | undefined;
+  #cancelSweep: Cancel | undefined;
+  readonly #listener: RouterListener;
+
+  constructor(cluster: Cluster, type: string, listener: RouterListener) {
+    this.#cluster = cluster;
+    this.#lastId = cluster.random.u32() * QUEUE_IDS_PER_NODE;
+    this.#listener = listener;
+    this.#type = type;
+    this.#group = groupOf(type);
+    this.#placement = new Placement(type);
+    this.#placement.update(cluster.hosts(this.#group));
+    this.#unwatch = cluster.watch(this.#group, () => this.#onHostsChanged());
+  }
+
+  /** True if this node knows of any host of the type. */
+  get hasHosts(): boolean {
+    return this.#cluster.hosts(this.#group).length > 0;
+  }
+
+  /** True if a host of the type has a `together` function. */
+  get hasTogether(): boolean {
+    return this.#cluster.hosts(this.#group).some((host) => hostMetaOf(host)?.hasTogether === true);
+  }
+
+  /** Returns the host that should get calls for a shard. */
+  ownerOf(shard: number): Pid | undefined {
+    return this.#placement.ownerOf(shard)?.pid;
+  }
+
+  /** Like `ownerOf`, for requests that bypass the queues. Undefined also if the host's node is down. */
+  liveOwnerOf(shard: number): Pid | undefined {
+    const owner = this.#placement.ownerOf(shard);
+    if (owner === undefined) this.#sweepLater();
+    return owner !== undefined && this.#cluster.isUp(owner.node) ? owner.pid : undefined;
+  }
+
+  onSaved(key: Key, turn: bigint): void {
+    this.#listener.onSaved(key, turn);
+  }
+
+  /** Reports that a call timed out. @returns true if the reason is that no node hosts the type */
+  expired(): boolean {
+    if (this.hasHosts) return false;
+    this.#listener.onUnhosted();
+    return true;
+  }
+
+  submit(call: RoutedCall): void {
+    this.#calls += 1;
+    call.order = this.#calls;
+    const { mailbox } = this.#cluster;
+    const waiting = this.#queues.get(call.shard)?.waiting ?? [];
+    const canQueue = hasRoom(
+      waiting,
+      mailbox,
+      (one) => !one.isDone(),
+      () => undefined,
+    );
+    if (call.request[0] === CALL && !canQueue) {
+      call.fail(
+        new LimitExceededError("mailbox", mailbox, "Too many calls are waiting for the owner of the object"),
+      );
+      return;
+    }
+    this.#add(call);
+    this.#send(call.shard);
+  }
+
+  /** Fails all waiting calls and stops sending. */
+  close(fail: () => unknown): void {
+    this.#unwatch();
+    this.#cancelRetry?.();
+    this.#cancelSweep?.();
+    const lines = [...this.#queues.values()];
+    this.#queues.clear();
+    for (const { waiting } of lines) for (const call of waiting) call.fail(fail());
+  }
+
+  #sweep(): void {
+    this.#cancelSweep = undefined;
+    for (const [shard, queue] of this.#queues) {
+      queue.waiting = queue.waiting.filter((call) => !call.isDone());
+      if (queue.inFlight === 0 && queue.waiting.length === 0) this.#queues.delete(shard);
+    }
+    if (this.#queues.size > 0) this.#sweepLater();
+    else if (!this.hasHosts) this.#listener.onUnused();
+  }
+
+  #sweepLater(): void {
+    this.#cancelSweep ??= this.#cluster.clock.after(SWEEP_MS, () => this.#sweep());
+  }
+
+  #add(call: RoutedCall): void {
+    this.#sweepLater();
+    const queue = this.#queues.get(call.shard);
+    if (queue !== undefined) queue.waiting.push(call);
+    else {
+      const waiting = [call];
+      this.#queues.set(call.shard, {
+        waiting,
+        inFlight: 0,
+        owner: undefined,
+        refusedBy: undefined,
+        id: 0,
+        returned: 0,
+        reported: 0,
+        unanswered: 0,
+      });
+    }
+  }
+
+  #onHostsChanged(): void {
+    this.#placement.update(this.#cluster.hosts(this.#group));
+    for (const [shard, queue] of this.#queues) {
+      queue.refusedBy = undefined;
+      if (queue.waiting.length > 0) this.#send(shard);
+    }
+  }
+
+  #send(shard: number): void {
+    const queue = this.#queues.get(shard);
+    if (queue === undefined) return;
+    const owner = this.#placement.ownerOf(shard);
+    const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;
+    if (owner !== undefined && isReady && owner.pid !== queue.refusedBy && this.#cluster.isUp(owner.node)) {
+      if (queue.inFlight === 0) this.#resetQueue(queue);
+      queue.owner = owner.pid;
+      const calls = queue.waiting.splice(0);
+      if (calls.length > 1) calls.sort((one, other) => (one.order ?? 0) - (other.order ?? 0));
+      for (const call of calls) if (!call.isDone()) this.#sendCall(call, queue, owner.pid);
+    }
+    if (queue.inFlight === 0 && queue.waiting.every((call) => call.isDone())) this.#queues.delete(shard);
+  }
+
+  #sendCall(call: RoutedCall, queue: ShardQueue, owner: Pid): void {
+    queue.inFlight += 1;
+    call.onSent();
+    const { request: question, shard } = call;
+    const returned = Math.max(queue.returned, Math.min(queue.reported, queue.returned + queue.unanswered));
+    const request: unknown[] =
+      question[0] === CALL ? [...question.slice(0, 6), queue.id, returned] : [...question];
+    const ageMs = call.ageMs?.();
+    if (call.isForOnStop === true) request.push(ageMs, undefined, call.span, true);
+    else if (call.span !== undefined) request.push(ageMs, undefined, call.span);
+    else if (ageMs !== undefined) request.push(ageMs);
+    const options = { timeoutMs: call.remainingMs(), signal: call.signal };
+    this.#cluster.call(owner, request, options).then(
+      (answer) => {
+        queue.inFlight -= 1;
+        const [kind, actual, reported] = answer as HostReply;
+        if (kind === NOT_OWNER && question[0] === CALL) queue.returned += 1;
+        if (kind === NOT_OWNER && typeof reported === "number")
+          queue.reported = Math.max(queue.reported, reported);
+        if (kind === NOT_OWNER) this.#onSentBack(call, queue, owner, actual as number);
+        else call.onReply(answer as HostReply, owner);
+        if (queue.inFlight === 0) this.#send(shard);
+      },
+      (error: unknown) => {
+        queue.inFlight -= 1;
+        if (!(error instanceof CallFailedError)) queue.unanswered += 1;
+        if (call.onError(error)) {
+          queue.waiting.push(call);
+          this.#scheduleRetry();
+        }
+        if (queue.inFlight === 0) this.#send(shard);
+      },
+    );
+  }
+
+  /** Gives the queue a new id. Only safe with no call in flight, or a later call could overtake an earlier one. */
+  #resetQueue(queue: ShardQueue): void {
+    this.#lastId += 1;
+    queue.id = this.#lastId;
+    queue.returned = 0;
+    queue.reported = 0;
+    queue.unanswered = 0;
+  }
+
+  #onSentBack(call: RoutedCall, queue: ShardQueue, owner: Pid, shard: number): void {
+    if (call.isDone()) return;
+    this.#cluster.counts.sentOn += 1;
+    call.onSentBack();
+    if (shard !== call.shard) {
+      call.shard = shard;
+      this.#add(call);
+      call.corrections = (call.corrections ?? 0) + 1;
+      if (call.corrections === 1) this.#send(shard);
+      else {
+        // Retry the call slowly until its timeout: during a deploy, the hosts with the old definition are about to leave.
+        this.#cluster.logger.warn({ object: this.#type }, TOGETHER_DIFFERS);
+        this.#scheduleRetry();
+      }
+      return;
+    }
+    queue.refusedBy = owner;
+    queue.waiting.push(call);
+    this.#scheduleRetry();
+  }
+
+  #scheduleRetry(): void {
+    this.#cancelRetry ??= this.#cluster.clock.after(RETRY_MS, () => {
+      this.#cancelRetry = undefined;
+      this.#onHostsChanged();
+    });
+  }
+}

@@ -1,0 +1,326 @@
+import { type Cancel, monotonicNow } from "../../../kernel/clock.ts";
+import {
+  CallCircleError,
+  CallFailedError,
+  InvalidArgumentError,
+  LimitExceededError,
+  NodeDownError,
+  NoSuchProcessError,
+  ObjectMovedError,
+  type Outcome,
+  RollcallError,
+  TimeoutError,
+} from "../../../kernel/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { quote } from "../../../kernel/quote.ts";
+import { Value } from "../../../kernel/value.ts";
+import { currentOnStopContext } from "../../../runtime/on-stop-context.ts";
+import { isUnsentAnswer } from "../../../runtime/reply.ts";
+import type { Cluster } from "../cluster.ts";
+import { TOGETHER_DIFFERS } from "../host-meta.ts";
+import {
+  CALL,
+  CYCLE,
+  FULL,
+  type HostReply,
+  type HostRequest,
+  MOVED,
+  NO_METHOD,
+  NOT_STARTED,
+  PARTLY_SAVED,
+  REPORT,
+  RETURNED,
+  VALUE,
+} from "../messages.ts";
+import type { Key } from "../store.ts";
+import type { AnyObjectType } from "../types.ts";
+import type { CallRouter, RoutedCall } from "./call-router.ts";
+import type { CallSpan } from "./call-spans.ts";
+
+export interface CallSettings {
+  readonly type: string;
+  readonly key: Key;
+  readonly method: string;
+  /** The definition that the caller's handle was made from. */
+  readonly definition?: AnyObjectType["definition"];
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal | undefined;
+  readonly id: string | undefined;
+  readonly ageMs?: number | undefined;
+  /** True if Rollcall makes the call for itself. It gets no span. */
+  readonly isInternal?: boolean;
+}
+
+/** Estimated memory of a call besides its arguments: promises, closures and its queue entry. */
+const CALL_BYTES = 1_024;
+
+function memoryOf(request: HostRequest): number {
+  return CALL_BYTES + (request[0] === CALL ? request[3].length : 0);
+}
+
+const EMPTY_REQUEST: HostRequest = [REPORT];
+
+/** Returns the name of a call for error messages, such as `list("home").add()`. */
+export function nameOfCall({ key, method, type }: Pick<CallSettings, "key" | "method" | "type">): string {
+  return `${type}(${quote(key)}).${method}()`;
+}
+
+/** One call to an object, on the caller's side. It lasts from the request to the reply, across any changes of owner. */
+export class ObjectCall implements RoutedCall {
+  shard: number;
+  corrections = 0;
+  request: HostRequest;
+  readonly isForOnStop: boolean;
+  readonly promise: Promise<unknown>;
+  readonly signal: AbortSignal | undefined;
+  readonly span: string | undefined;
+  readonly #cluster: Cluster;
+  readonly #routes: CallRouter;
+  readonly #settings: CallSettings;
+  readonly #traced: CallSpan | undefined;
+  readonly #endsAtMs: number;
+  #resolve: (value: unknown) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+  /**
+   * Bytes counted against `limits.pendingBytes` while the call waits for an owner. Once sent, the request to the host counts
+   * instead.
+   */
+  #bytes = 0;
+  #isDone = false;
+  /** True if the call was sent, and so may have started. */
+  #wasSent = false;
+  /** True if an earlier attempt may have started. Only calls with an `id` are retried in that case. */
+  #wasRepeated = false;
+  /** True if an earlier attempt may have been saved, so the object must remember it or refuse the repeat. */
+  #mayBeSaved = false;
+  #cancelTimer: Cancel | undefined;
+
+  constructor(
+    cluster: Cluster,
+    routes: CallRouter,
+    shard: number,
+    settings: CallSettings,
+    request: HostRequest,
+    traced: CallSpan | undefined,
+  ) {
+    const { signal, timeoutMs } = settings;
+    this.#cluster = cluster;
+    this.#routes = routes;
+    this.#settings = settings;
+    this.shard = shard;
+    this.signal = signal;
+    this.request = request;
+    this.#endsAtMs = monotonicNow(cluster.clock) + timeoutMs;
+    this.promise = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+    const onStop = currentOnStopContext();
+    onStop?.track(this.promise);
+    this.isForOnStop = onStop !== undefined;
+    this.#traced = traced;
+    this.span = traced?.span.context;
+    traced?.span.endWith(this.promise);
+    cluster.outgoing.began();
+    if (!cluster.pending.hasRoom(memoryOf(request))) {
+      this.fail(cluster.pending.error("Waiting requests take too much memory"));
+      return;
+    }
+    routes.submit(this);
+    // Most calls have been sent by now, and the request to the host handles their timeout and abort.
+    if (!this.#wasSent && !this.#isDone) this.#wait();
+  }
+
+  isDone(): boolean {
+    return this.#isDone;
+  }
+
+  remainingMs(): number {
+    return Math.max(1, this.#endsAtMs - monotonicNow(this.#cluster.clock));
+  }
+
+  ageMs(): number | undefined {
+    const { ageMs, timeoutMs } = this.#settings;
+    if (ageMs === undefined && !this.#mayBeSaved) return undefined;
+    return (ageMs ?? 0) + monotonicNow(this.#cluster.clock) - (this.#endsAtMs - timeoutMs);
+  }
+
+  onSent(): void {
+    this.#wasSent = true;
+    this.#stopWaiting();
+  }
+
+  onSentBack(): void {
+    this.#wasSent = this.#wasRepeated;
+    this.#wait();
+  }
+
+  onReply(answer: HostReply, by: Pid): void {
+    const { id, key, type } = this.#settings;
+    this.#traced?.confirm(methodsShownBy(answer, this.#settings.method));
+    switch (answer[0]) {
+      case VALUE:
+        this.#end();
+        this.#resolve(answer[1]);
+        break;
+      case RETURNED:
+        if (answer[2] !== undefined) this.#routes.onSaved(key, answer[2]);
+        this.#end();
+        this.#resolve(Value.fromBytes(answer[1]).mutableCopy());
+        break;
+      case NOT_STARTED:
+        this.fail(new CallFailedError(by, answer[1], this.#name), "none");
+        break;
+      case PARTLY_SAVED:
+        this.fail(new CallFailedError(by, answer[1], this.#name), "unknown");
+        break;
+      case FULL:
+        this.fail(this.#refusal(answer[1], answer[2]), "none");
+        break;
+      case CYCLE: {
+        const cycle = [...answer[1], ...answer[1].slice(0, 1)];
+        const names = cycle.map(([ofType, ofKey]) => `${ofType} ${quote(ofKey)}`);
+        this.fail(
+          new CallCircleError(
+            cycle.map(([, , pid]) => pid),
+            names,
+          ),
+          "none",
+        );
+        break;
+      }
+      case MOVED:
+        if (id === undefined || answer[2] === true)
+          this.fail(new ObjectMovedError(type, key, answer[1]), answer[1]);
+        else this.#resend(answer[1]);
+        break;
+      case NO_METHOD: {
+        const { method } = this.#settings;
+        const known = answer[1].join(", ");
+        const message = `Objects of type ${quote(type)} have no call or read ${quote(method)}. Known: ${known}.`;
+        this.fail(new InvalidArgumentError("method", method, `one of ${known}`, message), "none");
+        break;
+      }
+      default:
+        this.fail(new ObjectMovedError(type, key, "unknown"), "unknown");
+    }
+  }
+
+  onError(error: unknown): boolean {
+    // What threw was the method, unless it was `together`, which runs before the host looks at the method.
+    if (error instanceof CallFailedError)
+      this.#traced?.confirm(this.#routes.hasTogether ? [] : [this.#settings.method]);
+    const isGone = error instanceof NodeDownError || error instanceof NoSuchProcessError;
+    if (isGone && this.#settings.id !== undefined && !this.#isDone) {
+      this.#wasRepeated = true;
+      this.#mayBeSaved = true;
+      this.#wait();
+      return true;
+    }
+    this.fail(this.#withCallName(error), outcomeOf(error));
+    return false;
+  }
+
+  get #name(): string {
+    return nameOfCall(this.#settings);
+  }
+
+  /** Rewrites an error to name the object call. The original names the underlying call to the host process. */
+  #withCallName(error: unknown): unknown {
+    if (error instanceof CallFailedError) return new CallFailedError(error.callee, error.cause, this.#name);
+    if (error instanceof TimeoutError)
+      return this.#timeout(" It may have changed the object.", error.blockedBy);
+    return error;
+  }
+
+  #refusal(limit: string, allowed: number): LimitExceededError {
+    if (limit !== "timeoutMs")
+      return new LimitExceededError(limit, allowed, LIMIT_MESSAGES[limit] ?? "The node is full");
+    const { timeoutMs } = this.#settings;
+    const what = `${this.#name} has not begun: the object or its store is too busy to answer it in time`;
+    return new LimitExceededError(limit, timeoutMs, what, `timeoutMs is ${timeoutMs}`);
+  }
+
+  #timeout(hint: string, blockedBy?: string): TimeoutError {
+    const together = this.corrections > 1 ? ` ${TOGETHER_DIFFERS}` : "";
+    return new TimeoutError(this.#name, this.#settings.timeoutMs, [], hint + together, blockedBy);
+  }
+
+  fail(error: unknown, outcome: Outcome = this.#wasSent ? "unknown" : "none"): void {
+    if (this.#isDone) return;
+    this.#end();
+    // A host that refuses the call does not know about earlier attempts, which may have run.
+    const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
+    const value = isUnknown ? "unknown" : outcome;
+    if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
+    this.#cluster.outgoing.failed(error);
+    this.#reject(error);
+  }
+
+  /** Sends the call again. It has an `id`, so it changes the state only once. */
+  #resend(outcome: Outcome): void {
+    this.#mayBeSaved ||= outcome === "unknown";
+    this.#wasRepeated = true;
+    this.#wait();
+    this.#routes.submit(this);
+  }
+
+  #wait(): void {
+    this.#stopWaiting();
+    if (this.#isDone) return;
+    this.#bytes = memoryOf(this.request);
+    this.#cluster.pending.take(this.#bytes);
+    this.signal?.addEventListener("abort", this.#abort);
+    if (this.signal?.aborted === true) this.#abort();
+    else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
+  }
+
+  #stopWaiting(): void {
+    this.#cluster.pending.release(this.#bytes);
+    this.#bytes = 0;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
+    this.signal?.removeEventListener("abort", this.#abort);
+  }
+
+  #end(): void {
+    this.#isDone = true;
+    this.#stopWaiting();
+    // The call may stay in a queue for a few more seconds, so release its arguments now.
+    this.request = EMPTY_REQUEST;
+  }
+
+  readonly #abort = (): void => {
+    this.#end();
+    this.#cluster.outgoing.failed(this.signal?.reason);
+    this.#reject(this.signal?.reason);
+  };
+
+  #expire(): void {
+    const { type } = this.#settings;
+    const hint = this.#routes.expired()
+      ? ` No node runs objects of type ${quote(type)}: none has called node.host(), or all have left.`
+      : "";
+    this.fail(this.#timeout(hint), this.#wasSent ? "unknown" : "none");
+  }
+}
+
+const LIMIT_MESSAGES: Readonly<Record<string, string>> = {
+  mailbox: "Too many calls are waiting for the object or its owner",
+  objectBytes: "Objects take too much memory on their node, and none can be evicted",
+  mailboxBytes: "The calls waiting for the object take too much memory",
+  maxObjects: "Too many objects are active on their node",
+};
+
+/** Returns the methods that a host must have to give this reply. */
+function methodsShownBy(answer: HostReply, called: string): readonly string[] {
+  if (answer[0] === NO_METHOD) return answer[1];
+  // A host may refuse a call for its full mailbox before it has looked at the method.
+  return answer[0] === FULL && answer[1] === "mailbox" ? [] : [called];
+}
+
+/** Returns the outcome of a call that was sent and then failed with this error. */
+function outcomeOf(error: unknown): Outcome {
+  if (error instanceof CallFailedError) return isUnsentAnswer(error.cause) ? "unknown" : "unsaved";
+  return error instanceof InvalidArgumentError || error instanceof LimitExceededError ? "none" : "unknown";
+}

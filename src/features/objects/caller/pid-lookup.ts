@@ -1,0 +1,82 @@
+import type { Cancel } from "../../../kernel/clock.ts";
+import { BusClosedError, CallFailedError } from "../../../kernel/errors.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { type Deferred, deferred } from "../../../runtime/waits.ts";
+import type { Cluster } from "../cluster.ts";
+import { FIND, type HostReply, type HostRequest, VALUE } from "../messages.ts";
+import type { Key } from "../store.ts";
+import type { CallRouter, RoutedCall } from "./call-router.ts";
+
+/** How often to check that some node still hosts the type. */
+const HOST_CHECK_MS = 1_000;
+
+/**
+ * Looks up the current pid of an object without starting it. The lookup is routed like a call, so it finds objects that earlier
+ * calls have started.
+ */
+export class PidLookup implements RoutedCall {
+  shard: number;
+  readonly request: HostRequest;
+  readonly signal: AbortSignal;
+  readonly #cluster: Cluster;
+  readonly #routes: CallRouter;
+  readonly #found: Deferred<Pid | undefined> = deferred();
+  #isDone = false;
+  #cancelCheck: Cancel | undefined;
+
+  constructor(cluster: Cluster, routes: CallRouter, shard: number, key: Key, signal: AbortSignal) {
+    this.#cluster = cluster;
+    this.#routes = routes;
+    this.shard = shard;
+    this.request = [FIND, key];
+    this.signal = signal;
+  }
+
+  /** Resolves with the pid, or undefined if the object is not running. Never settles if the signal aborts or the node stops. */
+  run(): Promise<Pid | undefined> {
+    this.#checkHosts();
+    if (!this.isDone()) this.#routes.submit(this);
+    return this.#found.promise;
+  }
+
+  isDone(): boolean {
+    return this.#isDone || this.signal.aborted;
+  }
+
+  remainingMs(): number {
+    return this.#cluster.callMs;
+  }
+
+  onSent(): void {}
+
+  onSentBack(): void {}
+
+  onReply([kind, value]: HostReply): void {
+    this.#end(kind === VALUE ? (value as Pid | undefined) : undefined);
+  }
+
+  /** If this owner does not reply, the lookup is retried with the next owner. */
+  onError(error: unknown): boolean {
+    if (error instanceof BusClosedError) this.#isDone = true;
+    // `together` has refused the key, so no object can run under it.
+    else if (error instanceof CallFailedError) this.#end(undefined);
+    return !this.isDone();
+  }
+
+  /** Called when the node has stopped. No caller is left to notify. */
+  fail(): void {
+    this.#isDone = true;
+  }
+
+  #checkHosts(): void {
+    if (this.isDone()) return;
+    if (!this.#routes.hasHosts) this.#end(undefined);
+    else this.#cancelCheck = this.#cluster.clock.after(HOST_CHECK_MS, () => this.#checkHosts());
+  }
+
+  #end(pid: Pid | undefined): void {
+    this.#isDone = true;
+    this.#cancelCheck?.();
+    this.#found.resolve(pid);
+  }
+}

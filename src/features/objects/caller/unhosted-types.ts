@@ -1,0 +1,71 @@
+import { monotonicNow } from "../../../kernel/clock.ts";
+import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import type { Process } from "../../../runtime/types.ts";
+import type { Cluster } from "../cluster.ts";
+
+/** Members of this group list the object types that their node has called but that no node hosts. */
+export const UNHOSTED_GROUP = "objects-missed";
+
+const REFRESH_MS = 1_000;
+/** How long a type stays listed, and how many are listed. Both are bounded because type names may come from outside input. */
+const RETENTION_MS = 300_000;
+const MAX_TYPES = 16;
+
+/** Publishes the types that this node called recently but that no node hosts, so that operators see the problem too. */
+export class UnhostedTypes {
+  readonly #cluster: Cluster;
+  readonly #missedAtMs = new Map<string, number>();
+  #process: Process | undefined;
+  #published = "";
+  #isScheduled = false;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+  }
+
+  add(type: string): void {
+    this.#missedAtMs.delete(type);
+    this.#missedAtMs.set(type, this.#nowMs);
+    evictOldest(this.#missedAtMs, MAX_TYPES);
+    this.#scheduleRefresh();
+  }
+
+  get #nowMs(): number {
+    return monotonicNow(this.#cluster.clock);
+  }
+
+  #scheduleRefresh(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    this.#cluster.clock.after(REFRESH_MS, () => {
+      this.#isScheduled = false;
+      this.#refresh();
+    });
+  }
+
+  #refresh(): void {
+    const oldestMs = this.#nowMs - RETENTION_MS;
+    for (const [type, atMs] of this.#missedAtMs) if (atMs < oldestMs) this.#missedAtMs.delete(type);
+    try {
+      this.#publish([...this.#missedAtMs.keys()].sort());
+    } catch {
+      // The node is shutting down, so there is nothing more to publish.
+      return;
+    }
+    if (this.#missedAtMs.size > 0) this.#scheduleRefresh();
+  }
+
+  /** @throws BusClosedError */
+  #publish(types: readonly string[]): void {
+    const json = JSON.stringify(types);
+    if (json === this.#published) return;
+    this.#published = json;
+    if (types.length === 0) {
+      this.#process?.exit();
+      this.#process = undefined;
+    } else if (this.#process === undefined) {
+      this.#process = this.#cluster.spawn(() => undefined, {});
+      this.#cluster.join(UNHOSTED_GROUP, this.#process, types);
+    } else this.#cluster.update(UNHOSTED_GROUP, this.#process, types);
+  }
+}

@@ -1,0 +1,126 @@
+import type { GroupEvent } from "../../groups/types.ts";
+import type { ByteBudget, MemoryLimit } from "../../kernel/byte-budget.ts";
+import type { Clock } from "../../kernel/clock.ts";
+import type { GaugeReader } from "../../kernel/gauges.ts";
+import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { Random } from "../../kernel/random.ts";
+import type { ByteLimit } from "../../kernel/value-walk.ts";
+import type { Resolver } from "../../resolve/types.ts";
+import type { Callbacks } from "../../runtime/callbacks.ts";
+import type { DrainDeadline } from "../../runtime/drain-deadline.ts";
+import type { Failures } from "../../runtime/failures.ts";
+import type { TracingLogger } from "../../runtime/logger.ts";
+import type { OutgoingCalls } from "../../runtime/metrics.ts";
+import type { RoundTrips } from "../../runtime/round-trips.ts";
+import type { RunQueue } from "../../runtime/run-queue.ts";
+import type { TracePosition } from "../../runtime/span-context.ts";
+import type { Tracer } from "../../runtime/tracer.ts";
+import type { Handler, Process, SpawnOptions, WaitingOptions } from "../../runtime/types.ts";
+import type { ObjectCounts } from "./counts.ts";
+import type { ObjectMemory } from "./memory.ts";
+import type { ObjectMetrics } from "./metrics.ts";
+import type { StoreLimits } from "./stores/client/queue.ts";
+
+/** A host of an object type, as advertised in the type's process group. */
+export interface HostView {
+  readonly pid: Pid;
+  readonly node: NodeId;
+  /** The node's name. */
+  readonly name: string;
+  readonly meta: unknown;
+}
+
+/** The registry of names that record which node owns each shard. */
+export interface ShardNames {
+  register(name: string, pid: Process, options: WaitingOptions & { readonly wait: true }): Promise<unknown>;
+  unregister(name: string, options: { readonly pid: Process }): Promise<boolean>;
+}
+
+/** The registry of strict names that record shard ownership for strict objects. */
+export interface ShardLeases {
+  register(
+    name: string,
+    pid: Process,
+    options: WaitingOptions & { readonly wait: true; readonly onLost: "notify" },
+  ): Promise<ShardLease>;
+}
+
+export interface ShardLease {
+  readonly token: bigint;
+  readonly signal: AbortSignal;
+  isHeld(): boolean;
+  release(): Promise<void>;
+}
+
+export interface NodeChange {
+  readonly kind: "up" | "down";
+  readonly node: { readonly id: NodeId; readonly name: string };
+}
+
+/** The services of a node that the objects layer depends on. */
+export interface Cluster {
+  readonly id: NodeId;
+  readonly name: string;
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly logger: Pick<TracingLogger, "warn">;
+  readonly counts: ObjectCounts;
+  readonly metrics: ObjectMetrics;
+  /** Counts this node's calls to objects. */
+  readonly outgoing: OutgoingCalls;
+  /** Undefined without the option `telemetry`. */
+  readonly tracer: Tracer | undefined;
+  readonly memory: ObjectMemory;
+  readonly messageLimit: ByteLimit;
+  readonly callMs: number;
+  readonly mailbox: number;
+  readonly storeLimits: StoreLimits;
+  readonly answerBytes: number;
+  readonly mailboxBytes: MemoryLimit;
+  readonly maxWatches: number;
+  /** Memory budget for this node's outgoing calls. */
+  readonly pending: ByteBudget;
+  readonly callbacks: Callbacks;
+  readonly failures: Failures;
+  readonly runQueue: RunQueue;
+  /** Counts a call that was refused because it would have been answered too late. */
+  onShed(type: string, trace: TracePosition | undefined): void;
+  readonly drainDeadline: DrainDeadline;
+  readonly roundTrips: RoundTrips;
+  spawn(handler: Handler, options: SpawnOptions): Process;
+  scope(
+    scope: string,
+    options: { readonly resolve: Resolver },
+  ): Promise<{ readonly names: ShardNames; readonly strictNames: ShardLeases }>;
+  join(group: string, process: Process, meta: unknown): void;
+  update(group: string, process: Process, meta: unknown): void;
+  leave(group: string, process: Process): void;
+  /** Returns the names of all groups. */
+  groups(): readonly string[];
+  hosts(group: string): readonly HostView[];
+  /** Calls `changed` after each change of the group's members. Returns a function that unsubscribes. */
+  watch(group: string, changed: (event: GroupEvent) => void): () => void;
+  /** Calls `onChange` when a node comes up or goes down. Returns a function that unsubscribes. */
+  watchNodes(onChange: (change: NodeChange) => void): () => void;
+  /** True if this node's process holds a name or a strict name, or is in a group. */
+  hasEntriesOf(pid: Pid): boolean;
+  /** True if the node is draining and user handlers, `onNotice` functions or singletons are still running. */
+  isFinishingWork(): boolean;
+  /** True if this node is connected to the bus. */
+  isConnected(): boolean;
+  /** True if lease servers are configured. */
+  readonly hasLeases: boolean;
+  /** True if a majority of the lease servers is reachable. */
+  canLease(): boolean;
+  /** True if a call to the node would be sent. Otherwise the call is certain not to start. */
+  isUp(node: NodeId): boolean;
+  /** How often this node has met another node that had declared it down. */
+  rejoins(): number;
+  /** How often this node has reconnected to the bus. */
+  reconnects(): number;
+  call(pid: Pid, message: unknown, options: WaitingOptions): Promise<unknown>;
+  /** Resolves when every node has applied this node's writes so far. */
+  settled(): Promise<void>;
+  /** Adds gauges to those of the node. */
+  exposeGauges(read: GaugeReader): void;
+}

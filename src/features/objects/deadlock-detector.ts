@@ -1,0 +1,118 @@
+import type { Cancel, Clock } from "../../kernel/clock.ts";
+import { type CallLink, CYCLE, type CycleSearch, type HostReply } from "./messages.ts";
+
+/** Deadlock detection starts when a call from another object has been queued for this long. */
+const CHECK_MS = 250;
+/** Longest call cycle that is detected. Calls in longer cycles time out. */
+export const MAX_CYCLE_LENGTH = 16;
+
+/** Continues a cycle search on the node that owns the given object. */
+export type CycleProbe = (
+  type: string,
+  key: string,
+  search: CycleSearch,
+) => Promise<readonly CallLink[] | undefined>;
+
+export interface QueuedCall {
+  readonly chain: readonly CallLink[];
+  refuse(answer: HostReply): void;
+}
+
+/** A running or starting object, as seen by deadlock detection. */
+export interface WaitGraphNode {
+  /** Queued calls, oldest first. */
+  readonly turns: QueuedCall[];
+  /** Outgoing calls to other objects that the running call is waiting for. */
+  readonly outgoingCalls: ReadonlyMap<CallLink, readonly [type: string, key: string]> | undefined;
+}
+
+/**
+ * Detects deadlocks between separate call chains: one caller makes A call B, another makes B call A, and both wait. No call can
+ * see this on arrival, so queued calls search for the cycle. They all find the same one, and only the call with the highest pid
+ * and call number is refused.
+ */
+export class DeadlockDetector {
+  readonly #clock: Clock;
+  readonly #object: WaitGraphNode;
+  readonly #probe: CycleProbe;
+  #cancel: Cancel | undefined;
+  #isStopped = false;
+
+  constructor(clock: Clock, waiting: WaitGraphNode, probe: CycleProbe) {
+    this.#clock = clock;
+    this.#object = waiting;
+    this.#probe = probe;
+  }
+
+  /** Schedules a search. Called when a call from another object is queued. */
+  watch(): void {
+    this.#cancel ??= this.#clock.after(CHECK_MS, () => {
+      this.#cancel = undefined;
+      void this.#check();
+    });
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancel?.();
+    this.#cancel = undefined;
+  }
+
+  async #check(): Promise<void> {
+    const { outgoingCalls, turns } = this.#object;
+    const nested = turns.filter(({ chain }) => chain.length > 0);
+    if (nested.length === 0) return;
+    // An object without outgoing calls is merely busy, so it cannot be part of a deadlock.
+    if (outgoingCalls !== undefined) await Promise.all(nested.map((turn) => this.#checkCall(turn)));
+    if (!this.#isStopped) this.watch();
+  }
+
+  async #checkCall(turn: QueuedCall): Promise<void> {
+    const goal = turn.chain.at(-1);
+    if (goal === undefined) return;
+    const others = await findCycle(this.#object, goal, 0, this.#probe);
+    const index = this.#object.turns.indexOf(turn);
+    if (others === undefined || index === -1 || others.some((other) => nameOf(other) > nameOf(goal))) return;
+    this.#object.turns.splice(index, 1);
+    turn.refuse([CYCLE, [goal, ...others]]);
+  }
+}
+
+/** Follows an object's outgoing calls in search of `goal`. @returns the queued calls of the cycle, or undefined if there is none */
+export async function findCycle(
+  { outgoingCalls }: WaitGraphNode,
+  goal: CallLink,
+  steps: number,
+  probe: CycleProbe,
+): Promise<readonly CallLink[] | undefined> {
+  if (steps >= MAX_CYCLE_LENGTH) return undefined;
+  for (const [by, [type, key]] of outgoingCalls ?? []) {
+    if (nameOf(by) === nameOf(goal)) return [];
+    const rest = await probe(type, key, { by, goal, steps: steps + 1 }).catch(() => undefined);
+    // A call that has ended meanwhile shows that the cycle is already broken.
+    if (rest !== undefined && outgoingCalls?.has(by) === true) return rest;
+  }
+  return undefined;
+}
+
+/** Handles a probe from another node by continuing the cycle search from a local object. */
+export async function continueCycleSearch(
+  waiting: WaitGraphNode,
+  { by, goal, steps }: CycleSearch,
+  probe: CycleProbe,
+): Promise<readonly CallLink[] | undefined> {
+  const isQueued = (): boolean =>
+    waiting.turns.some(({ chain }) => {
+      const last = chain.at(-1);
+      return last !== undefined && nameOf(last) === nameOf(by);
+    });
+  const wasQueued = isQueued();
+  const rest = await findCycle(waiting, goal, steps, probe);
+  if (rest !== undefined && isQueued()) return [by, ...rest];
+  // The call was refused or has started. Without it in the list, a second call of the cycle would be refused.
+  return wasQueued ? undefined : rest;
+}
+
+function nameOf([, , pid, call]: CallLink): string {
+  return `${pid} ${call}`;
+}

@@ -1,0 +1,111 @@
+import { CHECKED } from "../../kernel/checked.ts";
+import { describeValue } from "../../kernel/describe.ts";
+import { InvalidArgumentError } from "../../kernel/errors.ts";
+import {
+  createValidator,
+  formatPath,
+  type StandardSchema,
+  showPath,
+  valueAtPath,
+} from "../../kernel/schema.ts";
+import { checkText } from "../../kernel/text.ts";
+import type { AnyObjectType, Calls, ObjectDefinition, ObjectType, Reads, Self } from "./types.ts";
+
+const FIELD_TYPES: Readonly<Record<keyof ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>, string>> =
+  {
+    state: "function",
+    calls: "object",
+    reads: "object",
+    schema: "any",
+    version: "number",
+    upgrade: "function",
+    strict: "boolean",
+    idleMs: "number",
+    together: "function",
+    merge: "function",
+    onStart: "function",
+    onAlarm: "function",
+    onStop: "function",
+  };
+const REQUIRED = ["state", "calls"];
+
+/**
+ * Defines an object type: keyed state, and the calls that change it. `node.host(type)` runs objects of the type, and
+ * `node.object(type, key)` calls one from any node.
+ *
+ * @throws InvalidArgumentError
+ */
+export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
+  name: string,
+  definition: ObjectDefinition<S, C, R>,
+): ObjectType<S, C, R> {
+  checkText(name, "name", 200);
+  if (typeof definition !== "object" || definition === null)
+    throw new InvalidArgumentError("definition", definition, "an object with `state` and `calls`");
+  for (const key of new Set([...REQUIRED, ...Object.keys(definition)])) checkField(definition, key);
+  for (const kind of ["calls", "reads"] as const) checkMethods(definition, kind);
+  const { idleMs = 1, version = 1 } = definition;
+  if (!(Number.isInteger(version) && version >= 1))
+    throw new InvalidArgumentError("definition.version", version, "a whole number of at least 1");
+  if (!(idleMs > 0)) throw new InvalidArgumentError("definition.idleMs", idleMs, "milliseconds above 0");
+  return { name, definition };
+}
+
+function checkField(definition: object, key: string): void {
+  const expected = (FIELD_TYPES as Readonly<Record<string, string | undefined>>)[key];
+  const value: unknown = (definition as Readonly<Record<string, unknown>>)[key];
+  const path = `definition.${key}`;
+  if (expected === undefined) {
+    const known = Object.keys(FIELD_TYPES).join(", ");
+    const message = `Unknown part ${JSON.stringify(key)} of an object's definition. Known parts: ${known}.`;
+    throw new InvalidArgumentError(path, value, `one of ${known}`, message);
+  }
+  if (value === undefined && !REQUIRED.includes(key)) return;
+  if (expected !== "any" && (typeof value !== expected || value === null))
+    throw new InvalidArgumentError(path, value, `${expected === "object" ? "an" : "a"} ${expected}`);
+}
+
+function checkMethods(
+  definition: { readonly calls: object; readonly reads?: object },
+  kind: "calls" | "reads",
+): void {
+  for (const [key, method] of Object.entries(definition[kind] ?? {})) {
+    const path = `definition.${kind}.${key}`;
+    if (typeof method !== "function")
+      throw new InvalidArgumentError(path, method, "a function whose first parameter is the object");
+    // `await node.object(…)` would invoke a method named `then`.
+    if (key === "then") throw new InvalidArgumentError(path, method, 'named something other than "then"');
+    if (kind === "reads" && Object.hasOwn(definition.calls, key))
+      throw new InvalidArgumentError(path, method, "named differently, because a call has the same name");
+  }
+}
+
+/**
+ * Wraps a call so that a schema (zod, valibot, arktype) validates its input before `run` gets it. Use it for untrusted input,
+ * such as from browsers. Invalid input makes the call throw `InvalidArgumentError`. Further arguments are passed on unchecked.
+ */
+export function checked<S, In, Value, Out, Rest extends unknown[] = []>(
+  schema: StandardSchema<In, Value>,
+  run: (self: Self<S>, input: Value, ...rest: Rest) => Out,
+): (self: Self<S>, input: In, ...rest: Rest) => Out {
+  const validator = createValidator(schema as StandardSchema);
+  const call = (self: Self<S>, input: In, ...rest: Rest): Out => {
+    const judgement = validator?.validate("input", () => input);
+    if (judgement === undefined || judgement.fits)
+      return run(self, (judgement === undefined ? input : judgement.value) as Value, ...rest);
+    const { expected, keys } = judgement;
+    const part = valueAtPath(input, keys);
+    const path = `input${formatPath(keys)}`;
+    const message = `input${showPath(keys)} is ${describeValue(part)}. The call's schema does not accept it: ${expected}`;
+    throw new InvalidArgumentError(path, part, expected, message);
+  };
+  return validator === undefined ? call : Object.defineProperty(call, CHECKED, { value: true });
+}
+
+/**
+ * Refers to an object type by name, for a program that calls its objects without having their code: `objectNamed<typeof
+ * List>("list")`.
+ */
+export function objectNamed<D extends AnyObjectType>(name: string): D {
+  return { name: checkText(name, "name", 200), definition: { calls: {} } } as unknown as D;
+}

@@ -1,0 +1,109 @@
+import { isPid, type Pid } from "../../kernel/ids.ts";
+import type { HostView } from "./cluster.ts";
+import { hasBit, SHARDS } from "./shards.ts";
+
+/**
+ * What a leaving host is busy with. `working`: its node's handlers or singletons are finishing. `stopping`: its objects are.
+ * `waiting`: it has objects for another round of stops.
+ */
+export type LeaveStage = (typeof LEAVE_STAGES)[number];
+const LEAVE_STAGES = ["working", "stopping", "waiting", "idle"] as const;
+
+/** `slow`: the hooks have run for so long that they may be waiting for a call. */
+export type OnStopStage = "running" | "slow";
+
+/** The metadata that a host advertises with its group membership. Newer versions may add fields. */
+export interface HostMeta {
+  /** Bitmap of the shards that the host owns. */
+  readonly shards: Uint8Array;
+  readonly deployment: number;
+  readonly strict: boolean;
+  /** True if the host uses a store, so that states outlive the nodes. */
+  readonly isStored: boolean;
+  /**
+   * True if the host can take shards. False once it gives them up to leave, if it hosts strict objects and cannot reach the lease
+   * servers, or if it awaits its store while another host can serve.
+   */
+  readonly isAble: boolean;
+  /** True if the host's definition has `together`. Missing for nodes of earlier versions. */
+  readonly hasTogether?: boolean;
+  /** True if the host has ever owned a shard. Missing for nodes of earlier versions. */
+  readonly hasServed?: boolean;
+  /** The `version` of the host's definition. Missing for nodes of earlier versions, which have no requests about states. */
+  readonly stateVersion?: number;
+  /** Set until the host's store has answered it. Missing for nodes of earlier versions, which do not check. */
+  readonly awaitsStore?: true;
+  /** Set with `awaitsStore` if the store is one of Rollcall's own. A user's store may work although it fails the probe. */
+  readonly isUnready?: true;
+  /** Set on a few hosts of a type without a store: how many hosts this one has seen go with their states, and the last of them. */
+  readonly losses?: number;
+  readonly lastLoss?: Pid;
+  /** Set once the host has begun to leave. Missing for nodes of earlier versions. */
+  readonly leaving?: LeaveStage;
+  /** Set while a leaving host runs `onStop` hooks. Missing for nodes of earlier versions. */
+  readonly onStop?: OnStopStage;
+  /** Set once the host's store has answered a claim of the probe's key. Missing for nodes of earlier versions. */
+  readonly takesProbeKey?: true;
+}
+
+export const TOGETHER_DIFFERS =
+  "The hosts of an object type disagree on together(), so they send calls back and forth. Give all of them the same definition.";
+
+/** Returns the name of the process group whose members host an object type. */
+export function groupOf(type: string): string {
+  return `objects:${type}`;
+}
+
+/** Returns the object type of a host group, or undefined for any other group. */
+export function typeOfGroup(group: string): string | undefined {
+  return group.startsWith("objects:") ? group.slice("objects:".length) : undefined;
+}
+
+/** Returns host metadata for display, with a shard count instead of the bitmap. Undefined if the member is not a host. */
+export function displayHostMeta(group: string, meta: unknown): object | undefined {
+  const host = typeOfGroup(group) === undefined ? undefined : hostMetaOf({ meta });
+  if (host === undefined) return undefined;
+  const shards = Array.from({ length: SHARDS }, (_, shard) => shard).filter((shard) =>
+    hasBit(host.shards, shard),
+  ).length;
+  return { ...host, shards };
+}
+
+/** Parses a group member's metadata. Returns undefined if it is not valid host metadata. */
+export function hostMetaOf({ meta }: Pick<HostView, "meta">): HostMeta | undefined {
+  if (typeof meta !== "object" || meta === null) return undefined;
+  const {
+    awaitsStore,
+    deployment,
+    hasServed,
+    hasTogether,
+    isAble,
+    isStored,
+    isUnready,
+    lastLoss,
+    leaving,
+    losses,
+    onStop,
+    shards,
+    strict,
+    takesProbeKey,
+  } = meta as Partial<HostMeta>;
+  if (!(shards instanceof Uint8Array) || shards.length !== SHARDS / 8) return undefined;
+  if (typeof deployment !== "number") return undefined;
+  return {
+    shards,
+    deployment,
+    strict: strict === true,
+    isStored: isStored === true,
+    isAble: isAble === true,
+    ...(typeof hasServed === "boolean" && { hasServed }),
+    ...(typeof hasTogether === "boolean" && { hasTogether }),
+    ...(awaitsStore === true && { awaitsStore }),
+    ...(isUnready === true && { isUnready }),
+    ...(typeof losses === "number" && { losses }),
+    ...(isPid(lastLoss) && { lastLoss }),
+    ...(leaving !== undefined && LEAVE_STAGES.includes(leaving) && { leaving }),
+    ...((onStop === "running" || onStop === "slow") && { onStop }),
+    ...(takesProbeKey === true && { takesProbeKey }),
+  };
+}

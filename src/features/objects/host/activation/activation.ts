@@ -1,0 +1,499 @@
+import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
+import type { Pid } from "../../../../kernel/ids.ts";
+import { abortInEmptyContext } from "../../../../kernel/user-code.ts";
+import { Value } from "../../../../kernel/value.ts";
+import type { BlockedCall } from "../../../../runtime/callbacks.ts";
+import type { Runnable, RunQueue, TimeBudget } from "../../../../runtime/run-queue.ts";
+import type { TracePosition } from "../../../../runtime/span-context.ts";
+import type { Process } from "../../../../runtime/types.ts";
+import { type Deferred, deferred } from "../../../../runtime/waits.ts";
+import type { ObjectCounts } from "../../counts.ts";
+import { DeadlockDetector, type WaitGraphNode } from "../../deadlock-detector.ts";
+import type { CallLink } from "../../messages.ts";
+import type { Claimed, Key, ObjectId } from "../../store.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import { callbackName, callersOf, hookTurn, type Turn } from "../../turn.ts";
+import type { AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../../types.ts";
+import type { TypeObserver } from "../type-observer.ts";
+import type { ActivationHost } from "./activation-host.ts";
+import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
+import { Alarm, type AlarmOwner } from "./alarm.ts";
+import { droppedAnswerError, STARTED_MARKER } from "./answers.ts";
+import { alarmTurn, deferredStartTurn } from "./hook-turns.ts";
+import type { LoadedState } from "./load-state.ts";
+import { type AccountOwner, MemoryAccount } from "./memory-account.ts";
+import { ObjectState } from "./object-state.ts";
+import { callerFor } from "./outgoing-calls.ts";
+import { NotSavedError, Saver, type SaverOwner } from "./saver.ts";
+import { ObjectSelf, type RunningTurn } from "./self.ts";
+import { nextTurn, type TurnBacklog } from "./turn-backlog.ts";
+import type { WaitingReads } from "./waiting-reads.ts";
+import { ABANDONED, DAMAGED, EVICTED_WITH_ENTRIES, NO_ON_ALARM } from "./warnings.ts";
+
+/** How long a stopping object waits for its running call, and how much longer after aborting `self.signal`. */
+export const FINISH_MS = 10_000;
+const ABORT_GRACE_MS = 1_000;
+/** How long a stopping object waits for its last save. */
+const LAST_SAVE_MS = 10_000;
+
+/**
+ * A running instance of an object on this node. It runs one call or hook (a turn) at a time, and replies once the changes are
+ * saved.
+ */
+export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGraphNode, Runnable {
+  readonly id: ObjectId;
+  readonly token: bigint | undefined;
+  /** Queued calls and hooks, oldest first. */
+  readonly turns: Turn[] = [];
+  backlog: TurnBacklog | undefined;
+  queued = false;
+  /** When the object was last used, on the monotonic clock. */
+  usedAtMs = 0;
+  readonly account: MemoryAccount;
+  readonly alarm: Alarm;
+  readonly saver: Saver;
+  readonly state: ObjectState;
+  /** Outgoing calls to other objects that the running call is waiting for. */
+  outgoingCalls: Map<CallLink, readonly [type: string, key: string]> | undefined;
+  /** Created by the first watch. */
+  waitingReads: WaitingReads | undefined;
+  callsMade = 0;
+  deferredEffects = 0;
+  readonly #host: ActivationHost<Activation>;
+  /** Created when a call from another object first has to queue. Most objects never need it. */
+  #deadlocks: DeadlockDetector | undefined;
+  #running: RunningTurn | undefined;
+  #turnEnd: Deferred<void> | undefined;
+  #phase: "starting" | "running" | "stopping" | "over" = "starting";
+  #stopped: Promise<void> | undefined;
+  /** Set by `self.end()`. */
+  #ending: { readonly forget: boolean } | undefined;
+  /**
+   * True once `onStart` has returned, so `onStop` must run. If the stored state fails the schema, `onStart` waits for its repair.
+   */
+  #hasStarted = false;
+  #process: Process | undefined;
+  #controller: AbortController | undefined;
+
+  constructor(
+    host: ActivationHost<Activation>,
+    id: ObjectId,
+    token: bigint | undefined,
+    claimed: Claimed,
+    loaded: LoadedState,
+  ) {
+    this.#host = host;
+    this.id = id;
+    this.token = token;
+    this.saver = new Saver(this, claimed);
+    this.account = new MemoryAccount(host.cluster.memory, this, id.key, host.store !== undefined);
+    this.state = new ObjectState(host, this.saver, this.account, loaded);
+    this.alarm = new Alarm(this, claimed.record?.alarmMs);
+  }
+
+  get clock(): Clock {
+    return this.#host.cluster.clock;
+  }
+
+  get runQueue(): RunQueue {
+    return this.#host.cluster.runQueue;
+  }
+
+  get hasOnAlarm(): boolean {
+    return this.#host.definition.onAlarm !== undefined;
+  }
+
+  get counts(): ObjectCounts {
+    return this.#host.cluster.counts;
+  }
+
+  get observer(): TypeObserver {
+    return this.#host.observer;
+  }
+
+  get store(): StoreClient | undefined {
+    return this.#host.store;
+  }
+
+  onSaved(): void {
+    this.state.onSaved();
+    this.account.resume();
+    this.waitingReads?.onSaved();
+  }
+
+  get hasEntries(): boolean {
+    return this.#process !== undefined && this.#host.cluster.hasEntriesOf(this.#process.pid);
+  }
+
+  evict(): boolean {
+    if (!this.isIdle || (this.hasOnAlarm && this.alarm.isImminent)) return false;
+    if (this.hasEntries) this.warn(EVICTED_WITH_ENTRIES, "limits.objectBytes is reached");
+    this.#host.deactivate(this, "idle");
+    return true;
+  }
+
+  resume(): void {
+    this.#next();
+  }
+
+  onSuperseded(): void {
+    this.#host.deactivate(this, "moved");
+  }
+
+  onSaveFailed(error: unknown, span?: TracePosition): void {
+    this.warn("An object could not be saved. The save will be retried.", error, span);
+  }
+
+  get pid(): Pid {
+    this.#process ??= this.#host.spawn();
+    if (this.#isStopped) this.#process.exit();
+    return this.#process.pid;
+  }
+
+  get signal(): AbortSignal {
+    this.#controller ??= new AbortController();
+    if (this.#phase === "over") this.abort();
+    return this.#controller.signal;
+  }
+
+  /** True if no call is running, no call or watch is waiting, and all changes are saved, so the object can stop safely. */
+  get isIdle(): boolean {
+    const isWaitedFor = this.waiting > 0 || (this.waitingReads?.size ?? 0) > 0;
+    return this.#phase === "running" && this.#running === undefined && !isWaitedFor && this.saver.isSaved;
+  }
+
+  /** True if the activation is stopping or has stopped. */
+  get isEnding(): boolean {
+    return this.#stopped !== undefined;
+  }
+
+  /** True if no call or hook is running or queued. */
+  get isQuiet(): boolean {
+    return this.#running === undefined && this.turns.length === 0;
+  }
+
+  /** True if nothing is running or queued, all changes are saved, and the activation is not stopping. */
+  get isSettled(): boolean {
+    return this.isQuiet && this.saver.isSaved && !this.isEnding;
+  }
+
+  /** True if this activation's state is still authoritative: it has not stopped, and the node owns its shard. */
+  get isCurrent(): boolean {
+    return !this.#isStopped && this.#host.owns(this);
+  }
+
+  get turn(): Turn | undefined {
+    return this.#running?.turn;
+  }
+
+  get isRunningHook(): boolean {
+    return this.#running !== undefined;
+  }
+
+  /** Number of calls that are queued or waiting for a save. */
+  get waiting(): number {
+    return this.turns.length + this.saver.waiting;
+  }
+
+  /** Runs `onStart`, then the queued calls. @throws what `onStart` throws */
+  async start(isForOnStop: boolean): Promise<void> {
+    this.#touch();
+    const { onStart } = this.#host.definition;
+    const { validationError } = this.state;
+    this.#hasStarted = onStart === undefined && validationError === undefined;
+    if (validationError !== undefined) this.warn(DAMAGED, validationError, this.observer.starterOf(this.id));
+    else if (onStart !== undefined)
+      await this.runQueue.runOrWait(
+        () => this.#phase === "starting" && this.#runHook("onStart", onStart, isForOnStop),
+      );
+    if (this.#phase !== "starting") return;
+    this.#phase = "running";
+    if (this.hasOnAlarm) this.alarm.set(this.alarm.atMs);
+    else if (this.alarm.atMs !== undefined) this.warn(NO_ON_ALARM, "onAlarm is missing");
+    this.#next();
+  }
+
+  /**
+   * Resolves when the running call has finished and is saved or, if the activation is stopping, when it has stopped. Never
+   * rejects.
+   */
+  async settled(): Promise<void> {
+    if (this.queued) await this.runQueue.nextRound();
+    await this.#turnFinished();
+    await (this.#stopped ?? this.saver.allSaved().catch(() => undefined));
+  }
+
+  add(turn: Turn): void {
+    this.turns.push(turn);
+    this.#next();
+    if (this.turns.length === 0) return;
+    if (this.#running !== undefined && turn.caller !== undefined)
+      this.#host.cluster.callbacks.onCallQueued(this.#running, turn.caller);
+    if (turn.chain.length === 0) return;
+    this.#deadlocks ??= new DeadlockDetector(this.clock, this, this.#host.probe);
+    this.#deadlocks.watch();
+  }
+
+  /** Runs a callback outside the call queue: a read, or an effect of `self.after`. */
+  runUnqueued(name: string, callback: () => unknown, caller?: BlockedCall): unknown {
+    this.#touch();
+    return this.#host.cluster.callbacks.run(
+      { describe: () => callbackName(this.id, name), caller },
+      callback,
+    );
+  }
+
+  /** Stops gracefully: lets the running call finish and saves the changes. Queued calls stay in `turns`. Never rejects. */
+  stop(why: StopReason, finishMs = FINISH_MS): Promise<void> {
+    this.#stopped ??= this.#stop(why, finishMs);
+    return this.#stopped;
+  }
+
+  /** Stops immediately, without saving. Used when the node has stopped, and as the last step of a graceful stop. */
+  abandon(): void {
+    this.#stopped ??= Promise.resolve();
+    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
+    this.#phase = "over";
+    this.alarm.stop();
+    this.#deadlocks?.stop();
+    this.#running?.self.close();
+    this.#running?.turn.reportUnsaved("unknown");
+    this.saver.end();
+    this.account.close();
+    this.waitingReads?.close();
+    this.abort();
+    this.#process?.exit();
+    this.#turnEnd?.resolve();
+  }
+
+  get #isStopped(): boolean {
+    return this.#phase === "over";
+  }
+
+  async #stop(why: StopReason, finishMs: number): Promise<void> {
+    const { drainDeadline, runQueue } = this.#host.cluster;
+    const isStored = this.store !== undefined;
+    this.#phase = "stopping";
+    this.account.markStopping();
+    this.alarm.stop();
+    if (this.#running !== undefined) await drainDeadline.wait("calls", finishMs, this.#turnFinished());
+    if (this.#running !== undefined) {
+      this.abort();
+      // A call that the drain deadline aborted gets all the remaining time.
+      const graceMs = drainDeadline.hasPassed("calls") ? FINISH_MS : ABORT_GRACE_MS;
+      await drainDeadline.wait(isStored ? "handover" : "abortedCalls", graceMs, this.#turnFinished());
+    }
+    // Yield, so that `stop` has returned and `isEnding` is true when `onStop` runs.
+    await Promise.resolve();
+    if (this.#isStopped) return;
+    const { onStop } = this.#host.definition;
+    if (onStop !== undefined && this.#hasStarted && this.#running === undefined) {
+      await runQueue.runOrWait(() => {
+        if (this.#isStopped) return undefined;
+        const stopped = this.#runHook("onStop", (self) => onStop(self, why), true).catch((error: unknown) =>
+          this.warn("onStop of an object threw an error.", error),
+        );
+        return drainDeadline.wait(isStored ? "storedStop" : "stopCallbacks", FINISH_MS, stopped);
+      });
+    }
+    if (this.#isStopped) return;
+    if (this.turn !== undefined) this.warn(ABANDONED, `${this.turn.name} has not finished`, this.turn.span);
+    else if (isStored) {
+      const deletion = this.state.deleteIfUnused(this.id.key);
+      if (deletion !== undefined) await drainDeadline.wait("storedStop", ABORT_GRACE_MS, deletion);
+    }
+    if (!this.saver.isSaved && !this.saver.isClosed)
+      await drainDeadline.wait("saves", LAST_SAVE_MS, this.saver.allSaved());
+    if (this.deferredEffects > 0) await runQueue.runOrWait(() => undefined);
+    this.abandon();
+  }
+
+  /** Implements `self.save()`: commits the running call's changes so far, even if the call fails later. */
+  save(): Promise<void> {
+    const running = this.#running;
+    const id = running?.turn.id;
+    // Mark a call with an `id` as begun, so that a retry cannot change the state a second time.
+    const startedMarker = id === undefined ? undefined : ([id, STARTED_MARKER] as const);
+    if (this.state.commit(this.alarm.pendingMs, startedMarker, false) && running !== undefined)
+      running.hasSaved = true;
+    this.state.ensureSaved();
+    return this.saver.allSaved();
+  }
+
+  /** Implements `self.end()`: stops the object after the running call. */
+  end(forget: boolean): void {
+    this.#ending = { forget: forget || this.#ending?.forget === true };
+  }
+
+  object<D extends AnyObjectType>(
+    self: ObjectSelf,
+    type: D,
+    key: Key,
+    options: ObjectCallOptions | undefined,
+  ): Remote<D> {
+    const turn = this.#running?.self === self ? this.#running.turn : undefined;
+    return this.#host.object(type, key, options, callerFor(this, this.#host, turn));
+  }
+
+  runSome(budget: TimeBudget): boolean {
+    while (this.#hasNext) {
+      if (this.#ending !== undefined || !this.#host.owns(this)) {
+        this.#host.deactivate(this, this.#ending === undefined ? "moved" : "ended");
+        return false;
+      }
+      if (!this.account.mayRun(this.turns[0])) return false;
+      if (!budget.take()) return true;
+      const turn = this.#mustStart
+        ? deferredStartTurn(this, this.#host.definition)
+        : nextTurn(this, this.#host.cluster);
+      if (turn !== undefined) this.#runTurn(this.observer.hook(this.id, turn));
+    }
+    return false;
+  }
+
+  get #mustStart(): boolean {
+    return !this.#hasStarted && this.state.validationError === undefined;
+  }
+
+  get #hasNext(): boolean {
+    if (this.#phase !== "running" || this.#running !== undefined) return false;
+    return this.#ending !== undefined || this.turns.length > 0 || this.#mustStart;
+  }
+
+  #next(): void {
+    if (this.#hasNext) this.runQueue.runOrAdd(this);
+  }
+
+  /**
+   * Runs one turn. The caller of this method starts the next, since recursing through thousands of turns would overflow the
+   * stack.
+   */
+  #runTurn(turn: Turn): void {
+    if (turn.caller !== undefined && this.saver.latest === undefined && !this.account.admitsFirstCall()) {
+      this.counts.refusedStarts += 1;
+      turn.refuse(this.#host.cluster.memory.refusal);
+      return;
+    }
+    const known = turn.id === undefined ? undefined : this.state.answerTo(turn.id, turn.firstSentMs);
+    if (known !== undefined) {
+      const [, bytes, isDropped] = known;
+      if (isDropped === true) turn.fail(droppedAnswerError(this.#host.cluster.answerBytes), true);
+      else if (bytes.length === 0) turn.reportUnsaved("unknown", true);
+      else answerWhenSaved(this, turn, Value.fromBytes(bytes));
+      return;
+    }
+    this.#touch();
+    const self = new ObjectSelf(this, this.#host.cluster.clock);
+    this.#host.runningTurns += 1;
+    this.#running = {
+      self,
+      turn,
+      hasSaved: false,
+      // `onStop` is abandoned after `FINISH_MS`, so the slow-callback warning must come before that.
+      slowMs: this.#phase === "stopping" ? FINISH_MS - 1_000 : Number.POSITIVE_INFINITY,
+      describe: () => callbackName(this.id, turn.name),
+      blockedCalls: () => (this.#isStopped ? undefined : callersOf(this.turns)),
+    };
+    try {
+      const result = this.#host.cluster.callbacks.run(this.#running, () => self.open(turn));
+      if (result instanceof Promise) {
+        const settle = (end: (turn: Turn, outcome: unknown) => void) => (outcome: unknown) => {
+          end.call(this, turn, outcome);
+          this.#next();
+        };
+        result.then(settle(this.#onReturn), settle(this.#onThrow));
+      } else this.#onReturn(turn, result);
+    } catch (error) {
+      this.#onThrow(turn, error);
+    }
+  }
+
+  #onReturn(turn: Turn, result: unknown): void {
+    if (this.#phase === "over") return;
+    const { caller, id } = turn;
+    const { effects = [] } = this.#running?.self ?? {};
+    let answer: Value;
+    try {
+      // Encode before saving, because a result that cannot be sent fails the call. Hook results are ignored.
+      answer = Value.encode(caller === undefined ? undefined : result, this.#host.resultLimit, "answer");
+      const answered = id === undefined ? undefined : ([id, answer.bytes] as const);
+      if (this.#ending?.forget === true) this.state.forget();
+      else this.state.commit(this.alarm.atMs, answered, answered !== undefined);
+    } catch (error) {
+      this.#onThrow(turn, error);
+      return;
+    }
+    if (caller === undefined && turn.name === "onStart") this.#hasStarted = true;
+    if (effects.length > 0 || (caller !== undefined && this.state.isInUse)) this.state.ensureSaved();
+    // Without a store, effects run at once. Close `self` first, so that they cannot use it, just as with a store.
+    this.#running?.self.close();
+    if (effects.length > 0) runWhenSaved(this, effects, this.state.committed, turn.span);
+    answerWhenSaved(this, turn, answer);
+    this.#finishTurn();
+  }
+
+  #onThrow(turn: Turn, error: unknown): void {
+    if (this.#phase === "over") return;
+    const hasSaved = this.#running?.hasSaved === true;
+    // Roll the alarm back to its value before the call, or at the call's last `self.save()`.
+    const alarmMs = this.saver.latest?.alarmMs;
+    // Leave an unchanged alarm alone, so that a failing call does not cut short the backoff of a failed `onAlarm`.
+    if (this.alarm.atMs !== alarmMs) this.alarm.set(alarmMs);
+    this.#ending = undefined;
+    // The error may reveal the initial state, so that state must be saved.
+    if (turn.caller !== undefined && this.state.isInUse && this.state.isNew) this.state.ensureSavedForRead();
+    // The call was waiting for a save that failed. Report only the outcome to the caller.
+    if (error instanceof NotSavedError) turn.reportUnsaved(error.outcome);
+    else turn.fail(error, hasSaved);
+    this.#finishTurn();
+  }
+
+  #finishTurn(): void {
+    this.#running?.self.close();
+    if (this.#running !== undefined && !this.#isStopped) this.#host.runningTurns -= 1;
+    this.#running = undefined;
+    this.outgoingCalls = undefined;
+    this.state.release();
+    this.alarm.endTurn();
+    this.#touch();
+    this.#turnEnd?.resolve();
+    this.#turnEnd = undefined;
+  }
+
+  /** Runs a hook outside the queue: before the first call or after the last. */
+  #runHook(name: string, run: Turn["run"], isForOnStop: boolean): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const done = (): void => resolve();
+      const turn = hookTurn(name, { run, isForOnStop, answer: done, fail: reject, reportUnsaved: done });
+      this.#runTurn(this.observer.hook(this.id, turn));
+    });
+  }
+
+  onAlarm(): void {
+    const { onAlarm } = this.#host.definition;
+    if (onAlarm !== undefined) this.add(alarmTurn(this, onAlarm));
+  }
+
+  #turnFinished(): Promise<void> {
+    if (this.#running === undefined && !this.account.isPaused) return Promise.resolve();
+    this.#turnEnd ??= deferred();
+    return this.#turnEnd.promise;
+  }
+
+  #touch(): void {
+    this.usedAtMs = monotonicNow(this.#host.cluster.clock);
+    this.account.markUsed();
+  }
+
+  /** Aborts `self.signal`, which asks the running call to stop. */
+  abort(): void {
+    // The call may read `self.signal` only later.
+    if (this.#running !== undefined) this.#controller ??= new AbortController();
+    if (this.#controller?.signal.aborted === false)
+      abortInEmptyContext(this.#controller, new DOMException("The object has to stop.", "AbortError"));
+  }
+
+  warn(message: string, error: unknown, span?: TracePosition): void {
+    this.observer.warn(this.id, message, error, span);
+  }
+}

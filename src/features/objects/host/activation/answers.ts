@@ -1,0 +1,135 @@
+import { LimitExceededError } from "../../../../kernel/errors.ts";
+import { MalformedError } from "../../../../kernel/malformed.ts";
+import { pack, unpack } from "../../../../kernel/msgpack.ts";
+
+/** An object remembers its calls with an `id` for `KEEP_MS`: at least the last `MIN_CALLS`, and at most `MAX_CALLS`. */
+const KEEP_MS = 15_000;
+const MIN_CALLS = 64;
+const MAX_CALLS = 1_024;
+/** Above `MIN_CALLS`, old calls are removed only this often, because that decodes all of them. */
+const TRIM_EVERY = 32;
+/** Every save includes the answers, so those before the last `MIN_CALLS` are kept only up to this total. Their ids stay. */
+const OLD_ANSWER_BYTES = 65_536;
+/** Allowance for the clocks of two owners, and for the time that a repeat takes to arrive. */
+const CLOCK_MARGIN_MS = 5_000;
+
+/** MessagePack's type byte for an array with a 16-bit length. */
+const ARRAY_16 = 0xdc;
+
+/** Placeholder for the result of a call that has used `self.save()` but is not known to have finished. */
+export const STARTED_MARKER = new Uint8Array(0);
+
+/**
+ * A dropped answer is stored as `STARTED_MARKER` plus a flag. Releases that do not know the flag also refuse to run the call again.
+ * `atMs` is the wall clock when it was answered. The oldest call also has that time of the newest forgotten one, or 0.
+ * Calls that earlier releases remembered have no `argumentsDigest`.
+ */
+export type RememberedCall = readonly [
+  id: string,
+  answer: Uint8Array,
+  isDropped?: boolean | undefined,
+  atMs?: number | undefined,
+  forgottenMs?: number | null,
+  argumentsDigest?: number | undefined,
+];
+
+/** The latest calls with an `id`, oldest first, or undefined if none. Kept as MessagePack, because 64 decoded entries take 10 KB. */
+export type Answers = Buffer | undefined;
+
+/** Validates the remembered results in a stored record. @throws MalformedError */
+export function checkAnswers(entries: readonly unknown[]): void {
+  for (const entry of entries) {
+    const [id, bytes] = Array.isArray(entry) ? (entry as readonly unknown[]) : [];
+    if (typeof id !== "string" || !(bytes instanceof Uint8Array))
+      throw new MalformedError("not the answer of an object");
+  }
+}
+
+export function findAnswer(answers: Answers, id: string): RememberedCall | undefined {
+  // Most calls are not repeats, and a search of the bytes is faster than decoding them.
+  if (answers === undefined || !answers.includes(id)) return undefined;
+  return decode(answers).findLast(([known]) => known === id);
+}
+
+/** True if a call that was first sent at that time may have run and been forgotten. */
+export function mayBeForgotten(answers: Answers, firstSentMs: number, nowMs: number): boolean {
+  const forgottenMs = answers === undefined ? 0 : newestForgottenMs(decode(answers), nowMs);
+  return forgottenMs > 0 && firstSentMs <= forgottenMs + CLOCK_MARGIN_MS;
+}
+
+function newestForgottenMs(calls: readonly RememberedCall[], nowMs: number): number {
+  // Earlier releases keep `MIN_CALLS` and record no times.
+  return calls[0]?.[4] ?? (calls.length < MIN_CALLS ? 0 : nowMs);
+}
+
+/**
+ * Remembers a call's result, if one is given. Keeps the newest result, and as many older ones as fit in `maxBytes`. Their ids
+ * stay.
+ */
+export function withAnswer(
+  answers: Answers,
+  added: RememberedCall | undefined,
+  argumentsDigest: number | undefined,
+  maxBytes: number,
+  nowMs: number,
+): Uint8Array | undefined {
+  if (added === undefined && (answers === undefined || answers.length <= maxBytes)) return answers;
+  const newest: RememberedCall | undefined = added && [
+    added[0],
+    added[1],
+    false,
+    nowMs,
+    null,
+    argumentsDigest,
+  ];
+  const appended = answers && newest && append(answers, newest, maxBytes);
+  if (appended !== undefined) return appended;
+  const known = answers === undefined ? [] : decode(answers);
+  const calls = known.filter(([id]) => id !== newest?.[0]);
+  if (newest !== undefined) calls.push(newest);
+  let forgottenMs = newestForgottenMs(known, nowMs);
+  let first = 0;
+  for (; calls.length - first > MIN_CALLS; first += 1) {
+    const atMs = calls[first]?.[3];
+    if (atMs !== undefined && atMs > nowMs - KEEP_MS && calls.length - first <= MAX_CALLS - TRIM_EVERY + 1)
+      break;
+    forgottenMs = Math.max(forgottenMs, atMs ?? nowMs);
+  }
+  const [[id, answer, isDropped, atMs, , digest], ...rest] = withinBytes(calls.slice(first), maxBytes) as [
+    RememberedCall,
+  ];
+  return pack([[id, answer, isDropped, atMs, forgottenMs, digest], ...rest]);
+}
+
+/** Adds a call without decoding the others. Returns undefined if they have to be trimmed. */
+function append(answers: Buffer, call: RememberedCall, maxBytes: number): Buffer | undefined {
+  const count = answers[0] === ARRAY_16 ? answers.readUInt16BE(1) : 0;
+  const isDue = count % TRIM_EVERY === 0 || answers.length + call[1].length > maxBytes;
+  if (isDue || answers.includes(call[0])) return undefined;
+  const bytes = Buffer.concat([answers, pack(call)]);
+  bytes.writeUInt16BE(count + 1, 1);
+  return bytes;
+}
+
+function withinBytes(calls: RememberedCall[], maxBytes: number): RememberedCall[] {
+  let bytes = 0;
+  const newestFirst = calls.reverse().map((call, age): RememberedCall => {
+    const [id, { length }, , atMs, , digest] = call;
+    const limit = age < MIN_CALLS ? maxBytes : Math.min(maxBytes, OLD_ANSWER_BYTES);
+    if (age > 0 && length > 0 && bytes + length > limit)
+      return [id, STARTED_MARKER, true, atMs, null, digest];
+    bytes += length;
+    return call;
+  });
+  return newestFirst.reverse();
+}
+
+export function droppedAnswerError(maxBytes: number): LimitExceededError {
+  const what =
+    "A call with this id has already succeeded, and was not run again. Its answer was dropped to make room for newer ones";
+  return new LimitExceededError("answerBytes", maxBytes, what);
+}
+
+function decode(answers: Buffer): readonly RememberedCall[] {
+  return unpack(answers) as readonly RememberedCall[];
+}

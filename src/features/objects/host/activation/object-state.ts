@@ -1,0 +1,262 @@
+import type { Clock } from "../../../../kernel/clock.ts";
+import { inEmptyContext } from "../../../../kernel/user-code.ts";
+import type { Value } from "../../../../kernel/value.ts";
+import type { Key, ObjectRecord } from "../../store.ts";
+import type { AnyDefinition } from "../../types.ts";
+import {
+  type Answers,
+  findAnswer,
+  mayBeForgotten,
+  type RememberedCall,
+  STARTED_MARKER,
+  withAnswer,
+} from "./answers.ts";
+import { applySchema, type LoadedState } from "./load-state.ts";
+import type { MemoryAccount } from "./memory-account.ts";
+import { encodeState, isSameState, packState, unpackState } from "./record.ts";
+import type { Saver } from "./saver.ts";
+import { Snapshot } from "./snapshot.ts";
+
+const NOT_DECODED: unique symbol = Symbol("not decoded");
+
+interface StateHost {
+  readonly definition: AnyDefinition;
+  readonly cluster: { readonly answerBytes: number; readonly clock: Clock };
+}
+
+/** The state that reads see while `record` is the last saved record. */
+interface ReadView {
+  readonly record: ObjectRecord | undefined;
+  readonly snapshot: Snapshot;
+  readonly error?: Error | undefined;
+  /** True if the snapshot differs from the record, so a read has to wait for a save. */
+  readonly isUnsaved?: boolean;
+}
+
+/**
+ * The state of one activation. Between calls it exists only in encoded form, and each call that uses it decodes its own copy. So a
+ * call sees exactly what it would see after a reload: nothing frozen, no reference to anything outside. The encoded
+ * state and the remembered answers are views of the latest record.
+ */
+export class ObjectState {
+  /** True if the store had no state when the activation started. */
+  readonly isNew: boolean;
+  /** The digest of the running call's arguments, if it has an `id`. It is saved with the answer. */
+  argumentsDigest: number | undefined;
+  /** False while the state is the one that `state()` returned. */
+  isChanged: boolean;
+  readonly #host: StateHost;
+  readonly #saver: Saver;
+  readonly #account: MemoryAccount;
+  /** The running call's decoded copy of the state. */
+  #value: unknown = NOT_DECODED;
+  /** The state as of the last commit. */
+  #committed: Snapshot;
+  /** Size of the committed state if it has its own buffer. Zero if it is a view of the latest record. */
+  #extraBytes: number;
+  #answers: Answers;
+  #isUnsaved: boolean;
+  #schemaError: Error | undefined;
+  #readView: ReadView | undefined;
+  /** The record that holds the initial state, if it was saved only for a read and no call has used it. */
+  #savedForRead: ObjectRecord | undefined;
+  #isForgotten = false;
+
+  constructor(host: StateHost, saver: Saver, account: MemoryAccount, loaded: LoadedState) {
+    const { answers, isUnsaved, schemaError, state } = loaded;
+    this.isNew = saver.saved === undefined;
+    this.isChanged = !this.isNew;
+    this.#host = host;
+    this.#saver = saver;
+    this.#committed = new Snapshot(state);
+    this.#account = account;
+    this.#extraBytes = this.isNew || state.buffer !== saver.saved?.state.buffer ? state.length : 0;
+    this.#answers = answers;
+    this.#isUnsaved = isUnsaved;
+    this.#schemaError = schemaError;
+    this.#readView = {
+      record: saver.saved,
+      snapshot: this.#committed,
+      error: this.validationError,
+      isUnsaved,
+    };
+    this.#updateMemory();
+  }
+
+  get value(): unknown {
+    if (this.#value === NOT_DECODED) this.#value = this.#committed.mutableCopy();
+    return this.#value;
+  }
+
+  set value(value: unknown) {
+    this.#value = value;
+  }
+
+  /** The state as of the last commit. */
+  get committed(): Snapshot {
+    return this.#committed;
+  }
+
+  /** True if the running call has accessed the state. */
+  get isInUse(): boolean {
+    return this.#value !== NOT_DECODED;
+  }
+
+  /** The schema error of the stored state, until a call repairs it. Undefined for a new object, whose initial state need not fit. */
+  get validationError(): Error | undefined {
+    return this.isNew ? undefined : this.#schemaError;
+  }
+
+  /** True if the state was deleted from the store, or was deleted before it was ever saved. */
+  get isDeleted(): boolean {
+    return this.#isForgotten && this.#saver.saved === undefined;
+  }
+
+  /** Discards the decoded copy at the end of a call, along with any uncommitted changes. */
+  release(): void {
+    this.#value = NOT_DECODED;
+    this.argumentsDigest = undefined;
+  }
+
+  /** Returns what the object remembers of a call. A repeat that it may have forgotten counts as started. */
+  answerTo(id: string, firstSentMs: number | undefined): RememberedCall | undefined {
+    const known = findAnswer(this.#answers, id);
+    if (known !== undefined || firstSentMs === undefined) return known;
+    const { wallMs } = this.#host.cluster.clock.now();
+    return mayBeForgotten(this.#answers, firstSentMs, wallMs) ? [id, STARTED_MARKER] : undefined;
+  }
+
+  /**
+   * Saves the running call's changes, if there are any.
+   *
+   * @param answer is stored with the state
+   * @param mustSave saves the answer even if nothing has changed
+   * @returns true if there was something to save
+   * @throws InvalidArgumentError, LimitExceededError if the state cannot be saved; nothing has changed in that case
+   */
+  commit(alarmMs: number | undefined, answer: RememberedCall | undefined, mustSave: boolean): boolean {
+    if (this.#isForgotten) return false;
+    const encoded = this.#encode();
+    const changed = encoded === undefined || isSameState(encoded, this.#committed) ? undefined : encoded;
+    const saves = changed !== undefined || mustSave || alarmMs !== this.#saver.latest?.alarmMs;
+    const error = saves ? this.#schemaError : this.validationError;
+    if (encoded === undefined && error !== undefined) throw error;
+    if (saves) this.#save(alarmMs, answer, changed);
+    if (encoded !== undefined) this.#schemaError = undefined;
+    this.isChanged ||= changed !== undefined;
+    return saves;
+  }
+
+  /** Saves the state if a reload could give a different one. Used before a call reveals the state to others. */
+  ensureSaved(): void {
+    this.#savedForRead = undefined;
+    if (this.#isUnsaved && !this.#isForgotten) this.#save(this.#saver.latest?.alarmMs, undefined);
+  }
+
+  /**
+   * Deletes the state, even if it fails the schema. @throws if the call's final state, which `self.after` gets, cannot be encoded
+   */
+  forget(): void {
+    if (this.isInUse) this.#committed = new Snapshot(encodeState(this.#value).bytes);
+    if (this.#isForgotten) return;
+    this.#isForgotten = true;
+    this.#saver.change(undefined);
+  }
+
+  /** The last saved state, read-only. @throws InvalidArgumentError if the schema refuses it */
+  forReads(): unknown {
+    const { latest, saved } = this.#saver;
+    if (this.#readView === undefined || this.#readView.record !== saved) {
+      if (saved === latest || saved === undefined) return this.#committed.readOnly();
+      this.#readView = { record: saved, snapshot: new Snapshot(unpackState(saved.state).state) };
+    }
+    if (this.#readView.error !== undefined) throw this.#readView.error;
+    return this.#readView.snapshot.readOnly();
+  }
+
+  /** True if `forReads` currently returns a state that is not in the store. */
+  get readsUnsaved(): boolean {
+    return this.#readView?.isUnsaved === true && this.#readView.record === this.#saver.saved;
+  }
+
+  /** Called when a save completes. Releases the previous record. */
+  onSaved(): void {
+    if (this.#readView?.record !== this.#saver.saved) this.#readView = undefined;
+    this.#updateMemory();
+  }
+
+  /** Like `ensureSaved`, but for a read or a failed call. `deleteIfEmpty` may delete the saved state again. */
+  ensureSavedForRead(): void {
+    if (!this.#isUnsaved) return;
+    this.ensureSaved();
+    if (this.isNew) this.#savedForRead = this.#saver.latest;
+  }
+
+  /**
+   * Called on stop. Deletes a state that was only read if `state()` reproduces it, so that reading unknown keys cannot fill the
+   * store.
+   */
+  deleteIfUnused(key: Key): Promise<void> | undefined {
+    this.#saver.deleteIfEmpty();
+    const isOnlyRead = (): boolean =>
+      this.#savedForRead !== undefined && this.#savedForRead === this.#saver.latest;
+    const compare = async (): Promise<void> => {
+      const fresh = await inEmptyContext(() => this.#host.definition.state(key));
+      const stored = applySchema(this.#host.definition, encodeState(fresh));
+      if (isSameState(stored, this.#committed) && isOnlyRead() && !this.#saver.isClosed)
+        this.#saver.change(undefined);
+    };
+    // If `state()` fails now, the state stays saved.
+    return isOnlyRead() ? compare().catch(() => undefined) : undefined;
+  }
+
+  /** Encodes the running call's state and applies the schema. Returns undefined if it is unchanged since the last commit. */
+  #encode(): Value | undefined {
+    if (!this.isInUse) return undefined;
+    const encoded = encodeState(this.#value);
+    return isSameState(encoded, this.#committed) ? undefined : applySchema(this.#host.definition, encoded);
+  }
+
+  #save(alarmMs: number | undefined, answer: RememberedCall | undefined, changed?: Value): void {
+    const { cluster, definition } = this.#host;
+    const hasAnswers = answer !== undefined || this.#answers !== undefined;
+    const answers = hasAnswers
+      ? withAnswer(
+          this.#answers,
+          answer,
+          this.argumentsDigest,
+          cluster.answerBytes,
+          cluster.clock.now().wallMs,
+        )
+      : undefined;
+    const isSame = changed === undefined && answers === this.#answers && this.#extraBytes === 0;
+    // If only the alarm has changed, the bytes are saved again without a copy.
+    const state = (isSame ? this.#saver.latest?.state : undefined) ?? this.#pack(changed, answers);
+    this.#isUnsaved = false;
+    this.#saver.change({ version: definition.version ?? 1, alarmMs, state });
+    this.#updateMemory();
+  }
+
+  /** Makes the bytes of the next record, and points the state and the answers at them. @throws LimitExceededError */
+  #pack(changed: Value | undefined, answers: Uint8Array | undefined): Uint8Array {
+    const packed = packState((changed ?? this.#committed).bytes, answers);
+    // Saving an unchanged state must not fail.
+    if (changed !== undefined || answers !== this.#answers)
+      this.#account.checkGrowth(packed.bytes.length - this.#bytes);
+    if (changed === undefined) this.#committed.bytes = packed.state;
+    else this.#committed = new Snapshot(packed.state);
+    this.#answers = packed.answers;
+    this.#extraBytes = 0;
+    return packed.bytes;
+  }
+
+  get #bytes(): number {
+    return (this.#saver.latest?.state.length ?? 0) + this.#extraBytes;
+  }
+
+  #updateMemory(): void {
+    const { isSaved, saved } = this.#saver;
+    // Until the save completes, the last saved record and the one in flight take memory too.
+    this.#account.resize(this.#bytes, isSaved ? 0 : (saved?.state.length ?? 0) + this.#bytes);
+  }
+}

@@ -1,0 +1,248 @@
+import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
+import type { Outcome } from "../../../../kernel/errors.ts";
+import { shareSpans, type WorkSpan } from "../../../../runtime/span-context.ts";
+import type { Span } from "../../../../runtime/tracer.ts";
+import type { ObjectCounts } from "../../counts.ts";
+import type { Claimed, ObjectId, ObjectRecord, StoreRequest } from "../../store.ts";
+import type { StoreJob } from "../../stores/client/backlog.ts";
+import { LateReply } from "../../stores/client/late-reply.ts";
+import { readSave } from "../../stores/client/replies.ts";
+import { type StoreResult, saveTimeoutMs, sendInSpan } from "../../stores/client/send-to-store.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import type { TypeObserver } from "../type-observer.ts";
+import { type Save, SaveTracker } from "./save-tracker.ts";
+
+/** Retry backoff for failed saves. */
+const RETRY_MS = { first: 50, last: 5_000 } as const;
+
+type SaveResult = "saved" | "superseded";
+
+/** The activation whose changes a `Saver` saves. */
+export interface SaverOwner {
+  readonly id: ObjectId;
+  readonly clock: Clock;
+  readonly counts: ObjectCounts;
+  readonly observer: TypeObserver;
+  /** The running call or hook. */
+  readonly turn: { readonly span?: Span | undefined } | undefined;
+  /** Undefined if the type has no store. Changes then count as saved immediately. */
+  readonly store: StoreClient | undefined;
+  /** Called after a save has completed and its waiters have run. */
+  onSaved(): void;
+  /** Called when a later owner has claimed the object, so that no further save can succeed. */
+  onSuperseded(): void;
+  /** Called when a save attempt fails. It will be retried. */
+  onSaveFailed(error: unknown, span: WorkSpan | undefined): void;
+}
+
+/** The changes that the caller was waiting for were not saved, or may not have been. */
+export class NotSavedError extends Error {
+  constructor(readonly outcome: Outcome) {
+    super("The state of the object was not saved.");
+  }
+}
+
+/** Writes the changes of one activation to its store, and runs the callbacks that wait for them. */
+export class Saver {
+  readonly #owner: SaverOwner;
+  readonly #turn: bigint;
+  readonly #tracker: SaveTracker;
+  #isEnded = false;
+  #isSaving = false;
+  /** The first attempt of a save while it is queued. It includes all changes made until it is sent. */
+  #queued: StoreJob<SaveResult> | undefined;
+  /** When the last caller gives up, on the monotonic clock. */
+  #awaitedUntilMs = 0;
+
+  constructor(owner: SaverOwner, { record, turn }: Claimed) {
+    this.#owner = owner;
+    this.#turn = turn;
+    this.#tracker = new SaveTracker(record);
+  }
+
+  /** The record after the last change. */
+  get latest(): ObjectRecord | undefined {
+    return this.#tracker.latest;
+  }
+
+  /** The last record that the store confirmed. Only this one may be revealed to others. */
+  get saved(): ObjectRecord | undefined {
+    return this.#tracker.saved;
+  }
+
+  get savedSeq(): number {
+    return this.#tracker.savedSeq;
+  }
+
+  /** The store's claim number. Undefined without a store. */
+  get turn(): bigint | undefined {
+    return this.#owner.store && this.#turn;
+  }
+
+  get isSaved(): boolean {
+    return this.#tracker.isSaved;
+  }
+
+  /** True if no more saves will be made. */
+  get isClosed(): boolean {
+    return this.#tracker.isClosed;
+  }
+
+  /** Number of callbacks waiting for a save. */
+  get waiting(): number {
+    return this.#tracker.waiting;
+  }
+
+  /** Position in the store's queue of the save that the next change would join. Undefined if no save is queued. */
+  get queuePosition(): number | undefined {
+    return this.#queued?.position;
+  }
+
+  /** Records the deadline of a new call, so that the queued save does not count as abandoned before then. */
+  extendDeadline(expiresAtMs: number): void {
+    if (expiresAtMs <= this.#awaitedUntilMs) return;
+    this.#awaitedUntilMs = expiresAtMs;
+    if (this.#queued !== undefined) this.#owner.store?.saves.resume(this.#queued);
+  }
+
+  change(record: ObjectRecord | undefined): void {
+    this.#tracker.change(record);
+    const { id, observer, store, turn } = this.#owner;
+    if (store !== undefined) observer.startSave(id, turn);
+    if (store === undefined) {
+      this.#tracker.begin();
+      this.#confirm();
+    } else if (!this.#isSaving) {
+      this.#isSaving = true;
+      void this.#saveAll(store);
+    }
+  }
+
+  /** Calls `saved` once all changes so far are in the store, immediately if they already are. */
+  whenSaved(saved: () => void, failed: (outcome: Outcome) => void): void {
+    this.#tracker.whenSaved(saved, failed);
+  }
+
+  /** Resolves once all changes so far are in the store. @throws NotSavedError */
+  allSaved(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#tracker.whenSaved(resolve, (outcome) => reject(new NotSavedError(outcome)));
+    });
+  }
+
+  /** Deletes the store entry of an object that never had a state. The entry holds only the claim. */
+  deleteIfEmpty(): void {
+    if (this.#owner.store !== undefined && this.saved === undefined && !this.#tracker.hasChanged)
+      this.change(undefined);
+  }
+
+  /** Stops saving, and fails all waiters. */
+  end(): void {
+    this.#isEnded = true;
+    this.#tracker.abandon(false);
+  }
+
+  #confirm(): void {
+    this.#tracker.confirm();
+    this.#owner.onSaved();
+  }
+
+  /** Never rejects. */
+  async #saveAll(client: StoreClient): Promise<void> {
+    const { clock, counts, id, observer } = this.#owner;
+    const tracker = this.#tracker;
+    while (!tracker.isSaved && !tracker.isClosed) {
+      let save: Save | undefined;
+      let spans: readonly Span[] | undefined;
+      let span: WorkSpan | undefined;
+      const sinceMs = monotonicNow(clock);
+      this.#queued = {
+        isRetry: false,
+        isWanted: () => !tracker.isClosed,
+        // A change that no caller waited for, such as one made by an alarm, keeps its position in the queue.
+        isAbandonedAt: (atMs) => sinceMs < this.#awaitedUntilMs && this.#awaitedUntilMs < atMs,
+        bytes: () => bytesOf(tracker.latest),
+        timeoutMs: () => saveTimeoutMs(0, bytesOf(tracker.latest)),
+        send: (request) => {
+          this.#queued = undefined;
+          save = tracker.begin();
+          spans = save && observer.takeSaves(id);
+          span = spans && shareSpans(spans);
+          return save && this.#send(client, save, span, request);
+        },
+        read: readSave,
+      };
+      const first = await client.saves.submit(this.#queued);
+      if (first === undefined || save === undefined) break;
+      const result = "answer" in first ? first.answer : await this.#retry(client, save, span, first);
+      if (spans !== undefined) endSaves(spans, result === "saved");
+      if (result === "saved") observer.metrics.saveLatency.record(monotonicNow(clock) - sinceMs);
+      if (result === "saved") counts.saves += 1;
+      else if (result === "superseded") counts.failedSaves += 1;
+      if (this.#isEnded) break;
+      if (result === "saved") this.#confirm();
+      else {
+        tracker.abandon(true);
+        this.#owner.onSuperseded();
+      }
+    }
+    endSaves(observer.takeSaves(id), tracker.isSaved);
+    this.#isSaving = false;
+  }
+
+  #send(
+    { store }: StoreClient,
+    { record, seq }: Save,
+    span: WorkSpan | undefined,
+    request: StoreRequest,
+  ): unknown {
+    return sendInSpan(span, request, () => store.save(this.#owner.id, this.#turn, seq, record, request));
+  }
+
+  /** Retries a save until the store replies to any attempt, even one that timed out. Returns undefined if the saver has ended. */
+  async #retry(
+    client: StoreClient,
+    save: Save,
+    span: WorkSpan | undefined,
+    first: StoreResult<SaveResult>,
+  ): Promise<SaveResult | undefined> {
+    const { clock, counts } = this.#owner;
+    const { record } = save;
+    const late = new LateReply<SaveResult>();
+    let timeouts = 0;
+    const job: StoreJob<SaveResult> = {
+      isRetry: true,
+      isWanted: () => !this.#isEnded && late.reply === undefined,
+      bytes: () => bytesOf(record),
+      timeoutMs: () => saveTimeoutMs(timeouts, bytesOf(record)),
+      send: (request) => {
+        this.#tracker.recordRetry();
+        return this.#send(client, save, span, request);
+      },
+      read: readSave,
+    };
+    let attempt: StoreResult<SaveResult> | undefined = first;
+    for (let failures = 0; attempt !== undefined && "failure" in attempt; failures += 1) {
+      counts.failedSaves += 1;
+      this.#owner.onSaveFailed(attempt.failure, span);
+      if (this.#isEnded) return undefined;
+      if (attempt.late !== undefined) timeouts += 1;
+      late.expect(attempt);
+      await late.pause(clock, client.backoffMs(RETRY_MS, failures));
+      if (this.#isEnded) return undefined;
+      attempt = late.reply ?? (await late.race(client.saves.submit(job)));
+    }
+    return attempt?.answer;
+  }
+}
+
+function endSaves(spans: readonly Span[], isSaved: boolean): void {
+  for (const span of spans) {
+    if (isSaved) span.end();
+    else span.fail(undefined, "OBJECT_MOVED");
+  }
+}
+
+function bytesOf(record: ObjectRecord | undefined): number {
+  return record?.state.length ?? 0;
+}

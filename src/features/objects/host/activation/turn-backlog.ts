@@ -1,0 +1,142 @@
+import { monotonicNow } from "../../../../kernel/clock.ts";
+import { LoadShedder } from "../../../../runtime/load-shedder.ts";
+import { SWEEP_MS } from "../../../../runtime/mailbox.ts";
+import type { Cluster } from "../../cluster.ts";
+import { FULL, type HostReply } from "../../messages.ts";
+import type { Turn } from "../../turn.ts";
+
+/** Returns the refusal for a call that cannot finish before its timeout. */
+export function timeoutRefusal({ caller }: Pick<Turn, "caller">): HostReply {
+  return [FULL, "timeoutMs", Math.ceil(caller?.timeoutMs ?? 0)];
+}
+
+/** The call queue of an object. */
+interface TurnQueue {
+  readonly turns: Turn[];
+  readonly isQuiet: boolean;
+  readonly saver: { readonly waiting: number };
+  backlog: TurnBacklog | undefined;
+}
+
+/** Returns the refusal if a call cannot be queued. If it returns undefined, the caller must queue the call. */
+export function refusalOf(call: Turn, queue: TurnQueue, cluster: Cluster): HostReply | undefined {
+  const saving = queue.saver.waiting;
+  if (!queue.isQuiet || saving >= cluster.mailbox)
+    queue.backlog ??= new TurnBacklog(cluster, queue.turns, () => {
+      queue.backlog = undefined;
+    });
+  return queue.backlog?.refusalOf(call, saving);
+}
+
+/** Removes and returns the first entry of a non-empty queue. Undefined if that entry is refused or its caller has given up. */
+export function nextTurn({ backlog, turns }: TurnQueue, { runQueue }: Cluster): Turn | undefined {
+  const turn = turns.shift() as Turn;
+  const mayBegin = backlog?.mayBegin(turn) ?? turn.isAwaited();
+  if (turn.caller === undefined) return mayBegin ? turn : undefined;
+  if (mayBegin && runQueue.mayBegin(turn.caller)) return turn;
+  runQueue.skipped(turn.caller);
+  turn.refuse(timeoutRefusal(turn));
+  return undefined;
+}
+
+/** Applies mailbox limits and load shedding to the call queue of one object. It exists only while calls have to wait. */
+export class TurnBacklog {
+  readonly #cluster: Cluster;
+  readonly #now: () => number;
+  /** The object's call queue. Other code removes entries from it too. */
+  readonly #turns: Turn[];
+  readonly #onUnused: () => void;
+  readonly #shedder = new LoadShedder();
+  /** Total size of the queued calls. Valid only while the queue has `#counted` entries. */
+  #bytes = 0;
+  #counted = 0;
+  #isUsed = true;
+
+  constructor(cluster: Cluster, turns: Turn[], onUnused: () => void) {
+    this.#cluster = cluster;
+    this.#now = () => monotonicNow(cluster.clock);
+    this.#turns = turns;
+    this.#onUnused = onUnused;
+    this.#sweepLater();
+  }
+
+  /** @param saving the number of calls that have run and are waiting for a save */
+  refusalOf(turn: Turn, saving: number): HostReply | undefined {
+    const turns = this.#turns;
+    this.#isUsed = true;
+    let refusal = this.#limitReached(turn, saving);
+    // Callers mostly time out in arrival order, so scan for expired calls only if the first one has expired.
+    if (refusal !== undefined && turns[0]?.isAwaited() === false) {
+      this.#removeExpired();
+      refusal = this.#limitReached(turn, saving);
+    }
+    if (refusal !== undefined) return refusal;
+    if (turns.length === 0) this.#shedder.filled(this.#now());
+    if (turn.caller !== undefined && !this.#shedder.admits(turn.caller, this.#now(), turns.length, 0))
+      return timeoutRefusal(turn);
+    this.#count(turn, 1);
+    return undefined;
+  }
+
+  /** True if a call that was just dequeued is still awaited and has enough time left. */
+  mayBegin(turn: Turn): boolean {
+    const { caller } = turn;
+    const nowMs = this.#now();
+    this.#count(turn, -1);
+    const mayBegin =
+      !this.#isExpired(turn, nowMs) &&
+      (caller === undefined || this.#shedder.mayBegin(caller, nowMs, 1, this.#turns.length));
+    if (mayBegin) this.#shedder.started(nowMs, 1, 1);
+    if (this.#turns.length === 0) this.#shedder.emptied(nowMs);
+    return mayBegin;
+  }
+
+  #limitReached({ bytes = 0 }: Turn, saving: number): HostReply | undefined {
+    const { mailbox, mailboxBytes } = this.#cluster;
+    const turns = this.#turns;
+    if (turns.length + saving >= mailbox) return [FULL, "mailbox", mailbox];
+    if (this.#counted !== turns.length) {
+      this.#counted = turns.length;
+      this.#bytes = turns.reduce((sum, turn) => sum + (turn.bytes ?? 0), 0);
+    }
+    const isFull = this.#bytes > 0 && !mailboxBytes.allows(this.#bytes + bytes);
+    return isFull ? [FULL, "mailboxBytes", mailboxBytes.bytes] : undefined;
+  }
+
+  #count({ bytes = 0 }: Turn, sign: 1 | -1): void {
+    this.#counted += sign;
+    this.#bytes += sign * bytes;
+  }
+
+  #isExpired(turn: Turn, nowMs: number): boolean {
+    if (turn.isAwaited()) return false;
+    if (turn.caller !== undefined) this.#shedder.expired(turn.caller, nowMs);
+    return true;
+  }
+
+  #removeExpired(): void {
+    if (this.#turns.length === 0) return;
+    const nowMs = this.#now();
+    for (const turn of this.#turns.splice(0)) {
+      if (turn.caller !== undefined && this.#isExpired(turn, nowMs)) {
+        this.#cluster.runQueue.skipped(turn.caller);
+        turn.refuse(timeoutRefusal(turn));
+      } else this.#turns.push(turn);
+    }
+    if (this.#turns.length === 0) this.#shedder.emptied(nowMs);
+  }
+
+  #sweepLater(): void {
+    this.#cluster.clock.after(SWEEP_MS, () => {
+      this.#removeExpired();
+      if (
+        this.#turns.some(({ caller }) => caller !== undefined) ||
+        this.#isUsed ||
+        this.#shedder.isOverloadedAt(this.#now())
+      )
+        this.#sweepLater();
+      else this.#onUnused();
+      this.#isUsed = false;
+    });
+  }
+}

@@ -1,0 +1,86 @@
+import { type Cancel, monotonicNow } from "../../../../kernel/clock.ts";
+import type { Cluster } from "../../cluster.ts";
+import { FULL, type HostReply, NOT_OWNER, WATCHED, type WatchRequest } from "../../messages.ts";
+import type { ObjectId } from "../../store.ts";
+import { isOlder, isSameVersion, type Version } from "../../version.ts";
+import type { Saver } from "./saver.ts";
+
+/** The request of a watch on another node, or on this one. */
+export interface WatchingRead {
+  /** Runs the read soon, and replies with its value. */
+  readSoon(): void;
+  /** Replies without running the read. */
+  refuse(reply: HostReply): void;
+}
+
+interface WatchedActivation {
+  readonly id: ObjectId;
+  readonly saver: Saver;
+  readonly isCurrent: boolean;
+  usedAtMs: number;
+  /** Stops the activation, so that the next request loads the object again. */
+  onSuperseded(): void;
+}
+
+/** The reads of one activation that wait for its next save. The owner keeps nothing else for a watch. */
+export class WaitingReads {
+  readonly #cluster: Cluster;
+  readonly #activation: WatchedActivation;
+  readonly #tag: number;
+  /** By the id of the watch, which has one request at a time. */
+  readonly #waiting = new Map<string, { readonly read: WatchingRead; readonly cancelTimer: Cancel }>();
+
+  constructor(cluster: Cluster, activation: WatchedActivation) {
+    this.#cluster = cluster;
+    this.#activation = activation;
+    this.#tag = cluster.random.u32();
+  }
+
+  get size(): number {
+    return this.#waiting.size;
+  }
+
+  /** The version of the state that reads see now. */
+  get version(): Version {
+    const { savedSeq, turn } = this.#activation.saver;
+    return [this.#tag, savedSeq, turn];
+  }
+
+  add(read: WatchingRead, [id, known, waitMs]: WatchRequest): void {
+    const { clock, mailbox } = this.#cluster;
+    const { version } = this;
+    this.release(id);
+    if (!this.#activation.isCurrent) read.refuse([NOT_OWNER, this.#activation.id.shard]);
+    else if (isOlder(version, known)) {
+      // The watcher has seen a later owner, so this node's next save would be refused.
+      read.refuse([WATCHED, version]);
+      this.#activation.onSuperseded();
+    } else if (!isSameVersion(version, known)) read.readSoon();
+    else if (waitMs === 0) read.refuse([WATCHED, version]);
+    else if (this.#waiting.size >= mailbox) read.refuse([FULL, "mailbox", mailbox]);
+    else this.#waiting.set(id, { read, cancelTimer: clock.after(waitMs, () => this.release(id)) });
+  }
+
+  /** Replies to the waiting read of a watch that nothing has changed. */
+  release(id: string): void {
+    this.#take(id)?.refuse([WATCHED, this.version]);
+  }
+
+  onSaved(): void {
+    for (const id of [...this.#waiting.keys()]) this.#take(id)?.readSoon();
+  }
+
+  /** Sends the watchers on to the next activation. */
+  close(): void {
+    for (const id of [...this.#waiting.keys()])
+      this.#take(id)?.refuse([NOT_OWNER, this.#activation.id.shard]);
+  }
+
+  #take(id: string): WatchingRead | undefined {
+    const waiting = this.#waiting.get(id);
+    this.#waiting.delete(id);
+    waiting?.cancelTimer();
+    this.#activation.usedAtMs = monotonicNow(this.#cluster.clock);
+    return waiting?.read;
+  }
+}

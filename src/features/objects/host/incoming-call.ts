@@ -1,0 +1,331 @@
+import { monotonicNow } from "../../../kernel/clock.ts";
+import { plainView } from "../../../kernel/msgpack.ts";
+import { Envelope, Value } from "../../../kernel/value.ts";
+import type { BlockedCall } from "../../../runtime/callbacks.ts";
+import { callerOf, discardMessage } from "../../../runtime/handler-context.ts";
+import { runForOnStop } from "../../../runtime/on-stop-context.ts";
+import { attachSpan } from "../../../runtime/span-context.ts";
+import type { Span } from "../../../runtime/tracer.ts";
+import type { HandlerContext } from "../../../runtime/types.ts";
+import { isTraceContext } from "../../../wire/trace-context.ts";
+import { digestArguments, readArguments } from "../arguments.ts";
+import type { Cluster } from "../cluster.ts";
+import {
+  type CallLink,
+  type CallRequest,
+  CYCLE,
+  FULL,
+  type HostReply,
+  MOVED,
+  NOT_OWNER,
+  NOT_STARTED,
+  PARTLY_SAVED,
+  RETURNED,
+  VALUE,
+  WATCHED,
+  type WatchRequest,
+} from "../messages.ts";
+import type { TypeMetrics } from "../metrics.ts";
+import { textOfKey } from "../shards.ts";
+import { isForOnStop, type Turn } from "../turn.ts";
+import type { AnyDefinition, Self } from "../types.ts";
+import type { Activation } from "./activation/activation.ts";
+import { refusalOf, timeoutRefusal } from "./activation/turn-backlog.ts";
+import { WaitingReads } from "./activation/waiting-reads.ts";
+import { type PendingRequest, replyDeadline } from "./starting-object.ts";
+import type { TypeObserver } from "./type-observer.ts";
+
+/** Bytes of the array header and reply kind that precede a read's result. The size limit is checked on the whole reply. */
+const READ_OVERHEAD_BYTES = 2;
+
+const NO_ARGUMENTS = new Uint8Array(0);
+
+interface CallHost {
+  readonly cluster: Cluster;
+  readonly definition: AnyDefinition;
+  readonly observer: TypeObserver;
+}
+
+/** An incoming call or read on the host's side, from its admission until its reply. */
+export class IncomingCall implements PendingRequest, Turn {
+  readonly name: string;
+  readonly caller: BlockedCall | undefined;
+  readonly id: string | undefined;
+  readonly firstSentMs: number | undefined;
+  readonly chain: readonly CallLink[];
+  readonly isForOnStop: boolean;
+  readonly isAwaited: () => boolean;
+  readonly answerByMs: number | undefined;
+  /** Resolves with the reply, or rejects with the error that the call threw. */
+  readonly answered: Promise<HostReply | Envelope<HostReply>>;
+  readonly span: Span | undefined;
+  isHeld = false;
+  readonly #metrics: TypeMetrics;
+  /** When the call arrived. For a watch, when its read began: the wait for a change is not latency. */
+  #sinceMs: number;
+  #phase: "waiting" | "running" | "replied" = "waiting";
+  readonly #definition: AnyDefinition;
+  readonly #context: HandlerContext;
+  readonly #watch: WatchRequest | undefined;
+  #args: Uint8Array;
+  #onSentBack: (() => void) | undefined;
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  #activation: Activation | undefined;
+  #resolve: (answer: HostReply | Envelope<HostReply>) => void = () => undefined;
+  #reject: (error: unknown) => void = () => undefined;
+
+  constructor(
+    { cluster, definition, observer }: CallHost,
+    [, key, method, args, id, chain, , , ageMs, watch, parent, isMarked]: CallRequest,
+    context: HandlerContext,
+    type: string,
+    onSentBack: () => void,
+  ) {
+    // Include the method, because two steps of one job, such as `pay` and `refund`, may share an id.
+    this.id = id === undefined ? undefined : `${method} ${id}`;
+    this.firstSentMs = typeof ageMs === "number" ? cluster.clock.now().wallMs - ageMs : undefined;
+    this.#watch = watch;
+    this.chain = chain;
+    this.isForOnStop = isMarked === true;
+    const caller = callerOf(context);
+    this.#context = context;
+    this.isAwaited = context.isAwaited;
+    this.#sinceMs = monotonicNow(cluster.clock);
+    this.answerByMs = caller && replyDeadline(caller, cluster.roundTrips, this.#sinceMs);
+    this.#metrics = observer.metrics;
+    if (watch === undefined) this.#metrics.mailboxBytes += args.length;
+    this.span = isTraceContext(parent)
+      ? cluster.tracer?.start({ kind: "handleCall", type, key: textOfKey(key), method }, parent)
+      : undefined;
+    if (this.span !== undefined && caller !== undefined) attachSpan(caller, this.span);
+    this.#definition = definition;
+    this.name = method;
+    this.caller = caller;
+    this.#args = args;
+    this.#cluster = cluster;
+    this.#type = type;
+    this.#onSentBack = onSentBack;
+    this.answered = new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+    });
+  }
+
+  get bytes(): number {
+    return this.#args.length;
+  }
+
+  /** True until the call starts or is replied to. */
+  get isWaiting(): boolean {
+    return this.#phase === "waiting";
+  }
+
+  perform(activation: Activation): void {
+    const { runQueue } = this.#cluster;
+    this.#activation = activation;
+    // A read of a deleted state is queued, so that the next activation handles it.
+    if (Object.hasOwn(this.#definition.calls, this.name) || activation.state.isDeleted)
+      this.#queue(activation);
+    else if (this.#watch !== undefined) {
+      activation.waitingReads ??= new WaitingReads(this.#cluster, activation);
+      activation.waitingReads.add(this, this.#watch);
+    } else if (runQueue.tryTake()) this.#read(activation);
+    else this.readSoon();
+  }
+
+  readSoon(): void {
+    const activation = this.#activation;
+    if (activation !== undefined) this.#cluster.runQueue.addOnce(() => this.#readLater(activation));
+  }
+
+  run(self: Self<unknown>): unknown {
+    this.#leaveMailbox("running");
+    // The activation has just read the clock.
+    this.#metrics.queueWait.record((this.#activation?.usedAtMs ?? this.#sinceMs) - this.#sinceMs);
+    return this.span === undefined ? this.#invoke(self) : this.span.enter(this.#invoke.bind(this, self));
+  }
+
+  #invoke(self: Self<unknown>): unknown {
+    const args = readArguments(this.#args);
+    if (this.id !== undefined && this.#activation !== undefined)
+      this.#activation.state.argumentsDigest = digestArguments(args);
+    return this.#definition.calls[this.name]?.(self, ...(args as never[]));
+  }
+
+  awaitSave(): void {
+    // A repeat of a call with an `id` gets here without having run.
+    this.#checkRepeat();
+    this.#leaveMailbox("running");
+    // Release everything that still references the arguments.
+    this.#args = NO_ARGUMENTS;
+    this.#onSentBack = undefined;
+    discardMessage(this.#context);
+  }
+
+  answer(value: Value): void {
+    const bytes = plainView(value.bytes);
+    const turn = this.id === undefined ? undefined : this.#activation?.saver.turn;
+    this.#succeed(new Envelope<HostReply>(turn === undefined ? [RETURNED, bytes] : [RETURNED, bytes, turn]));
+  }
+
+  fail(error: unknown, hasSaved: boolean): void {
+    // Wait for pending saves, because the error may reveal changes made by earlier calls.
+    this.#activation?.saver.whenSaved(
+      () => {
+        this.#recordError(error);
+        if (hasSaved) this.#resolve([PARTLY_SAVED, error]);
+        else this.#reject(error);
+      },
+      (outcome) => this.reportUnsaved(hasSaved ? outcome : "unsaved"),
+    );
+  }
+
+  reportUnsaved(...[outcome, isFinal]: Parameters<Turn["reportUnsaved"]>): void {
+    if (this.#recordReply()) this.#metrics.method(this.name).failures.increment("OBJECT_MOVED");
+    this.span?.fail(undefined, "OBJECT_MOVED");
+    this.#resolve([MOVED, outcome, isFinal]);
+  }
+
+  refuse(answer: HostReply): HostReply {
+    if (answer[0] === NOT_OWNER) this.#onSentBack?.();
+    if (answer[0] === FULL && answer[1] === "timeoutMs" && this.isAwaited())
+      this.#cluster.onShed(this.#type, this.span);
+    this.#recordRefusal(answer);
+    this.#resolve(answer);
+    return answer;
+  }
+
+  #succeed(reply: Envelope<HostReply>): void {
+    this.#recordReply();
+    this.span?.end();
+    this.#resolve(reply);
+  }
+
+  #failRead(error: unknown): void {
+    this.#recordError(error);
+    this.#reject(error);
+  }
+
+  /**
+   * Warns if the call ends without running because its `id` is remembered with other arguments. Running or refusing it would
+   * break retries whose arguments contain a time.
+   */
+  #checkRepeat(): void {
+    if (this.id === undefined || this.#phase !== "waiting" || this.#activation === undefined) return;
+    const { id, state } = this.#activation;
+    const remembered = state.answerTo(this.id, undefined)?.[5];
+    if (typeof remembered !== "number" || !hasOtherDigest(this.#args, remembered)) return;
+    // The method is in the message, so that each method is throttled on its own.
+    this.#cluster.logger.warn(
+      { object: this.#type, key: id.key, method: this.name },
+      `A call of ${this.#type}.${this.name} repeats the id of an earlier call, but its arguments differ. It was not run. Give each call its own id.`,
+      this.span,
+    );
+  }
+
+  #leaveMailbox(phase: "running" | "replied"): void {
+    if (this.#phase === "waiting" && this.#watch === undefined)
+      this.#metrics.mailboxBytes -= this.#args.length;
+    if (this.#phase !== "replied") this.#phase = phase;
+  }
+
+  /** Counts the call and its latency. Returns false if it has been counted before. */
+  #recordReply(): boolean {
+    if (this.#phase === "replied") return false;
+    this.#checkRepeat();
+    this.#leaveMailbox("replied");
+    const { calls, latency } = this.#metrics.method(this.name);
+    calls.increment();
+    latency.record(monotonicNow(this.#cluster.clock) - this.#sinceMs);
+    return true;
+  }
+
+  #recordError(error: unknown): void {
+    if (this.#recordReply()) this.#metrics.method(this.name).failures.incrementFor(error);
+    this.span?.fail(error);
+  }
+
+  /** A call that is sent back is counted by its next host. A watch counts only when its read runs. */
+  #recordRefusal(answer: HostReply): void {
+    if (this.#phase === "replied") return;
+    const name = this.#watch === undefined ? this.name : undefined;
+    if (answer[0] === NOT_STARTED && name !== undefined) this.#recordError(answer[1]);
+    else if (answer[0] === FULL) {
+      this.#metrics.refused(name, answer[1]);
+      this.span?.fail(undefined, "LIMIT_EXCEEDED");
+    } else if (answer[0] === CYCLE) {
+      this.#metrics.notBegun(this.name, "CALL_CIRCLE");
+      this.span?.fail(undefined, "CALL_CIRCLE");
+    }
+    this.#leaveMailbox("replied");
+    this.span?.end();
+  }
+
+  #queue(activation: Activation): void {
+    const refusal = refusalOf(this, activation, this.#cluster);
+    if (refusal === undefined) activation.add(this);
+    else this.refuse(refusal);
+  }
+
+  /** Runs a read that had to wait in the run queue. */
+  #readLater(activation: Activation): void {
+    const { caller } = this;
+    if (caller !== undefined && !this.isAwaited()) this.#cluster.runQueue.skipped(caller);
+    if (!this.isAwaited() || (caller !== undefined && !this.#cluster.runQueue.mayBegin(caller)))
+      this.refuse(timeoutRefusal(this));
+    else if (activation.isCurrent && !activation.state.isDeleted) this.#read(activation);
+    else this.refuse([NOT_OWNER, activation.id.shard]);
+  }
+
+  /** Answers from the last saved state, without waiting for calls. */
+  #read(activation: Activation): void {
+    const { saver, state } = activation;
+    const sendBack = (): void => void this.refuse([NOT_OWNER, activation.id.shard]);
+    this.#leaveMailbox("running");
+    if (this.#watch !== undefined) this.#sinceMs = monotonicNow(this.#cluster.clock);
+    const { readsUnsaved } = state;
+    const version = this.#watch && activation.waitingReads?.version;
+    const answer = (value: unknown): void => {
+      const reply =
+        version === undefined
+          ? new Envelope<HostReply>([VALUE, value], READ_OVERHEAD_BYTES)
+          : new Envelope<HostReply>([
+              WATCHED,
+              version,
+              Value.encode(value, this.#cluster.messageLimit, "answer").bytes,
+            ]);
+      if (!readsUnsaved) {
+        this.#succeed(reply);
+        return;
+      }
+      activation.observer.changeFor(this, () => state.ensureSavedForRead());
+      saver.whenSaved(() => this.#succeed(reply), sendBack);
+    };
+    try {
+      const read = this.#definition.reads?.[this.name];
+      const args = readArguments(this.#args) as never[];
+      const { span } = this;
+      const run = (): unknown => read?.(state.forReads() as never, ...args);
+      const traced = span === undefined ? run : () => span.enter(run);
+      const result = activation.runUnqueued(
+        this.name,
+        isForOnStop(this) ? () => runForOnStop(this.#cluster.clock, traced) : traced,
+        this.caller,
+      );
+      if (result instanceof Promise) result.then(answer).catch((error) => this.#failRead(error));
+      else answer(result);
+    } catch (error) {
+      this.#failRead(error);
+    }
+  }
+}
+
+function hasOtherDigest(args: Uint8Array, digest: number): boolean {
+  try {
+    return digestArguments(readArguments(args)) !== digest;
+  } catch {
+    // They are malformed, and the remembered ones were not.
+    return true;
+  }
+}

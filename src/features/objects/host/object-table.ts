@@ -1,0 +1,493 @@
+import { monotonicNow } from "../../../kernel/clock.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import type { FailingObject } from "../host-report.ts";
+import type { ObjectStart } from "../memory.ts";
+import { type CallLink, FULL, type HostReply, NOT_OWNER, NOT_STARTED } from "../messages.ts";
+import { hasRoom } from "../queue-capacity.ts";
+import { SHARDS, textOfKey } from "../shards.ts";
+import type { Claimed, ObjectId, ObjectRecord } from "../store.ts";
+import { STORE_MS } from "../stores/client/send-to-store.ts";
+import { callbackName, type Turn } from "../turn.ts";
+import type { StopReason } from "../types.ts";
+import { Activation } from "./activation/activation.ts";
+import type { ActivationHost } from "./activation/activation-host.ts";
+import { isNear } from "./activation/alarm.ts";
+import { type LoadedState, loadState, type RunHook } from "./activation/load-state.ts";
+import { Loader } from "./activation/loader.ts";
+import { OBJECT_BYTES } from "./activation/memory-account.ts";
+import { ownCopy } from "./activation/record.ts";
+import { timeoutRefusal } from "./activation/turn-backlog.ts";
+import { AlarmStarts } from "./alarm-starts.ts";
+import { FailedStarts } from "./failed-starts.ts";
+import { type HandoverRecords, HandoverStates } from "./handover-states.ts";
+import { IdleSweeper } from "./idle-sweeper.ts";
+import { IncomingCall } from "./incoming-call.ts";
+import { mergeState } from "./merge-state.ts";
+import { type PendingRequest, StartingObject } from "./starting-object.ts";
+import { StateChange } from "./states/state-change.ts";
+import { StoreAdmission } from "./store-admission.ts";
+import type { StoreProbe } from "./store-probe.ts";
+
+/** An object that is running or starting. */
+export type Slot = Activation | StartingObject;
+
+export interface ObjectTableHost extends ActivationHost<Activation> {
+  ownsShard(shard: number): boolean;
+  /** True if the node is giving up the shard. See `ShardCloser` for this and the next two methods. */
+  isClosing(shard: number): boolean;
+  isWithdrawn(shard: number): boolean;
+  accepts(shard: number, chain: readonly CallLink[]): boolean;
+  tokenOf(shard: number): bigint | undefined;
+  readonly type: string;
+  readonly maxObjects: number;
+  /** True if the store has never answered this host, and another host can serve. */
+  readonly storeProbe: StoreProbe | undefined;
+}
+
+/** The objects of one type that run on this node. */
+export class ObjectTable {
+  readonly #host: ObjectTableHost;
+  readonly #shards: (Map<string, Slot> | undefined)[] = new Array(SHARDS).fill(undefined);
+  readonly #failures: FailedStarts;
+  readonly #alarmStarts: AlarmStarts;
+  readonly #handed: HandoverStates;
+  /** Undefined if the type has no store. */
+  readonly #loader: Loader | undefined;
+  readonly #admission: StoreAdmission | undefined;
+  #size = 0;
+  #active = 0;
+  #stopping = 0;
+  /** Since when some object has always been stopping. */
+  #stoppingSinceMs: number | undefined;
+  readonly #sweeper: IdleSweeper;
+
+  constructor(host: ObjectTableHost) {
+    this.#host = host;
+    this.#failures = new FailedStarts(host.cluster.clock);
+    this.#alarmStarts = new AlarmStarts(host.cluster, {
+      mayStart: (shard) => host.ownsShard(shard) && host.accepts(shard, []),
+      has: (id) => this.slotOf(id) !== undefined,
+      deliver: (id, request) => this.deliver(id, request),
+    });
+    this.#handed = new HandoverStates(host.cluster.memory);
+    this.#sweeper = new IdleSweeper(host, this);
+    this.#loader = host.store && new Loader(host.cluster, host.store);
+    this.#admission =
+      host.store &&
+      new StoreAdmission(host.store, host.cluster.clock, host.definition.calls, (id) => this.slotOf(id));
+  }
+
+  get size(): number {
+    return this.#size;
+  }
+
+  /** Number of running objects, excluding those that are starting. */
+  get active(): number {
+    return this.#active;
+  }
+
+  get handed(): HandoverStates {
+    return this.#handed;
+  }
+
+  slotOf({ key, shard }: ObjectId): Slot | undefined {
+    return this.#shards[shard]?.get(textOfKey(key));
+  }
+
+  slotsOf(shard: number): readonly Slot[] {
+    return [...(this.#shards[shard]?.values() ?? [])];
+  }
+
+  /** Starts an object whose alarm is due soon. */
+  wake(id: ObjectId): void {
+    this.#alarmStarts.start(id);
+  }
+
+  /** Delivers a request to an object, starting the object if necessary. Requests for one object are delivered in order. */
+  deliver(id: ObjectId, request: PendingRequest): void {
+    const text = textOfKey(id.key);
+    const found = this.#shards[id.shard]?.get(text);
+    // A starting object is already in the store's queue. Its calls go through admission control once it is running.
+    if (!(found instanceof StartingObject) && this.#admission?.refuses(id, request, found) === true) return;
+    if (found instanceof Activation) request.perform(found);
+    else if (found === undefined && request instanceof StateChange) this.#change(id, text, request);
+    else if (found === undefined) this.#begin(id, text, request);
+    else {
+      const { mailbox } = this.#host.cluster;
+      const isAwaited = (pending: PendingRequest): boolean => pending.isAwaited();
+      const forget = (pending: PendingRequest): void => pending.refuse([NOT_OWNER, id.shard]);
+      if (hasRoom(found.turns, mailbox, isAwaited, forget)) found.add(request);
+      else request.refuse([FULL, "mailbox", mailbox]);
+    }
+  }
+
+  /** Passes the object's pid to the callback, or undefined if the object is neither running nor starting. */
+  find({ key, shard }: ObjectId, reply: (pid: Pid | undefined) => void): void {
+    const found = this.#shards[shard]?.get(textOfKey(key));
+    const perform = (activation: Activation): void => reply(activation.isEnding ? undefined : activation.pid);
+    if (found === undefined) reply(undefined);
+    else if (found instanceof Activation) perform(found);
+    else found.turns.push({ chain: [], isAwaited: () => false, perform, refuse: () => reply(undefined) });
+  }
+
+  unwatch(id: ObjectId, watchId: string): void {
+    const found = this.slotOf(id);
+    if (found instanceof Activation) found.waitingReads?.release(watchId);
+  }
+
+  /** Returns the objects whose last start failed recently. */
+  failing(): readonly FailingObject[] {
+    return this.#failures.report();
+  }
+
+  /** Accepts a handed-over state. If the object is already running here, the two states are merged. */
+  receiveState(id: ObjectId, record: ObjectRecord): void {
+    const text = textOfKey(id.key);
+    const found = this.#shards[id.shard]?.get(text);
+    if (found instanceof Activation) {
+      mergeState(this.#host, found, record);
+      return;
+    }
+    const before = this.#host.definition.merge === undefined ? [] : this.#handed.get(id.shard, text);
+    this.#handed.set(id.shard, text, [...before, record], monotonicNow(this.#host.cluster.clock));
+    this.#sweeper.start();
+  }
+
+  /**
+   * Stops an activation, and restarts the object if calls are still queued. Never rejects.
+   *
+   * @param onStopped runs before those calls are redelivered
+   */
+  async end(
+    activation: Activation,
+    why: StopReason,
+    finishMs?: number,
+    onStopped?: () => void,
+  ): Promise<void> {
+    this.#stoppingSinceMs ??= monotonicNow(this.#host.cluster.clock);
+    this.#stopping += 1;
+    await activation.stop(why, finishMs);
+    this.#stopping -= 1;
+    if (this.#stopping === 0) this.#stoppingSinceMs = undefined;
+    onStopped?.();
+    const { id, saver } = activation;
+    if (!this.#remove(id, activation)) return;
+    const { store } = this.#host;
+    const isMoving = why === "drained" || (why === "moved" && this.#host.isClosing(id.shard));
+    const retained = store === undefined ? (isMoving && saver.latest) || undefined : saver.saved;
+    this.#loader?.noteSize(retained?.state.length ?? 0);
+    // Keep the state for the shard's next owner, or for the next activation on this node.
+    if (store === undefined && retained !== undefined) this.receiveState(id, retained);
+    // Skip entries that are not awaited, such as an alarm's. The object would not start for them, and would refuse the calls
+    // behind.
+    for (const turn of activation.turns.splice(0)) {
+      if (turn.caller !== undefined && !this.#host.accepts(id.shard, turn.chain))
+        turn.refuse([NOT_OWNER, id.shard]);
+      else if (turn.isAwaited() && !this.#host.isWithdrawn(id.shard)) this.deliver(id, requestOf(turn));
+      else if (turn.caller !== undefined) turn.refuse(timeoutRefusal(turn));
+    }
+    // A pending alarm must still fire if the object was evicted, called `self.end()`, or had its last save refused.
+    this.#alarmStarts.cancelTimer(id);
+    const alarmMs = activation.hasOnAlarm ? retained?.alarmMs : undefined;
+    if (alarmMs === undefined || !isNear(this.#host.cluster.clock, alarmMs)) return;
+    if (why === "idle" && !this.#host.isClosing(id.shard)) this.#alarmStarts.startBefore(id, alarmMs);
+    else this.wake(id);
+  }
+
+  /** Like `end`, but also accepts an object that is still starting. */
+  async stop(slot: Slot, why: StopReason, finishMs: number, onStopped?: () => void): Promise<void> {
+    if (slot instanceof Activation) return this.end(slot, why, finishMs, onStopped);
+    const { id } = slot;
+    // Wait for the claim. If it reached the store after the shard moved, it would take the object from its next owner.
+    if (slot.activation === undefined)
+      await this.#host.cluster.drainDeadline.wait("abortedCalls", STORE_MS, slot.completion);
+    if (slot.activation !== undefined && this.slotOf(id) === slot) await slot.activation.stop(why, finishMs);
+    onStopped?.();
+    // A start that takes too long is dropped from the table, and later stops by itself.
+    if (this.#remove(id, slot))
+      for (const request of slot.turns.splice(0)) request.refuse([NOT_OWNER, id.shard]);
+  }
+
+  /** Sends back the queued calls that the shard no longer accepts. */
+  refuseQueued(shard: number): void {
+    for (const slot of this.slotsOf(shard)) {
+      const queue: (Turn | PendingRequest)[] = slot.turns;
+      for (const turn of queue.splice(0)) {
+        if (turn.caller === undefined || this.#host.accepts(shard, turn.chain)) queue.push(turn);
+        else turn.refuse([NOT_OWNER, shard]);
+      }
+    }
+  }
+
+  /** Stops all objects of a shard that no longer accepts calls. Returns their states if the type has no store. */
+  async close(shard: number, why: StopReason): Promise<HandoverRecords> {
+    this.refuseQueued(shard);
+    // An object that was still starting may be running after the first pass.
+    while (this.#shards[shard] !== undefined)
+      await Promise.all(this.slotsOf(shard).map((slot) => this.stop(slot, why, 0)));
+    this.#alarmStarts.cancelTimers(shard);
+    const received = this.#handed.takeShard(shard);
+    return this.#host.store === undefined ? received : [];
+  }
+
+  /** @returns true if the slot was in the table */
+  #remove({ key, shard }: Pick<ObjectId, "key" | "shard">, slot: Slot): boolean {
+    const objects = this.#shards[shard];
+    const text = textOfKey(key);
+    if (objects?.get(text) !== slot) return false;
+    objects.delete(text);
+    if (objects.size === 0) this.#shards[shard] = undefined;
+    this.#size -= 1;
+    if (slot instanceof Activation) this.#countStop();
+    else slot.end();
+    return true;
+  }
+
+  /** Stops all objects of a shard, so that their next calls reload them from the store. */
+  reload(shard: number): void {
+    for (const activation of this.activationsIn(shard)) void this.end(activation, "moved");
+    for (const id of this.#alarmStarts.cancelTimers(shard)) this.wake(id);
+  }
+
+  /** Aborts `self.signal` of all objects in a shard. */
+  abort(shard: number): void {
+    for (const activation of this.activationsIn(shard)) activation.abort();
+  }
+
+  /** Stops all objects immediately, because the node has stopped. */
+  abandon(): void {
+    for (const slot of this.#shards.flatMap((objects) => [...(objects?.values() ?? [])])) {
+      (slot instanceof Activation ? slot : slot.activation)?.abandon();
+      if (slot instanceof StartingObject) slot.end();
+      for (const turn of slot.turns.splice(0))
+        if (turn.caller !== undefined) turn.refuse([NOT_OWNER, slot.id.shard]);
+    }
+    this.#shards.fill(undefined);
+    this.#handed.clear();
+    this.#alarmStarts.close();
+    this.#size = 0;
+    this.#active = 0;
+    this.#sweeper.stop();
+  }
+
+  *[Symbol.iterator](): IterableIterator<Activation> {
+    for (let shard = 0; shard < SHARDS; shard += 1) yield* this.activationsIn(shard);
+  }
+
+  #countStop(): void {
+    this.#active -= 1;
+    this.#host.cluster.counts.ends += 1;
+  }
+
+  activationsIn(shard: number): readonly Activation[] {
+    return this.slotsOf(shard).filter((slot): slot is Activation => slot instanceof Activation);
+  }
+
+  #begin(id: ObjectId, text: string, request: PendingRequest): void {
+    const { cluster, maxObjects } = this.#host;
+    // Freeze the key, because user callbacks receive it.
+    Object.freeze(id.key);
+    const backoff = this.#failures.activeBackoff(text);
+    if (backoff !== undefined || this.#size >= maxObjects) {
+      cluster.counts.refusedStarts += 1;
+      request.refuse(backoff === undefined ? [FULL, "maxObjects", maxObjects] : [NOT_STARTED, backoff.cause]);
+      return;
+    }
+    const starting = this.#addSlot(id, text);
+    starting.add(request);
+    starting.completion = this.#start(id, text, starting);
+  }
+
+  #addSlot(id: ObjectId, text: string): StartingObject {
+    this.#size += 1;
+    const { clock, memory } = this.#host.cluster;
+    const starting = new StartingObject(id, clock, this.#host.probe, memory);
+    const objects = this.#shards[id.shard] ?? new Map<string, Slot>();
+    this.#shards[id.shard] = objects;
+    objects.set(text, starting);
+    this.#sweeper.start();
+    return starting;
+  }
+
+  /** Holds the slot of an object that is not running while its state is replaced. */
+  #change(id: ObjectId, text: string, change: StateChange): void {
+    const slot = this.#addSlot(id, text);
+    const isHeld = (): boolean => this.slotOf(id) === slot;
+    slot.completion = change
+      .apply({ loader: this.#loader, handed: this.#handed, isHeld })
+      .then((isChanged) => {
+        slot.end();
+        if (!this.#remove(id, slot)) return;
+        if (isChanged) this.#failures.succeeded(text);
+        if (isChanged) this.#alarmStarts.forget(id);
+        for (const request of slot.turns.splice(0)) {
+          if (!request.isAwaited() || !this.#host.accepts(id.shard, request.chain))
+            request.refuse([NOT_OWNER, id.shard]);
+          // A start for the former alarm must not bring a deleted object back.
+          else if (!isChanged || request.caller !== undefined) this.deliver(id, request);
+        }
+        if (isChanged && change.needsStart) this.wake(id);
+      });
+  }
+
+  /** Never rejects. */
+  async #start(id: ObjectId, text: string, starting: StartingObject): Promise<void> {
+    let refusal: HostReply | undefined;
+    let activation: Activation | undefined;
+    /** Records that are already part of the activation's state. */
+    const included: (ObjectRecord | undefined)[] = [];
+    try {
+      const token = this.#host.tokenOf(id.shard);
+      const isWanted = (): boolean => this.#shards[id.shard]?.get(text) === starting;
+      const start = starting.asStart(this.#loader, () => this.#stoppingSinceMs);
+      const { claimed, loaded } = await starting.obtainState(start, async () => {
+        const claimed = await this.#claim(id, text, token, starting, start);
+        return {
+          claimed,
+          loaded: claimed && isWanted() ? await this.#load(starting, claimed.record) : undefined,
+        };
+      });
+      if (starting.noRoom !== undefined || (claimed && loaded && !this.#fits(claimed, loaded))) {
+        refusal = this.#host.cluster.memory.refusal;
+        this.#host.cluster.counts.refusedStarts += 1;
+      } else if (claimed === undefined || !loaded || !isWanted()) refusal = [NOT_OWNER, id.shard];
+      else {
+        included.push(claimed.record);
+        if (claimed.record === undefined) this.#loader?.addSample(loaded.state.length);
+        else this.#loader?.noteSize(loaded.state.length);
+        starting.reserve(0);
+        activation = new Activation(this.#host, id, token, claimed, loaded);
+        starting.activation = activation;
+        if (!start.isBehindOwnType()) this.#host.cluster.memory.markStarted(activation.account);
+        starting.enterHook("onStart");
+        await activation.start(starting.isForOnStop);
+        this.#failures.succeeded(text);
+        // Merge handed-over states before any read is answered.
+        if (this.#mergeHanded(activation, text, included)) {
+          starting.enterHook("merge");
+          while (!activation.isQuiet && !activation.isEnding) await activation.settled();
+        }
+        // Another node has just taken the object over, or `onStart` called `self.end()`. The next start loads what was saved.
+        if (activation.isEnding) {
+          await activation.stop("ended");
+          activation = undefined;
+        }
+      }
+    } catch (error) {
+      void activation?.stop("moved");
+      activation = undefined;
+      refusal = [NOT_STARTED, error];
+      this.#host.cluster.counts.refusedStarts += 1;
+      this.#failures.failed(text, error);
+    }
+    starting.end();
+    // The shard was given up in the meantime, and the waiting calls have already been sent back.
+    const objects = this.#shards[id.shard];
+    if (objects?.get(text) !== starting) {
+      await activation?.stop("moved");
+      return;
+    }
+    if (activation === undefined) this.#remove(id, starting);
+    else {
+      objects.set(text, activation);
+      this.#active += 1;
+      this.#host.cluster.counts.starts += 1;
+      // Handed-over states are kept until now because a start can fail. More may have arrived in the meantime.
+      this.#mergeHanded(activation, text, included);
+      this.#handed.delete(id.shard, text);
+    }
+    for (const request of starting.turns.splice(0)) {
+      if (activation === undefined) request.refuse(refusal ?? [NOT_OWNER, id.shard]);
+      else if (this.#admission?.refuses(id, request, activation, true) !== true) request.perform(activation);
+    }
+  }
+
+  /** Queues a merge for each handed-over state that is not yet in `included`. @returns true if there was any */
+  #mergeHanded(activation: Activation, text: string, included: (ObjectRecord | undefined)[]): boolean {
+    const received = this.#handed.get(activation.id.shard, text);
+    const others = received.filter((record) => !included.includes(record));
+    for (const record of others) mergeState(this.#host, activation, record);
+    included.push(...others);
+    return others.length > 0;
+  }
+
+  async #load(starting: StartingObject, record: ObjectRecord | undefined): Promise<LoadedState> {
+    const { cluster, definition, observer } = this.#host;
+    const run: RunHook = (name, hook) => {
+      starting.enterHook(name);
+      const site = { describe: () => callbackName(starting.id, name) };
+      return cluster.runQueue.runOrWait(() => {
+        const result = cluster.callbacks.run(site, observer.inStart(starting.id, hook));
+        if (result instanceof Promise) starting.awaitHook();
+        return result;
+      });
+    };
+    // Count the record's memory while the hooks run, because `upgrade` may be slow.
+    const bytes = record?.state.length ?? 0;
+    if (record !== undefined && this.#loader !== undefined)
+      starting.reserve(Math.max(OBJECT_BYTES, starting.reservedBytes - bytes));
+    cluster.memory.add(bytes);
+    try {
+      return await loadState(definition, starting.id.key, record, run);
+    } finally {
+      cluster.memory.add(-bytes);
+    }
+  }
+
+  /** Claims the object and loads its record. Undefined if another node now owns it or no caller is waiting any more. */
+  async #claim(
+    id: ObjectId,
+    text: string,
+    token: bigint | undefined,
+    starting: StartingObject,
+    start: ObjectStart,
+  ): Promise<Claimed | undefined> {
+    if (this.#loader === undefined) {
+      // Yield once: if a call was waiting for the shard, the handed-over state is delivered right after that call.
+      await Promise.resolve();
+      this.#alarmStarts.loaded(text);
+      return { turn: 0n, record: this.#handed.get(id.shard, text)[0] };
+    }
+    try {
+      const loading = this.#loader.load(id, token, {
+        span: this.#host.observer.startLoad(id),
+        isAwaited: start.isAwaited,
+        start,
+        reserve: (bytes) => starting.reserve(bytes),
+        onFull: (isFull) => {
+          starting.noRoom = isFull ? this.#host.cluster.memory.refusal : undefined;
+        },
+        onFailed: (error) => {
+          starting.failure = error;
+          this.#host.storeProbe?.onLoadFailed(error);
+          this.#failures.failed(text, error, false);
+          // Keys that the store cannot load must not block the alarms of others.
+          this.#alarmStarts.loaded(text);
+        },
+      });
+      const claimed = await loading;
+      if (claimed !== undefined) this.#host.storeProbe?.onLoaded();
+      if (claimed?.record === undefined) return claimed;
+      return { turn: claimed.turn, record: ownCopy(claimed.record) };
+    } finally {
+      this.#alarmStarts.loaded(text);
+    }
+  }
+
+  /** True if there is memory to start the object. A handed-over state is already counted, so it is never refused. */
+  #fits(claimed: Claimed, loaded: LoadedState): boolean {
+    if (this.#host.store !== undefined || claimed.record !== undefined) return true;
+    return this.#host.cluster.memory.fitsStoreless("storelessStart", OBJECT_BYTES + loaded.state.length);
+  }
+}
+
+/** Converts a queue entry of a stopped activation into a request for the next activation. */
+function requestOf(turn: Turn): PendingRequest {
+  if (turn instanceof IncomingCall || turn instanceof StateChange) return turn;
+  return {
+    chain: turn.chain,
+    isAwaited: () => turn.isAwaited(),
+    perform: (activation) => activation.add(turn),
+    refuse: (answer) => turn.refuse(answer),
+  };
+}

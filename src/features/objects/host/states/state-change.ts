@@ -1,0 +1,191 @@
+import { monotonicNow } from "../../../../kernel/clock.ts";
+import type { BlockedCall } from "../../../../runtime/callbacks.ts";
+import { callerOf } from "../../../../runtime/handler-context.ts";
+import type { HandlerContext } from "../../../../runtime/types.ts";
+import { reasonOf } from "../../host-report.ts";
+import { FULL, type HostReply, NOT_STARTED } from "../../messages.ts";
+import { textOfKey } from "../../shards.ts";
+import type { ChangeResult, StateChangeRequest, StateReply } from "../../states/protocol.ts";
+import type { ObjectId, ObjectRecord } from "../../store.ts";
+import { readSave } from "../../stores/client/replies.ts";
+import { saveTimeoutMs } from "../../stores/client/send-to-store.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import type { Turn } from "../../turn.ts";
+import type { Activation } from "../activation/activation.ts";
+import type { ActivationHost } from "../activation/activation-host.ts";
+import { isNear } from "../activation/alarm.ts";
+import type { Loader } from "../activation/loader.ts";
+import { ownCopy } from "../activation/record.ts";
+import type { HandoverStates } from "../handover-states.ts";
+import { type PendingRequest, replyDeadline } from "../starting-object.ts";
+
+export interface StateChangeHost extends ActivationHost<Activation> {
+  ownsShard(shard: number): boolean;
+  tokenOf(shard: number): bigint | undefined;
+}
+
+/** What the table lends to a change while it holds the object's slot. */
+interface HeldSlot {
+  /** Undefined if the type has no store. */
+  readonly loader: Loader | undefined;
+  readonly handed: HandoverStates;
+  isHeld(): boolean;
+}
+
+/**
+ * Replaces or deletes the state of an object, at its place in the object's queue:
+ *
+ * 1. If the object is running, the change waits for its turn. Then it stops the object, and goes back to the front of the queue.
+ * 2. The table gives it the slot of the object, which is not running now. Later requests wait there.
+ * 3. It writes the record as it is. No hook runs, so this also repairs an object that cannot start.
+ */
+export class StateChange implements PendingRequest, Turn {
+  readonly name = "(state change)";
+  readonly chain = [];
+  readonly caller: BlockedCall | undefined;
+  readonly answerByMs: number | undefined;
+  readonly isAwaited: () => boolean;
+  readonly answered: Promise<StateReply>;
+  readonly #host: StateChangeHost;
+  readonly #id: ObjectId;
+  readonly #record: ObjectRecord | undefined;
+  readonly #overwrite: boolean;
+  #resolve: (reply: StateReply) => void = () => undefined;
+  #activation: Activation | undefined;
+  /** Set if the turn found nothing to do. It is the reply once the changes of earlier calls are saved. */
+  #result: ChangeResult | undefined;
+
+  constructor(host: StateChangeHost, id: ObjectId, request: StateChangeRequest, context: HandlerContext) {
+    this.#host = host;
+    this.#id = id;
+    this.#record = request.record && ownCopy(request.record);
+    this.#overwrite = request.overwrite;
+    this.caller = callerOf(context);
+    this.answerByMs =
+      this.caller && replyDeadline(this.caller, host.cluster.roundTrips, monotonicNow(host.cluster.clock));
+    this.isAwaited = context.isAwaited;
+    this.answered = new Promise((resolve) => {
+      this.#resolve = resolve;
+    });
+  }
+
+  /** True if the object must be started after the change, to run the timer of its new alarm. */
+  get needsStart(): boolean {
+    const { cluster, definition, store } = this.#host;
+    const alarmMs = definition.onAlarm && this.#record?.alarmMs;
+    return alarmMs !== undefined && (store === undefined || isNear(cluster.clock, alarmMs));
+  }
+
+  perform(activation: Activation): void {
+    this.#activation = activation;
+    activation.add(this);
+  }
+
+  run(): void {
+    const activation = this.#activation as Activation;
+    const result = this.#resultFor(activation.saver.latest);
+    if (result === "unchanged" || result === "skipped") this.#result = result;
+    else {
+      activation.turns.unshift(this);
+      // Without a store, only a drained object keeps its state, which must survive if its replacement fails.
+      const keepsState = this.#host.store === undefined && this.#record !== undefined;
+      this.#host.deactivate(activation, keepsState ? "drained" : "ended");
+    }
+  }
+
+  answer(): void {
+    if (this.#result !== undefined) this.#resolve({ kind: "done", result: this.#result });
+  }
+
+  /** Every turn that leaves a state which the schema refuses fails. That does not concern this one. */
+  fail(): void {
+    this.answer();
+  }
+
+  reportUnsaved(): void {
+    if (this.#result !== undefined) this.#again();
+  }
+
+  refuse(answer: HostReply): void {
+    if (answer[0] === NOT_STARTED) this.#again(reasonOf(answer[1]));
+    else this.#again(answer[0] === FULL ? `The object or its node is full (${answer[1]}).` : undefined);
+  }
+
+  /** Writes the record and replies. Never rejects. @returns true if the state has changed */
+  async apply(slot: HeldSlot): Promise<boolean> {
+    const { store } = this.#host;
+    try {
+      const result = await (store && slot.loader
+        ? this.#save(store, slot.loader, slot)
+        : this.#keep(slot.handed));
+      if (result === undefined) this.#again();
+      else this.#resolve({ kind: "done", result });
+      return result === "changed";
+    } catch (error) {
+      this.#resolve({ kind: "failed", reason: reasonOf(error) });
+      return false;
+    }
+  }
+
+  #keep(handed: HandoverStates): ChangeResult {
+    const { clock, memory } = this.#host.cluster;
+    const { key, shard } = this.#id;
+    const text = textOfKey(key);
+    const record = this.#record;
+    // An object without a store has lost its state when this change stopped it.
+    const stopped = this.#activation?.saver.latest;
+    const result = this.#resultFor(
+      handed.get(shard, text)[0] ?? (record === undefined ? stopped : undefined),
+    );
+    if (result !== "changed") return result;
+    if (record === undefined) handed.delete(shard, text);
+    else if (memory.fitsStoreless("storelessStart", record.state.length))
+      handed.set(shard, text, [record], monotonicNow(clock));
+    else throw new Error("Objects without a store take too much memory on their node (limits.objectBytes).");
+    return result;
+  }
+
+  /** @returns undefined if the object has moved */
+  async #save(client: StoreClient, loader: Loader, slot: HeldSlot): Promise<ChangeResult | undefined> {
+    const id = this.#id;
+    const record = this.#record;
+    const failures: unknown[] = [];
+    const isWanted = (): boolean =>
+      failures.length === 0 && slot.isHeld() && this.#host.ownsShard(id.shard) && this.isAwaited();
+    const claimed = await loader.load(id, this.#host.tokenOf(id.shard), {
+      isAwaited: isWanted,
+      onFailed: (error) => failures.push(error),
+    });
+    if (failures.length > 0) throw failures[0];
+    if (claimed === undefined) return undefined;
+    const result = this.#resultFor(claimed.record);
+    // For `absent`, the deletion lets the store forget the claim.
+    if (result === "unchanged" || result === "skipped") return result;
+    const bytes = record?.state.length ?? 0;
+    const saved = await client.saves.submit({
+      isRetry: false,
+      isWanted,
+      bytes: () => bytes,
+      timeoutMs: () => saveTimeoutMs(0, bytes),
+      send: (request) => client.store.save(id, claimed.turn, 1, record, request),
+      read: readSave,
+    });
+    if (saved !== undefined && "failure" in saved) throw saved.failure;
+    return saved?.answer === "saved" ? result : undefined;
+  }
+
+  #resultFor(former: ObjectRecord | undefined): ChangeResult {
+    const record = this.#record;
+    if (former === undefined) return record === undefined ? "absent" : "changed";
+    const isSame =
+      record?.version === former.version &&
+      record.alarmMs === former.alarmMs &&
+      Buffer.compare(record.state, former.state) === 0;
+    if (isSame) return "unchanged";
+    return this.#overwrite ? "changed" : "skipped";
+  }
+
+  #again(reason?: string): void {
+    this.#resolve({ kind: "again", shard: this.#id.shard, ...(reason !== undefined && { reason }) });
+  }
+}

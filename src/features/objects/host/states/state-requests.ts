@@ -1,0 +1,144 @@
+import type { Pid } from "../../../../kernel/ids.ts";
+import { quote } from "../../../../kernel/quote.ts";
+import type { HandlerContext } from "../../../../runtime/types.ts";
+import { reasonOf } from "../../host-report.ts";
+import type { CallLink, StateChunk } from "../../messages.ts";
+import type { Placement } from "../../placement.ts";
+import { checkKey, keyOfText, shardOfObject, textOfKey } from "../../shards.ts";
+import type { StateReply, StateRequest } from "../../states/protocol.ts";
+import type { KeyPage, KeyQuery, ObjectId, ObjectRecord, StoreRequest } from "../../store.ts";
+import { readKeyPage, readStored } from "../../stores/client/replies.ts";
+import type { StoreClient } from "../../stores/client/store-client.ts";
+import { hasPrefix } from "../../stores/id.ts";
+import { Activation } from "../activation/activation.ts";
+import type { ObjectTable } from "../object-table.ts";
+import type { Ownership } from "../ownership.ts";
+import { StateChange, type StateChangeHost } from "./state-change.ts";
+import { Transfers } from "./transfers.ts";
+
+/** Longer than a load's first deadline, because a page of keys can take many requests to a disk or bucket. */
+const STORE_MS = 20_000;
+
+interface Host extends StateChangeHost {
+  readonly table: ObjectTable;
+  accepts(shard: number, chain: readonly CallLink[]): boolean;
+}
+
+interface Shards {
+  readonly type: string;
+  readonly pid: Pid;
+  readonly ownership: Ownership;
+  readonly placement: Placement;
+}
+
+/** Answers the requests of `node.states()` on a host. */
+export class StateRequests {
+  readonly #host: Host;
+  readonly #shards: Shards;
+  readonly #transfers: Transfers;
+
+  constructor(host: Host, shards: Shards) {
+    this.#host = host;
+    this.#shards = shards;
+    this.#transfers = new Transfers(host.cluster);
+  }
+
+  receive(chunk: StateChunk, context: HandlerContext): ReturnType<Transfers["receive"]> {
+    return this.#transfers.receive(chunk, (request) =>
+      this.#run(request, context).catch((error: unknown) => ({ kind: "failed", reason: reasonOf(error) })),
+    );
+  }
+
+  async #run(request: StateRequest, context: HandlerContext): Promise<StateReply> {
+    const { definition, store, table } = this.#host;
+    const { type } = this.#shards;
+    if (request.kind === "list") {
+      const { query, shard = 0 } = request;
+      if (store === undefined) return this.#asOwner(shard, context, () => done(this.#keysIn(shard, query)));
+      const send = (deadline: StoreRequest): unknown => store.store.list?.(type, query, deadline);
+      return this.#fromStore(store, "list", context, send, (reply) => readKeyPage(reply, query));
+    }
+    if (request.kind !== "read" && request.kind !== "change")
+      return {
+        kind: "unsupported",
+        reason: `A host of ${quote(type)} does not know this request. Upgrade it.`,
+      };
+    const key = checkKey(request.key);
+    const id = { type, key, shard: shardOfObject(type, definition, Object.freeze(key)) };
+    if (request.kind === "change")
+      return this.#asOwner(id.shard, context, () => {
+        const change = new StateChange(this.#host, id, request, context);
+        table.deliver(id, change);
+        return change.answered;
+      });
+    const send = (deadline: StoreRequest): unknown => store?.store.read?.(id, deadline);
+    const reply = await (store === undefined
+      ? this.#asOwner(id.shard, context, () => done(this.#recordOf(id)))
+      : this.#fromStore(store, "read", context, send, readStored));
+    const record = reply.kind === "done" ? (reply.result as ObjectRecord | undefined) : undefined;
+    const { maxBytes = Number.POSITIVE_INFINITY } = request;
+    return record !== undefined && record.state.length > maxBytes ? { kind: "large" } : reply;
+  }
+
+  async #fromStore(
+    client: StoreClient,
+    method: "list" | "read",
+    { isAwaited }: HandlerContext,
+    send: (request: StoreRequest) => unknown,
+    read: (reply: unknown) => unknown,
+  ): Promise<StateReply> {
+    if (typeof client.store[method] !== "function") {
+      const reason = `The store of ${quote(this.#shards.type)} cannot ${method} states, because it has no ${method}() method. Add one: see docs/object-stores.md.`;
+      return { kind: "unsupported", reason };
+    }
+    // Not the queue of loads, so that an export does not make the host refuse calls.
+    const result = await client.searches.submit({
+      isRetry: false,
+      isWanted: isAwaited,
+      bytes: () => 0,
+      timeoutMs: () => STORE_MS,
+      send,
+      read,
+    });
+    if (result === undefined) return { kind: "again" };
+    if ("failure" in result) throw result.failure;
+    return done(result.answer);
+  }
+
+  /** Takes the shard as a call would. That also waits for the states that its previous owner hands over. */
+  async #asOwner(
+    shard: number,
+    { isAwaited }: HandlerContext,
+    run: () => StateReply | Promise<StateReply>,
+  ): Promise<StateReply> {
+    const { ownership, pid, placement } = this.#shards;
+    const isFree = (): boolean => !ownership.owns(shard) && placement.otherOwnerOf(shard, pid) === undefined;
+    if (this.#host.accepts(shard, []) && isFree())
+      await new Promise<unknown>((notify) => {
+        if (!ownership.acquire(shard, { isAwaited, notify })) notify(false);
+      });
+    return ownership.owns(shard) && this.#host.accepts(shard, []) ? run() : { kind: "again", shard };
+  }
+
+  /** Returns the state of an object without a store. */
+  #recordOf(id: ObjectId): ObjectRecord | undefined {
+    const { table } = this.#host;
+    const slot = table.slotOf(id);
+    return slot instanceof Activation ? slot.saver.latest : table.handed.get(id.shard, textOfKey(id.key))[0];
+  }
+
+  #keysIn(shard: number, { after = "", limit, prefix }: KeyQuery): KeyPage {
+    const { table } = this.#host;
+    const running = table.slotsOf(shard).filter((slot) => slot instanceof Activation && slot.saver.latest);
+    const all = new Set([...running.map(({ id }) => textOfKey(id.key)), ...table.handed.keysOf(shard)]);
+    const texts = [...all].filter((text) => text > after && hasPrefix(keyOfText(text), prefix)).sort();
+    return {
+      keys: texts.slice(0, limit).map(keyOfText),
+      next: texts.length > limit ? texts[limit - 1] : undefined,
+    };
+  }
+}
+
+function done(result: unknown): StateReply {
+  return { kind: "done", result };
+}

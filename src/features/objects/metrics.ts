@@ -1,0 +1,115 @@
+import { getOrCreate } from "../../kernel/get-or-create.ts";
+import {
+  type CallStats,
+  Counter,
+  CountersByLabel,
+  Durations,
+  type Histogram,
+  type MetricSink,
+} from "../../runtime/metrics.ts";
+
+/** The finished runs of one call, read or hook. `calls` includes those that failed or were refused. */
+export interface MethodStats extends CallStats {
+  /** The time from the arrival of a call until its reply, including queue, load and save. Excludes refused calls. */
+  readonly latency: Histogram;
+}
+
+/** What the objects of one type have done on this node, since the node started. */
+export interface ObjectTypeStats {
+  /** The calls, reads and hooks of the definition that have been used. */
+  readonly methods: Readonly<Record<string, MethodStats>>;
+  /** The time from the arrival of a call until it begins. */
+  readonly queueWait: Histogram;
+  /** The time until the store confirmed a save, including retries. */
+  readonly saveLatency: Histogram;
+  /** Calls that were refused before they began, by the name of the limit. */
+  readonly refusals: Readonly<Record<string, number>>;
+  /** The current size of the arguments of calls that have not begun. */
+  readonly mailboxBytes: number;
+}
+
+export class MethodMetrics {
+  readonly calls: Counter;
+  readonly failures: CountersByLabel;
+  readonly latency: Durations;
+
+  constructor(sink: MetricSink | undefined, type: string, method: string) {
+    this.calls = new Counter(sink, "object.calls", { type, method });
+    this.failures = new CountersByLabel(sink, "object.call.failures", { type, method }, "code");
+    this.latency = new Durations(sink, "object.call.duration", { type, method });
+  }
+
+  snapshot(): MethodStats {
+    return { calls: this.calls.value, failures: this.failures.snapshot(), latency: this.latency.snapshot() };
+  }
+}
+
+/** The metrics of one object type. They outlive its host, so that counters never go down. */
+export class TypeMetrics {
+  readonly queueWait: Durations;
+  readonly saveLatency: Durations;
+  mailboxBytes = 0;
+  readonly #refusals: CountersByLabel;
+  readonly #methods = new Map<string, MethodMetrics>();
+  readonly #sink: MetricSink | undefined;
+  readonly #type: string;
+
+  constructor(sink: MetricSink | undefined, type: string) {
+    this.#sink = sink;
+    this.#type = type;
+    this.queueWait = new Durations(sink, "object.queue.wait", { type });
+    this.saveLatency = new Durations(sink, "object.save.duration", { type });
+    this.#refusals = new CountersByLabel(sink, "object.refusals", { type }, "limit");
+  }
+
+  /** @param name a call, read or hook of the definition. A caller's name must be checked first, since each one is kept */
+  method(name: string): MethodMetrics {
+    return this.#methods.get(name) ?? this.#add(name);
+  }
+
+  /** Counts a call that failed before it began. */
+  notBegun(name: string, code: string): void {
+    const { calls, failures } = this.method(name);
+    calls.increment();
+    failures.increment(code);
+  }
+
+  /** @param name undefined if the method has not been checked yet, or the request is that of a watch */
+  refused(name: string | undefined, limit: string): void {
+    this.#refusals.increment(limit);
+    if (name !== undefined) this.notBegun(name, "LIMIT_EXCEEDED");
+  }
+
+  snapshot(): ObjectTypeStats {
+    return {
+      methods: Object.fromEntries(Array.from(this.#methods, ([name, method]) => [name, method.snapshot()])),
+      queueWait: this.queueWait.snapshot(),
+      saveLatency: this.saveLatency.snapshot(),
+      refusals: this.#refusals.snapshot(),
+      mailboxBytes: this.mailboxBytes,
+    };
+  }
+
+  #add(name: string): MethodMetrics {
+    const method = new MethodMetrics(this.#sink, this.#type, name);
+    this.#methods.set(name, method);
+    return method;
+  }
+}
+
+/** The metrics of all object types that a node has hosted. */
+export class ObjectMetrics {
+  readonly #types = new Map<string, TypeMetrics>();
+
+  of(type: string, sink: MetricSink | undefined): TypeMetrics {
+    return getOrCreate(this.#types, type, () => new TypeMetrics(sink, type));
+  }
+
+  mailboxBytes(): ReadonlyMap<string, number> {
+    return new Map(Array.from(this.#types, ([type, { mailboxBytes }]) => [type, mailboxBytes]));
+  }
+
+  snapshot(): Record<string, ObjectTypeStats> {
+    return Object.fromEntries(Array.from(this.#types, ([type, metrics]) => [type, metrics.snapshot()]));
+  }
+}

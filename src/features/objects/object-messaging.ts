@@ -1,0 +1,99 @@
+import { CallFailedError, InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
+import { checkKeys } from "../../kernel/options.ts";
+import { checkText } from "../../kernel/text.ts";
+import { Value } from "../../kernel/value.ts";
+import { checkFrom } from "../../node/addressing.ts";
+import type { NodeParts } from "../../node/parts.ts";
+import type { CallOptions, Monitor, ObjectAddress, ObjectMessage, SendOptions } from "../../node/types.ts";
+import { keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
+import { spanOf } from "../../runtime/span-context.ts";
+import type { Objects } from "./objects.ts";
+import { checkKey } from "./shards.ts";
+
+const EXPECTED_MESSAGE = '{ call, args?, id? }, such as { call: "add", args: ["milk"] }';
+const ADDRESS_KEYS = keysOf<ObjectAddress>({ object: true, key: true });
+const MESSAGE_KEYS = keysOf<ObjectMessage>({ call: true, args: true, id: true });
+
+/** The maximum length of a type name. Same as in `objectNamed`. */
+const MAX_TYPE_BYTES = 200;
+
+const SEND_FAILED_WARNING = "A one-way message to an object failed.";
+const SEND_LOST_WARNING = "A one-way message to an object got no answer during the drain, and may be lost.";
+
+/** True if the value has the shape of an object address. It does not validate the address. */
+export function isObjectAddress(to: unknown): to is ObjectAddress {
+  return (
+    typeof to === "object" &&
+    to !== null &&
+    "object" in to &&
+    !["pid", "node", "name", "strictName"].some((other) => other in to)
+  );
+}
+
+/** Implements `send`, `call` and `monitor` for `{ object, key }` addresses, as opposed to `node.object` proxies. */
+export class ObjectMessaging {
+  readonly #parts: NodeParts;
+  readonly #objects: Objects;
+
+  constructor(parts: NodeParts, objects: Objects) {
+    this.#parts = parts;
+    this.#objects = objects;
+  }
+
+  send(to: ObjectAddress, message: unknown, options: SendOptions | undefined): void {
+    const { core, log } = this.#parts;
+    const answer = this.call(to, message, options);
+    this.#objects.onSend(answer);
+    answer.catch((error: unknown) => {
+      const hasRun = error instanceof CallFailedError;
+      core.counts.messages[hasRun ? "handlerErrors" : "undelivered"] += 1;
+      // The counts of a draining node are gone before anyone reads them.
+      if (!hasRun && !core.drainDeadline.isSet) return;
+      log.warn(
+        { object: to.object, key: to.key, error: messageOf(error) },
+        hasRun ? SEND_FAILED_WARNING : SEND_LOST_WARNING,
+        spanOf(answer),
+      );
+    });
+  }
+
+  monitor(target: ObjectAddress): Monitor {
+    const { key, object } = checkAddress(target, "target");
+    const none = { node: this.#parts.core.self, reason: { kind: "noSuchProcess" } } as const;
+    return this.#parts.monitors.monitorAfterLookup((signal) => this.#objects.find(object, key, signal), none);
+  }
+
+  /** Rejects if the call fails. @throws synchronously if an argument is invalid */
+  call(to: ObjectAddress, message: unknown, options: CallOptions | undefined): Promise<unknown> {
+    const { limits, message: limit, self } = this.#parts.core;
+    const { key, object: type } = checkAddress(to, "to");
+    checkFrom(self, options?.from);
+    const { args = [], call: method, id } = checkMessage(Value.encode(message, limit, "message").get());
+    const { signal, timeoutMs } = toWaitOptions("call", options, limits.callMs);
+    signal?.throwIfAborted();
+    const encodedArgs = Value.encode(args, limit, "message.args");
+    return this.#objects.call({ type, key, method, id, signal, timeoutMs }, encodedArgs);
+  }
+}
+
+/** @throws InvalidArgumentError */
+function checkAddress(address: ObjectAddress, path: string): ObjectAddress {
+  checkKeys(address, ADDRESS_KEYS, "the address of an object", `${path}.`);
+  return {
+    object: checkText(address.object, `${path}.object`, MAX_TYPE_BYTES),
+    key: checkKey(address.key, `${path}.key`),
+  };
+}
+
+/** @throws InvalidArgumentError */
+function checkMessage(message: unknown): ObjectMessage {
+  if (typeof message !== "object" || message === null || !("call" in message))
+    throw new InvalidArgumentError("message", message, EXPECTED_MESSAGE);
+  checkKeys(message, MESSAGE_KEYS, "a message to an object", "message.");
+  const { args, call, id } = message as Partial<ObjectMessage>;
+  if (args !== undefined && !Array.isArray(args))
+    throw new InvalidArgumentError("message.args", args, "an array");
+  checkText(call, "message.call");
+  if (id !== undefined) checkText(id, "message.id");
+  return message as ObjectMessage;
+}

@@ -1,0 +1,323 @@
+import { InvalidArgumentError, NoLeasesError } from "../../kernel/errors.ts";
+import type { Gauges } from "../../kernel/gauges.ts";
+import type { Pid } from "../../kernel/ids.ts";
+import { isInternal } from "../../kernel/internal.ts";
+import { plainView } from "../../kernel/msgpack.ts";
+import { checkText } from "../../kernel/text.ts";
+import type { Value } from "../../kernel/value.ts";
+import { checkMethodOptions, checkSignal, keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
+import { spanOf } from "../../runtime/span-context.ts";
+import { copyArguments } from "./arguments.ts";
+import { CallRouter } from "./caller/call-router.ts";
+import { CallSpans } from "./caller/call-spans.ts";
+import { makeHandle } from "./caller/handle.ts";
+import { type CallSettings, nameOfCall, ObjectCall } from "./caller/object-call.ts";
+import { PidLookup } from "./caller/pid-lookup.ts";
+import { UnhostedTypes } from "./caller/unhosted-types.ts";
+import { Watches } from "./caller/watches.ts";
+import type { Cluster } from "./cluster.ts";
+import type { ObjectStats } from "./counts.ts";
+import { type CycleProbe, MAX_CYCLE_LENGTH } from "./deadlock-detector.ts";
+import { readHostGauges } from "./host/gauges.ts";
+import { TypeHost } from "./host/host.ts";
+import { HostHandle } from "./host/host-handle.ts";
+import { groupOf, hostMetaOf } from "./host-meta.ts";
+import { CALL, type CallLink, type HostReply, NOT_OWNER, PROBE, VALUE } from "./messages.ts";
+import { checkKey, keyOfText, shardOf, shardOfObject } from "./shards.ts";
+import { TypeStates } from "./states/states.ts";
+import type { States } from "./states/types.ts";
+import type { Key, ObjectStore } from "./store.ts";
+import { StoreClient } from "./stores/client/store-client.ts";
+import type { Caller } from "./turn.ts";
+import type {
+  AnyDefinition,
+  AnyObjectType,
+  HostOptions,
+  ObjectCallOptions,
+  ObjectHost,
+  ObjectWatch,
+  ObjectWatchOptions,
+  Remote,
+} from "./types.ts";
+
+const MAX_OBJECTS = 10_000_000;
+const DEFAULT_OBJECTS = 1_000_000;
+const HOST_OPTIONS = keysOf<HostOptions>({ store: true, maxObjects: true, deployment: true });
+const CALL_OPTIONS = keysOf<ObjectCallOptions>({ timeoutMs: true, signal: true, id: true, ageMs: true });
+const WATCH_OPTIONS = keysOf<ObjectWatchOptions<unknown>>({ args: true, signal: true });
+/** Timeout for one probe of the deadlock detection. Its reply waits for the probes of the rest of the cycle. */
+const PROBE_TIMEOUT = { minMs: 2_000, roundTrips: MAX_CYCLE_LENGTH } as const;
+
+/** The entry point for objects on one node. It hosts object types, and makes calls to objects on any node. */
+export class Objects {
+  readonly #cluster: Cluster;
+  readonly #hosts = new Map<string, TypeHost>();
+  readonly #routes = new Map<string, CallRouter>();
+  readonly #clients = new WeakMap<ObjectStore, StoreClient>();
+  readonly #unhosted: UnhostedTypes;
+  readonly #watches: Watches;
+  readonly #spans: CallSpans | undefined;
+
+  constructor(cluster: Cluster) {
+    this.#cluster = cluster;
+    this.#spans =
+      cluster.tracer && new CallSpans(cluster.tracer, (type) => this.#hosts.get(type)?.definition);
+    this.#unhosted = new UnhostedTypes(cluster);
+    this.#watches = new Watches(cluster, (type, shard) => this.#routerFor(type).liveOwnerOf(shard));
+    cluster.exposeGauges((gauges) => this.#readGauges(gauges));
+  }
+
+  /**
+   * Fails all waiting calls, because the node has stopped.
+   *
+   * @param fail creates a new error for each call, because each error gets that call's `outcome`
+   */
+  close(fail: () => unknown): void {
+    this.#watches.close();
+    for (const routes of this.#routes.values()) routes.close(fail);
+  }
+
+  /** @throws InvalidArgumentError, NoLeasesError */
+  host(type: AnyObjectType, options?: HostOptions): ObjectHost {
+    const {
+      deployment = 0,
+      maxObjects = DEFAULT_OBJECTS,
+      store,
+    } = checkMethodOptions(options, "host", HOST_OPTIONS) ?? {};
+    const { definition, name } = checkType(type);
+    if (typeof (definition as Partial<AnyDefinition>).state !== "function")
+      throw new InvalidArgumentError("type", type, "a type that defineObject() returned");
+    if (!(Number.isInteger(maxObjects) && maxObjects >= 1 && maxObjects <= MAX_OBJECTS))
+      throw new InvalidArgumentError("maxObjects", maxObjects, `a whole number from 1 to ${MAX_OBJECTS}`);
+    if (typeof deployment !== "number" || !Number.isFinite(deployment))
+      throw new InvalidArgumentError("deployment", deployment, "a number");
+    checkStore(store);
+    if ((definition as AnyDefinition).strict === true && !this.#cluster.hasLeases) throw new NoLeasesError();
+    if (this.#hosts.has(name))
+      throw new InvalidArgumentError("type", name, "a type that this node does not host already");
+    this.#checkSameSettings(name, (definition as AnyDefinition).strict === true, store !== undefined);
+    const host = new TypeHost(this.#cluster, this, {
+      type: name,
+      definition: definition as AnyDefinition,
+      store: store && this.#clientOf(store),
+      maxObjects,
+      deployment,
+    });
+    this.#hosts.set(name, host);
+    this.#cluster.exposeGauges((gauges) => readHostGauges(host, gauges));
+    void host.closed.then(() => this.#hosts.delete(name));
+    return new HostHandle(name, host);
+  }
+
+  /** @throws InvalidArgumentError */
+  object<D extends AnyObjectType>(
+    type: D,
+    givenKey: Key,
+    options?: ObjectCallOptions,
+    caller?: Caller,
+  ): Remote<D> {
+    const { definition, name } = checkType(type);
+    const key = copyKey(givenKey);
+    const { ageMs, id } = checkMethodOptions(options, "object", CALL_OPTIONS) ?? {};
+    if (id !== undefined) checkText(id, "id");
+    if (ageMs !== undefined && !(id !== undefined && Number.isFinite(ageMs) && ageMs >= 0))
+      throw new InvalidArgumentError("ageMs", ageMs, "milliseconds from 0, in a call that has an `id`");
+    const { signal, timeoutMs } = toWaitOptions("object", options, this.#cluster.callMs);
+    const call = async (method: string, args: readonly unknown[]): Promise<unknown> => {
+      signal?.throwIfAborted();
+      const encodedArgs = copyArguments(
+        args,
+        this.#cluster.messageLimit,
+        nameOfCall({ type: name, key, method }),
+      );
+      const site = this.#cluster.failures.capture();
+      await caller?.ready();
+      const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
+      const settings = {
+        type: name,
+        key,
+        method,
+        definition,
+        id,
+        ageMs,
+        signal,
+        timeoutMs,
+        isInternal: isInternal(options),
+      };
+      const waits = caller?.begin({ type: name, key });
+      let answer: Promise<unknown> | undefined;
+      try {
+        answer = this.call(settings, encodedArgs, shard, waits?.chain);
+        return await answer;
+      } catch (error) {
+        throw this.#cluster.failures.explain(error, site, nameOfCall(settings), spanOf(answer));
+      } finally {
+        waits?.end();
+      }
+    };
+    return makeHandle(type, key, call) as Remote<D>;
+  }
+
+  /** @throws InvalidArgumentError, LimitExceededError */
+  watch(
+    type: AnyObjectType,
+    givenKey: Key,
+    read: string,
+    options?: ObjectWatchOptions<unknown>,
+  ): ObjectWatch<unknown> {
+    const { definition, name } = checkType(type);
+    const key = copyKey(givenKey);
+    const { args = [], signal } = checkMethodOptions(options, "watch", WATCH_OPTIONS) ?? {};
+    const reads = Object.keys(definition.reads ?? {});
+    checkText(read, "read");
+    if ("state" in definition && !reads.includes(read))
+      throw new InvalidArgumentError(
+        "read",
+        read,
+        `one of the type's reads (${reads.join(", ") || "it has none"})`,
+      );
+    if (!Array.isArray(args)) throw new InvalidArgumentError("args", args, "an array");
+    const call = nameOfCall({ type: name, key, method: read });
+    const { bytes } = copyArguments(args, this.#cluster.messageLimit, call).ownedCopy();
+    const shard = shardOfObject(name, definition as Partial<AnyDefinition>, key);
+    return this.#watches.open({ type: name, key, read, args: bytes, shard }, checkSignal(signal));
+  }
+
+  /**
+   * @param args the encoded argument array
+   * @param shard may be corrected by the host, because the caller may not know the type's `together` function
+   */
+  call(
+    settings: CallSettings,
+    args: Value,
+    shard = shardOf(settings.type, settings.key),
+    chain: readonly CallLink[] = [],
+  ): Promise<unknown> {
+    const { id, key, method, type } = settings;
+    const question = [CALL, key, method, plainView(args.bytes), id, chain] as const;
+    const routes = this.#routerFor(type);
+    const span = settings.isInternal === true ? undefined : this.#spans?.start(settings, routes.hasHosts);
+    return new ObjectCall(this.#cluster, routes, shard, settings, question, span).promise;
+  }
+
+  /** @throws InvalidArgumentError */
+  states(type: AnyObjectType | string): States {
+    const name = typeof type === "string" ? checkText(type, "type", 200) : checkType(type).name;
+    return new TypeStates(this.#cluster, name, (shard) => this.#routerFor(name).liveOwnerOf(shard));
+  }
+
+  /** Looks up the object's current pid without starting it. Undefined if the object is not running. */
+  find(type: string, key: Key, signal: AbortSignal): Promise<Pid | undefined> {
+    return new PidLookup(this.#cluster, this.#routerFor(type), shardOf(type, key), key, signal).run();
+  }
+
+  /**
+   * Sends a deadlock probe to an object's owner. It bypasses the call queues, which it could block: its reply depends on the next
+   * host, and that host may be waiting for the same queue. After a failure, the search is soon repeated.
+   */
+  readonly probe: CycleProbe = async (type, text, search) => {
+    const key = keyOfText(text);
+    // With `together`, only the hosts know the right shard. They reply with it, hence the second try.
+    let shard = shardOf(type, key);
+    for (let tries = 0; tries < 2; tries += 1) {
+      const owner = this.#routes.get(type)?.ownerOf(shard);
+      if (owner === undefined) return undefined;
+      const timeoutMs = this.#cluster.roundTrips.waitMs(PROBE_TIMEOUT);
+      const answer = await this.#cluster.call(owner, [PROBE, key, search], { timeoutMs });
+      const [kind, payload] = answer as HostReply;
+      if (kind === VALUE) return payload as readonly CallLink[] | undefined;
+      if (kind !== NOT_OWNER || payload === shard) return undefined;
+      shard = payload;
+    }
+    return undefined;
+  };
+
+  /** Lets leaving hosts wait for a one-way message to an object, which their `onStop` may have sent. */
+  onSend(answer: Promise<unknown>): void {
+    for (const host of this.#hosts.values()) host.onSend(answer);
+  }
+
+  /** During a drain, resolves when every host has stopped taking new shards. */
+  waitForFinalStops(): Promise<unknown> {
+    return Promise.all([...this.#hosts.values()].map((host) => host.finalStops));
+  }
+
+  stats(): ObjectStats {
+    const hosts = [...this.#hosts.values()];
+    return {
+      types: hosts.length,
+      shards: hosts.reduce((sum, { owned }) => sum + owned.length, 0),
+      active: hosts.reduce((sum, { table }) => sum + table.active, 0),
+      bytes: this.#cluster.memory.used,
+      watches: this.#watches.size,
+      byType: this.#cluster.metrics.snapshot(),
+      ...this.#cluster.counts,
+    };
+  }
+
+  #readGauges(gauges: Gauges): void {
+    this.#cluster.memory.readGauges(gauges);
+    this.#watches.readGauges(gauges);
+  }
+
+  #clientOf(store: ObjectStore): StoreClient {
+    const { clock, memory, random, storeLimits } = this.#cluster;
+    const client =
+      this.#clients.get(store) ??
+      new StoreClient(store, clock, random.fork("store"), storeLimits, memory.share("loads"));
+    this.#clients.set(store, client);
+    return client;
+  }
+
+  #routerFor(type: string): CallRouter {
+    const known = this.#routes.get(type);
+    if (known !== undefined) return known;
+    const routes = new CallRouter(this.#cluster, type, {
+      onUnused: () => {
+        routes.close(() => undefined);
+        this.#routes.delete(type);
+      },
+      onSaved: (key, turn) => this.#watches.onSaved(type, key, turn),
+      onUnhosted: () => this.#unhosted.add(type),
+    });
+    this.#routes.set(type, routes);
+    return routes;
+  }
+
+  /**
+   * Requires the same settings as on other hosts. Otherwise there would be two sets of owners, or states that only some nodes
+   * store.
+   */
+  #checkSameSettings(type: string, strict: boolean, isStored: boolean): void {
+    for (const host of this.#cluster.hosts(groupOf(type))) {
+      const meta = hostMetaOf(host);
+      if (meta === undefined || (meta.strict === strict && meta.isStored === isStored)) continue;
+      const theirs = `strict: ${meta.strict}, ${meta.isStored ? "with" : "without"} a store`;
+      throw new InvalidArgumentError(
+        "type",
+        type,
+        `hosted as on ${host.node}: ${theirs}`,
+        `Node ${host.node} hosts ${JSON.stringify(type)} in another way (${theirs}). All nodes must do the same.`,
+      );
+    }
+  }
+}
+
+/** Copies a key, because both the caller and `together` could mutate the array. */
+function copyKey(key: Key): Key {
+  return typeof checkKey(key) === "string" ? key : Object.freeze([...key]);
+}
+
+function checkType(type: unknown): AnyObjectType {
+  if (typeof type === "object" && type !== null && "name" in type && "definition" in type)
+    if (typeof type.name === "string" && typeof type.definition === "object" && type.definition !== null)
+      return type as AnyObjectType;
+  throw new InvalidArgumentError("type", type, "what defineObject() or objectNamed() returned");
+}
+
+function checkStore(store: unknown): asserts store is ObjectStore | undefined {
+  if (store === undefined) return;
+  const { claim, due, save } = (store ?? {}) as Partial<ObjectStore>;
+  if (typeof claim !== "function" || typeof due !== "function" || typeof save !== "function")
+    throw new InvalidArgumentError("store", store, "a store such as memoryObjects() or postgresObjects()");
+}

@@ -1,0 +1,122 @@
+import type { MemberList } from "../../groups/member-lists.ts";
+import { BusClosedError } from "../../kernel/errors.ts";
+import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
+import { nameOfNode } from "../../kernel/ids.ts";
+import { Envelope } from "../../kernel/value.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import { checkSpawnOptions } from "../../node/arguments.ts";
+import { spawnProcess } from "../../node/core.ts";
+import type { Limits } from "../../node/options.ts";
+import type { NodeParts } from "../../node/parts.ts";
+import type { CoreNode } from "../../node/types.ts";
+import type { Cluster, HostView } from "./cluster.ts";
+import { ObjectCounts } from "./counts.ts";
+import { hostMetaOf } from "./host-meta.ts";
+import { ObjectMemory } from "./memory.ts";
+import type { ObjectMetrics } from "./metrics.ts";
+import { Objects } from "./objects.ts";
+
+/** The timeout of each `settled()` call with which a leaving host waits for the other nodes to apply its changes. */
+const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
+
+const LOAD_SHED_WARNING =
+  "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
+
+export function openObjects(node: CoreNode, parts: NodeParts, metrics: ObjectMetrics): Objects {
+  const { core, leases, log, messaging } = parts;
+  const { clock, limits, machine, message, outbox, random } = core;
+  const counts = new ObjectCounts();
+  const cluster: Cluster = {
+    id: node.id,
+    name: node.name,
+    clock,
+    random,
+    // Rate-limited, because an unreachable store would otherwise log a line for each object and attempt.
+    logger: log,
+    counts,
+    ...{ metrics, outgoing: core.outgoing.object, tracer: core.tracer },
+    memory: new ObjectMemory(core.memory.objects, clock, counts),
+    messageLimit: message,
+    ...limitsOf(limits),
+    mailboxBytes: core.memory.mailbox,
+    pending: core.memory.pending,
+    ...{ callbacks: core.callbacks, failures: core.failures, runQueue: core.runQueue },
+    onShed: (type, trace) => {
+      core.counts.messages.shedCalls += 1;
+      log.warn({ object: type }, LOAD_SHED_WARNING, trace);
+    },
+    drainDeadline: core.drainDeadline,
+    roundTrips: core.roundTrips,
+    spawn: (handler, options) =>
+      spawnProcess(core, { ...checkSpawnOptions(handler, options, limits.mailbox), describe: "internal" }),
+    scope: (scope, options) => node.scope(scope, options),
+    join: (group, process, meta) => node.groups.join(group, process, { meta }),
+    update: (group, process, meta) => node.groups.update(group, process, () => meta),
+    leave: (group, process) => void node.groups.leave(group, process),
+    groups: () => machine.groups(DEFAULT_SCOPE)?.list() ?? [],
+    // Reads the machine directly, because timers may call this after the node has stopped.
+    hosts: (group) => hostsAmong(machine.groups(DEFAULT_SCOPE)?.memberList(group)),
+    watch: (group, changed) => follow((signal) => node.groups.watch(group, { signal }), changed),
+    watchNodes: (onChange) =>
+      follow(
+        (signal) => node.watchNodes({ signal }),
+        (event) =>
+          (event.kind === "up" || event.kind === "down") && onChange({ kind: event.kind, node: event.node }),
+      ),
+    hasEntriesOf: (pid) => machine.hasEntriesOf(pid) || leases?.isHolder(pid) === true,
+    isFinishingWork: () =>
+      core.drainDeadline.isSet && (core.counts.singletons > 0 || core.processes.hasUserWork),
+    isConnected: () => outbox.isFlowing,
+    hasLeases: leases !== undefined,
+    canLease: () => {
+      const stats = leases?.stats();
+      return stats !== undefined && stats.reached >= stats.needed;
+    },
+    rejoins: () => machine.rejoins,
+    reconnects: () => core.counts.reconnects,
+    isUp: (id) => id === node.id || machine.isUp(id),
+    // Bypasses `node.call`, which would count and trace it as a user's call to a process.
+    call: async (pid, question, options) => {
+      core.checkOpen();
+      return await messaging.call(pid, new Envelope(question), options);
+    },
+    settled: () => node.settled({ timeoutMs: core.roundTrips.waitMs(SETTLE_TIMEOUT) }),
+    exposeGauges: (read) => exposeGauges(core, read),
+  };
+  const objects = new Objects(cluster);
+  exposeGauges(core, (gauges) =>
+    gauges.releases({ objectMailboxBytes: sumOf(metrics.mailboxBytes().values(), (bytes) => bytes) }),
+  );
+  void node.closed.then(() => objects.close(() => new BusClosedError()));
+  return objects;
+}
+
+function limitsOf(limits: Limits) {
+  const { answerBytes, callMs, mailbox, objectWatches: maxWatches } = limits;
+  return { answerBytes, callMs, mailbox, maxWatches, storeLimits: limits };
+}
+
+/** Calls `onEvent` for each event, until the node stops or the returned function is called. */
+function follow<E>(open: (signal: AbortSignal) => AsyncIterable<E>, onEvent: (event: E) => void): () => void {
+  const controller = new AbortController();
+  const read = async (): Promise<void> => {
+    for await (const event of open(controller.signal)) onEvent(event);
+  };
+  read().catch(() => undefined);
+  return () => controller.abort();
+}
+
+/** Hosts are read several times after each change of their group, and every read of a member's metadata decodes it. */
+const hostsOfLists = new WeakMap<MemberList, readonly HostView[]>();
+
+/** Any process or HTTP session may have joined a group of hosts. Only those with a host's metadata count. */
+function hostsAmong(members: MemberList | undefined): readonly HostView[] {
+  if (members === undefined) return [];
+  const hosts =
+    hostsOfLists.get(members) ??
+    members.all
+      .map(({ meta, node, pid }) => ({ meta, node, pid, name: nameOfNode(node) }))
+      .filter(hostMetaOf);
+  hostsOfLists.set(members, hosts);
+  return hosts;
+}

@@ -1,0 +1,194 @@
+import { monotonicNow, pause } from "../../../kernel/clock.ts";
+import {
+  CallFailedError,
+  NodeDownError,
+  NoSuchProcessError,
+  NotHostedError,
+  NotSupportedError,
+  TimeoutError,
+} from "../../../kernel/errors.ts";
+import { getOrCreate } from "../../../kernel/get-or-create.ts";
+import type { Pid } from "../../../kernel/ids.ts";
+import { pack, unpack } from "../../../kernel/msgpack.ts";
+import { quote } from "../../../kernel/quote.ts";
+import type { Cluster, HostView } from "../cluster.ts";
+import { groupOf, hostMetaOf } from "../host-meta.ts";
+import { type HostRequest, STATES, VALUE } from "../messages.ts";
+import { type HostsMark, LostHosts } from "./lost-hosts.ts";
+import { chunkBytesOf, type StateReply, type StateRequest, stateVersionOf } from "./protocol.ts";
+
+const RETRY_MS = 50;
+/** Longer, because each try makes the host read a large state again. */
+const NO_ROOM_RETRY_MS = 1_000;
+/** A store's error is reported after this many tries, so that one lost connection does not end a long import. */
+const STORE_TRIES = 3;
+const STORE_RETRY_MS = 250;
+
+const LOST: StateReply = { kind: "again", reason: "Its host has no room for the transfer." };
+
+/** The result of a read with `maxBytes` whose state is larger, or has no room at its host beside other transfers. */
+export const TOO_LARGE: unique symbol = Symbol("too large");
+
+export interface RequestLimits {
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Sends requests about states to the hosts of one type, and repeats them across moves. Every request is safe to repeat. */
+export class HostLink {
+  readonly #cluster: Cluster;
+  readonly #type: string;
+  readonly #ownerOf: (shard: number) => Pid | undefined;
+  /** For each listing or export of a type without a store, identified by its limits: throws if states were lost since it began. */
+  readonly #lossChecks = new WeakMap<RequestLimits, () => void>();
+  /** The host that last answered from its store. It is asked again, because a store may keep a folder open between pages. */
+  #reader: Pid | undefined;
+
+  constructor(cluster: Cluster, type: string, ownerOf: (shard: number) => Pid | undefined) {
+    this.#cluster = cluster;
+    this.#type = type;
+    this.#ownerOf = ownerOf;
+  }
+
+  /**
+   * Returns how the type is hosted. `version` is the highest among its hosts.
+   *
+   * @param needsOwners true if the operation may need any host. Otherwise one is enough, if the type has a store
+   * @throws NotHostedError, NotSupportedError
+   */
+  describe(needsOwners: boolean): { readonly isStored: boolean; readonly version: number } {
+    const hosts = this.#hosts;
+    if (hosts.length === 0) throw new NotHostedError(this.#type);
+    const isStored = hosts.some((host) => hostMetaOf(host)?.isStored === true);
+    const versions = hosts.flatMap((host) => stateVersionOf(host) ?? []);
+    const old = hosts.find((host) => stateVersionOf(host) === undefined);
+    if (old !== undefined && (versions.length === 0 || needsOwners || !isStored)) throw this.#tooOld(old);
+    return { isStored, version: Math.max(...versions) };
+  }
+
+  /**
+   * @param firstShard the shard whose owner must answer, or undefined if any host can
+   * @param operation the subject of error messages
+   */
+  async ask(
+    request: StateRequest,
+    firstShard: number | undefined,
+    operation: string,
+    limits: RequestLimits,
+  ): Promise<unknown> {
+    const { signal, timeoutMs } = limits;
+    const checkLosses = this.#lossChecks.get(limits);
+    const { clock } = this.#cluster;
+    const bytes = pack(request);
+    const endsAtMs = monotonicNow(clock) + timeoutMs;
+    const call = (pid: Pid, message: HostRequest): Promise<unknown> =>
+      this.#cluster.call(pid, message, { signal, timeoutMs: Math.max(1, endsAtMs - monotonicNow(clock)) });
+    let shard = firstShard;
+    let reason: string | undefined;
+    let blockedBy: string | undefined;
+    const failed: Pid[] = [];
+    for (let tries = 0; monotonicNow(clock) < endsAtMs; tries += 1) {
+      signal?.throwIfAborted();
+      const pid = shard === undefined ? this.#nextReader(failed) : this.#hostFor(shard);
+      let reply: StateReply = { kind: "again", reason: "No host of the type can be reached." };
+      try {
+        if (pid !== undefined) reply = await this.#exchange(bytes, (message) => call(pid, message));
+      } catch (error) {
+        if (error instanceof TimeoutError) {
+          blockedBy = error.blockedBy;
+          break;
+        }
+        if (!(error instanceof NodeDownError || error instanceof NoSuchProcessError)) throw error;
+      }
+      // The next owner of a lost host's shards answers as if they had always been empty.
+      checkLosses?.();
+      if (reply.kind === "done" && shard === undefined) this.#reader = pid;
+      if (reply.kind === "done") return reply.result;
+      const mayGiveUp = request.kind === "read" && request.maxBytes !== undefined;
+      if (reply.kind === "large" || (reply === LOST && mayGiveUp)) return TOO_LARGE;
+      if (reply.kind === "unsupported") throw new NotSupportedError(reply.reason);
+      reason = reply.reason;
+      if (reply.kind === "failed") {
+        failed.push(pid as Pid);
+        if (shard === undefined && this.#readers.some((reader) => !failed.includes(reader))) continue;
+        if (failed.length >= STORE_TRIES) throw new CallFailedError(pid as Pid, new Error(reason), operation);
+        await pause(clock, STORE_RETRY_MS);
+        continue;
+      }
+      // With `together`, only the hosts know the right shard.
+      const isCorrected = tries === 0 && reply.shard !== undefined && reply.shard !== shard;
+      shard = reply.shard ?? shard;
+      if (!isCorrected) await pause(clock, reply === LOST ? NO_ROOM_RETRY_MS : RETRY_MS);
+    }
+    const outcome = request.kind === "change" ? " It may have happened." : "";
+    throw new TimeoutError(operation, timeoutMs, [], `${reason ? ` ${reason}` : ""}${outcome}`, blockedBy);
+  }
+
+  /**
+   * Makes the requests with these limits fail if a host has taken its states with it since `mark`, or does so from now on.
+   *
+   * @returns a function that returns the mark for the next page
+   */
+  watchLosses(limits: RequestLimits, mark: HostsMark | undefined): () => HostsMark {
+    const lost = LostHosts.of(this.#cluster, this.#type);
+    const check = getOrCreate(this.#lossChecks, limits, () => lost.checkSince(mark));
+    return () => {
+      check();
+      return lost.mark;
+    };
+  }
+
+  get #hosts(): readonly HostView[] {
+    return this.#cluster.hosts(groupOf(this.#type));
+  }
+
+  /** The hosts that can be asked to read from the store, in the same order on all nodes. */
+  get #readers(): Pid[] {
+    const usable = this.#hosts.filter(
+      (host) => stateVersionOf(host) !== undefined && this.#cluster.isUp(host.node),
+    );
+    const working = usable.filter((host) => hostMetaOf(host)?.awaitsStore !== true);
+    return (working.length > 0 ? working : usable).map(({ pid }) => pid).sort();
+  }
+
+  #nextReader(failed: readonly Pid[]): Pid | undefined {
+    const readers = this.#readers;
+    const untried = readers.filter((pid) => !failed.includes(pid));
+    const candidates = untried.length > 0 ? untried : readers;
+    return candidates.find((pid) => pid === this.#reader) ?? candidates[0];
+  }
+
+  #hostFor(shard: number): Pid | undefined {
+    const pid = this.#ownerOf(shard);
+    const owner = this.#hosts.find((host) => host.pid === pid);
+    if (owner !== undefined && stateVersionOf(owner) === undefined) throw this.#tooOld(owner);
+    return pid;
+  }
+
+  async #exchange(bytes: Uint8Array, call: (message: HostRequest) => Promise<unknown>): Promise<StateReply> {
+    const { random } = this.#cluster;
+    const id = `${random.u32()}.${random.u32()}`;
+    const size = chunkBytesOf(this.#cluster);
+    let answer: readonly unknown[] = [];
+    for (let offset = 0; offset < bytes.length; offset += size) {
+      const chunk = bytes.subarray(offset, offset + size);
+      answer = (await call([STATES, id, offset, bytes.length, chunk])) as readonly unknown[];
+      if (answer[0] !== VALUE) return LOST;
+    }
+    const chunks: Uint8Array[] = [];
+    for (let offset = 0; ; ) {
+      const [total, chunk] = answer[1] as readonly [number, Uint8Array];
+      chunks.push(chunk);
+      offset += chunk.length;
+      if (offset >= total) return unpack(Buffer.concat(chunks)) as StateReply;
+      answer = (await call([STATES, id, offset])) as readonly unknown[];
+      if (answer[0] !== VALUE) return LOST;
+    }
+  }
+
+  #tooOld({ name }: HostView): NotSupportedError {
+    return new NotSupportedError(
+      `Node ${name} hosts ${quote(this.#type)} with an earlier release of Rollcall, which cannot list, show or change states. Upgrade it.`,
+    );
+  }
+}

@@ -1,0 +1,43 @@
+import { looseFields } from "../../../kernel/unknown-fields.ts";
+import type { Cluster, HostView } from "../cluster.ts";
+import type { Key, KeyQuery, ObjectRecord } from "../store.ts";
+
+/** A request about states. It and its reply travel as MessagePack, in chunks of `STATES` messages. */
+export type StateRequest =
+  /** Without a store, the keys of one shard. */
+  | { readonly kind: "list"; readonly query: KeyQuery; readonly shard?: number }
+  /** A state above `maxBytes` is answered with `large`. Hosts of 0.2.0 ignore the field. */
+  | { readonly kind: "read"; readonly key: Key; readonly maxBytes?: number | undefined }
+  | StateChangeRequest;
+
+export interface StateChangeRequest {
+  readonly kind: "change";
+  readonly key: Key;
+  /** Undefined deletes the state. */
+  readonly record: ObjectRecord | undefined;
+  readonly overwrite: boolean;
+}
+
+/** `absent`: there was nothing to delete. `skipped`: the object keeps a different state. */
+export type ChangeResult = "changed" | "unchanged" | "skipped" | "absent";
+
+export type StateReply =
+  | { readonly kind: "done"; readonly result: unknown }
+  /** The caller should ask the owner of `shard` again. `reason` is for its error if the time runs out. */
+  | { readonly kind: "again"; readonly shard?: number; readonly reason?: string }
+  | { readonly kind: "large" }
+  | { readonly kind: "failed"; readonly reason: string }
+  | { readonly kind: "unsupported"; readonly reason: string };
+
+/** Well below the 1 MiB that NATS allows by default, so that calls and heartbeats pass between the chunks. */
+const CHUNK_BYTES = 131_072;
+
+export function chunkBytesOf({ messageLimit }: Pick<Cluster, "messageLimit">): number {
+  return Math.min(CHUNK_BYTES, messageLimit.bytes);
+}
+
+/** Returns the `version` of a host's definition. Undefined for a host of an earlier release, which has no requests about states. */
+export function stateVersionOf({ meta }: HostView): number | undefined {
+  const { stateVersion } = looseFields<"stateVersion">(meta);
+  return typeof stateVersion === "number" ? stateVersion : undefined;
+}

@@ -1,0 +1,51 @@
+import { realClock } from "../../../kernel/real-clock.ts";
+import type { StoreRequest } from "../store.ts";
+import { StoreDeadline, transferMs } from "./deadline.ts";
+
+/** A request without its signal. */
+export type RequestTime = Omit<StoreRequest, "signal">;
+
+/**
+ * Timeout for store calls without a `StoreRequest`. They may never be retried with a longer one, so it exceeds a node's first
+ * timeout.
+ */
+const DEFAULT_MS = 10_000;
+
+/**
+ * Runs one method of a store with the caller's request, or with a default deadline if there is none.
+ *
+ * @param bytes the size of the upload, which extends the default deadline
+ * @throws StoreTimeoutError at the default deadline. A caller that passes a request enforces its own
+ */
+export function withRequest<T>(
+  request: StoreRequest | undefined,
+  run: (request: StoreRequest) => Promise<T>,
+  bytes = 0,
+): Promise<T> {
+  return request === undefined ? withDeadline(DEFAULT_MS + transferMs(bytes), run) : run(request);
+}
+
+/**
+ * Runs work that has a deadline of its own, because several requests share it.
+ *
+ * @throws StoreTimeoutError
+ */
+export function withDeadline<T>(timeoutMs: number, run: (request: StoreRequest) => Promise<T>): Promise<T> {
+  return new Promise((resolve, reject) => {
+    const deadline = new StoreDeadline(realClock, timeoutMs, reject);
+    const start = async (): Promise<T> => run(deadline);
+    void start()
+      .then(resolve, reject)
+      .finally(() => deadline.clear());
+  });
+}
+
+/** Extends the deadline for as long as the count of received bytes grows. */
+export function extendWhileReceiving(request: RequestTime, receivedBytes: () => number): void {
+  let last = receivedBytes();
+  request.extendWhile?.(() => {
+    const before = last;
+    last = receivedBytes();
+    return last > before;
+  });
+}

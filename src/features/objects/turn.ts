@@ -1,0 +1,84 @@
+import type { Outcome } from "../../kernel/errors.ts";
+import { quote } from "../../kernel/quote.ts";
+import type { Value } from "../../kernel/value.ts";
+import type { BlockedCall, CallbackName } from "../../runtime/callbacks.ts";
+import type { Span } from "../../runtime/tracer.ts";
+import type { CallLink, HostReply } from "./messages.ts";
+import type { ObjectId } from "./store.ts";
+import type { Self } from "./types.ts";
+
+/** An entry in an object's queue: a call or a hook, such as `onAlarm`. It runs with exclusive access to the object. */
+export interface Turn {
+  /** The name of the method or hook to run. */
+  readonly name: string;
+  /** Undefined for a hook. */
+  readonly caller?: BlockedCall | undefined;
+  /** The call's idempotency key. Its result is saved with the state under this id. */
+  readonly id?: string | undefined;
+  /** For a repeat of a call with an `id`: when it was first sent, on this node's wall clock. */
+  readonly firstSentMs?: number | undefined;
+  /** The size of the encoded arguments. */
+  readonly bytes?: number;
+  /** True while the call must not start, because its store is probably too slow for it. */
+  readonly isHeld?: boolean;
+  /** The objects that are waiting for this call's result. */
+  readonly chain: readonly CallLink[];
+  /** True for `onStop`, and for work that one waits for. Use the function `isForOnStop`, which also consults `chain`. */
+  readonly isForOnStop?: boolean;
+  /** Undefined unless the call belongs to a trace. */
+  readonly span?: Span | undefined;
+  run(self: Self<unknown>): unknown;
+  /** True if the caller is still waiting. */
+  isAwaited(): boolean;
+  /** Called when the call has run and is waiting for a save, so that its arguments can be released. */
+  awaitSave?(): void;
+  /** Replies with the result, once the call's changes are saved. */
+  answer(value: Value): void;
+  /** Reports that the call threw. `hasSaved` means that its changes up to its last `self.save()` are kept. */
+  fail(error: unknown, hasSaved: boolean): void;
+  /**
+   * Reports that the call's changes were not saved, or may not have been. `isFinal` means that a retry with an `id` would not
+   * help.
+   */
+  reportUnsaved(outcome: Outcome, isFinal?: boolean): void;
+  /** Rejects the call without running it. */
+  refuse(answer: HostReply): void;
+}
+
+/** Hooks of an object that is calling another object. */
+export interface Caller {
+  /** Resolves when the call may be sent. */
+  ready(): Promise<void>;
+  /** Registers the outgoing call, and returns its call chain. @throws ObjectMovedError if it could never be answered */
+  begin(callee: Pick<ObjectId, "key" | "type">): { readonly chain: readonly CallLink[]; end(): void };
+}
+
+const noop = (): void => undefined;
+
+/** Creates a queue entry for a hook of the definition. No caller waits for it. */
+export function hookTurn(name: string, parts: Pick<Turn, "run" | "fail"> & Partial<Turn>): Turn {
+  return {
+    name,
+    chain: [],
+    isAwaited: () => true,
+    answer: noop,
+    reportUnsaved: noop,
+    refuse: noop,
+    ...parts,
+  };
+}
+
+/** Returns the name of an object's call or hook for use in warnings. */
+export function callbackName({ key, type }: ObjectId, name: string): CallbackName {
+  return { callback: `${type}.${name}`, subject: `key ${quote(key)}`, details: { object: type, key } };
+}
+
+export function* callersOf(turns: readonly Turn[]): Iterable<BlockedCall> {
+  for (const { caller } of turns) if (caller !== undefined) yield caller;
+}
+
+/** True if the `onStop` of an object is waiting for this call. Serving it frees that object's memory. */
+export function isForOnStop(turn: Pick<Turn, "chain" | "isForOnStop">): boolean {
+  // Nodes of earlier releases mark only the chain.
+  return turn.isForOnStop === true || turn.chain.some(([, , , , isStopping]) => isStopping === true);
+}

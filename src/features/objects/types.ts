@@ -1,0 +1,200 @@
+import type { Pid } from "../../kernel/ids.ts";
+import type { StandardSchema } from "../../kernel/schema.ts";
+import type { WaitingOptions, WatchIterator } from "../../runtime/types.ts";
+import type { Key, ObjectStore } from "./store.ts";
+
+/** The first argument of every call and hook: the object itself. Valid only while the call runs. */
+export interface Self<S> {
+  /** The object's state. Change it in place or replace it. It is saved after the call, or rolled back if the call throws. */
+  state: S;
+  readonly key: Key;
+  /** The pid of this activation. It can join groups, hold names and be monitored. */
+  readonly pid: Pid;
+  /** The owner's fencing token, for writes to other systems. Undefined unless the object is strict. */
+  readonly token: bigint | undefined;
+  /** Aborted when the object has to stop. */
+  readonly signal: AbortSignal;
+  /** The current time in milliseconds since 1970. In a simulation, this is virtual time. */
+  readonly nowMs: number;
+  /** When the alarm is due, on the same clock as `nowMs`. Undefined if no alarm is set. */
+  readonly alarmMs: number | undefined;
+  /** Sets the object's only alarm to fire in `afterMs`, or clears it with `undefined`. The alarm is saved with the state. */
+  alarm(afterMs: number | undefined): void;
+  /**
+   * Runs `effect` once the state is saved, with the state as this call left it. Use it for broadcasts and messages, so that they
+   * never announce unsaved changes.
+   */
+  after(effect: (state: Readonly<S>) => void): void;
+  /**
+   * Saves the state now, for example before an action that cannot be undone. The saved state is kept even if the call throws
+   * later. A call with an `id` that is interrupted after this is not run again: its caller gets the outcome `unknown`.
+   */
+  save(): Promise<void>;
+  /** Returns a handle to another object. A call that cycles back to this object is refused. */
+  object<D extends AnyObjectType>(type: D, key: Key, options?: ObjectCallOptions): Remote<D>;
+  /** Stops the object after this call. With `forget`, also deletes its state. */
+  end(options?: EndOptions): void;
+}
+
+export interface EndOptions {
+  readonly forget?: boolean | undefined;
+}
+
+export type Calls<S> = Record<string, (self: Self<S>, ...args: never[]) => unknown>;
+export type Reads<S> = Record<string, (state: Readonly<S>, ...args: never[]) => unknown>;
+
+/** The reason why an object stops gracefully, as passed to `onStop`. */
+export type StopReason = "idle" | "moved" | "drained" | "ended";
+
+export interface ObjectDefinition<S, C extends Calls<S>, R extends Reads<S>> {
+  /**
+   * Creates the initial state of an object. Put it first in the definition, so that TypeScript can infer the state's type for the
+   * rest.
+   */
+  readonly state: (key: Key) => S | PromiseLike<S>;
+  /** Methods that may change the state. They run one at a time, in order. */
+  readonly calls: C;
+  /** Read-only methods. They see the last saved state, and never wait for a call. */
+  readonly reads?: R;
+  /** Validates each state that is loaded or saved. A call that leaves an invalid state fails. */
+  readonly schema?: StandardSchema<unknown, S> | undefined;
+  /** The version of the state's format: a whole number, 1 by default. `upgrade` converts states of older versions to this one. */
+  readonly version?: number | undefined;
+  readonly upgrade?: ((state: unknown, from: number) => S | PromiseLike<S>) | undefined;
+  /** If true, leases guarantee at most one owner at any instant. Default: false, so each side of a network split has an owner. */
+  readonly strict?: boolean | undefined;
+  /** An object is deactivated after this many milliseconds without a call. Default: 60,000. */
+  readonly idleMs?: number | undefined;
+  /** Objects whose keys map to the same string run on the same node. */
+  readonly together?: ((key: Key) => string) | undefined;
+  /**
+   * Without a store, combines an object's two states when a network split heals. Default: the object keeps one and drops the
+   * other.
+   */
+  readonly merge?: ((mine: S, theirs: S) => S | PromiseLike<S>) | undefined;
+  readonly onStart?: ((self: Self<S>) => unknown) | undefined;
+  /** Runs when the alarm is due. If it throws, it is retried later. */
+  readonly onAlarm?: ((self: Self<S>) => unknown) | undefined;
+  /** Runs after the object's last call, before it is deactivated. Not called after a crash. */
+  readonly onStop?: ((self: Self<S>, why: StopReason) => unknown) | undefined;
+}
+
+/** An object definition without its specific types, as hosts use it. */
+export type AnyDefinition = ObjectDefinition<unknown, Calls<unknown>, Reads<unknown>>;
+
+/**
+ * A function whose calls have the type `Shown`, and to which any function that returns `Accepted` can be assigned. TypeScript
+ * ignores type parameters when it compares overloads, so only the second one restricts assignments. Calls use the first, and
+ * `ReturnType` the last. All have the same type parameter, so that an assigned function's parameters are still inferred.
+ */
+interface Unary<A, Shown, Accepted> {
+  <T extends Shown = Shown>(first: A): T;
+  <_T extends Shown = Shown>(first: A): Accepted;
+  <T extends Shown = Shown>(first: A): T;
+}
+
+/** The same with two parameters. With a rest parameter, TypeScript 5.2 would not infer the last one. */
+interface Binary<A, B, Shown, Accepted> {
+  <T extends Shown = Shown>(first: A, second: B): T;
+  <_T extends Shown = Shown>(first: A, second: B): Accepted;
+  <T extends Shown = Shown>(first: A, second: B): T;
+}
+
+/**
+ * A definition as its object type shows it, for tests that call its functions. The results of `state`, `upgrade` and `merge` have
+ * the type of the state. If you made one of them async, `await` its result. Any `ObjectDefinition` can be assigned to it.
+ */
+export interface CallableDefinition<S, C extends Calls<S>, R extends Reads<S>>
+  extends ObjectDefinition<S, C, R> {
+  readonly state: Unary<Key, S, S | PromiseLike<S>>;
+  readonly upgrade?: Binary<unknown, number, S, S | PromiseLike<S>> | undefined;
+  readonly merge?: Binary<S, S, S, S | PromiseLike<S>> | undefined;
+  readonly onStart?: Unary<Self<S>, void | Promise<void>, unknown> | undefined;
+  readonly onAlarm?: Unary<Self<S>, void | Promise<void>, unknown> | undefined;
+  readonly onStop?: Binary<Self<S>, StopReason, void | Promise<void>, unknown> | undefined;
+}
+
+/** An object type, as returned by `defineObject`. */
+export interface ObjectType<S, C extends Calls<S>, R extends Reads<S>> {
+  readonly name: string;
+  readonly definition: CallableDefinition<S, C, R>;
+}
+
+export interface ObjectCallOptions extends WaitingOptions {
+  /**
+   * An idempotency key. A call with an `id` is retried until its timeout, and changes the state only once. The object saves the
+   * results of such calls with its state: those of the last 15 s, at least 64 and at most 1,024. A repeat with other arguments
+   * does not run either, and the host logs a warning.
+   */
+  readonly id?: string | undefined;
+  /**
+   * Marks a call with an `id` as a repeat, and says how many milliseconds ago it was first sent. If the object may have forgotten
+   * the `id` since, the call fails with the outcome `unknown` and does not run.
+   */
+  readonly ageMs?: number | undefined;
+}
+
+/** Any object type, whatever its state and methods. */
+export interface AnyObjectType {
+  readonly name: string;
+  // biome-ignore lint/suspicious/noExplicitAny: with unknown, methods with typed parameters would not match
+  readonly definition: { readonly calls: any; readonly reads?: any };
+}
+
+type Defined<T> = T extends undefined ? never : T;
+type Methods<T> = { readonly [K in keyof T as string extends K ? never : K]: Method<T[K]> };
+type Method<F> = F extends (first: never, ...args: infer Args) => infer Out
+  ? (...args: Args) => Promise<Awaited<Out>>
+  : never;
+
+/** A handle to an object: its calls and reads as async methods, without their first parameter. */
+export type Remote<D extends AnyObjectType> = Methods<D["definition"]["calls"]> &
+  Methods<Defined<D["definition"]["reads"]>>;
+
+/** The names of an object type's reads. */
+export type Read<D extends AnyObjectType> = keyof NonNullable<D["definition"]["reads"]> & keyof Remote<D>;
+/** The parameters of a method. */
+export type Args<F> = F extends (...args: infer A) => unknown ? A : never;
+/** The awaited result of a method. */
+export type Result<F> = F extends (...args: never) => infer R ? Awaited<R> : never;
+
+/** A watched value. `stale` has the last known value, if any. `refused` is final: the read threw an error with `code: "REFUSED"`. */
+export type Seen<T> = { status: "live"; value: T } | { status: "stale" | "refused"; value?: T };
+
+export interface ObjectWatchOptions<A> {
+  /** The arguments of the read. */
+  readonly args?: A | undefined;
+  /** Aborting this signal ends the watch. */
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** Returned by `node.watch()`. It yields each new value or status. A slow reader skips to the latest one. */
+export interface ObjectWatch<T> extends WatchIterator<Seen<T>> {
+  /** The latest value and status, whether or not it has been yielded. */
+  readonly current: Seen<T>;
+  /**
+   * The version of the state that gave `current`, as `<epoch>.<seq>`. With a store, both parts are numbers, and later states have
+   * higher ones. Undefined before the first value, and while a node of an earlier release owns the object.
+   */
+  readonly version: string | undefined;
+  /**
+   * Resolves with `current` once it includes all calls that have returned so far, or is not live. Takes at most 2 s, or four round
+   * trips to the farthest node if that is longer.
+   */
+  refresh(): Promise<Seen<T>>;
+}
+
+export interface HostOptions {
+  /** Where states are kept. Default: in memory only, so that they are handed over when a node drains but lost in a crash. */
+  readonly store?: ObjectStore | undefined;
+  /** How many objects of the type may be active on this node at once, 1 to 10,000,000. Default: 1,000,000. */
+  readonly maxObjects?: number | undefined;
+  /** Objects go to the nodes with the highest number, so that each moves only once when nodes are replaced. Default: 0. */
+  readonly deployment?: number | undefined;
+}
+
+/** Runs the objects of one type on this node. Returned by `node.host()`. */
+export interface ObjectHost extends AsyncDisposable {
+  /** Hands the objects over to other nodes. Resolves when none of them is running on this node any more. */
+  close(): Promise<void>;
+}

@@ -1,0 +1,110 @@
+import { InvariantError } from "../../kernel/errors.ts";
+import { incarnationOf } from "../../kernel/ids.ts";
+import { createValidator, type StandardSchema } from "../../kernel/schema.ts";
+import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
+import type { NodeParts } from "../../node/parts.ts";
+import type { CoreNode } from "../../node/types.ts";
+import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
+import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./factories.ts";
+import { checkPubSubName } from "./names.ts";
+import { NodePresence } from "./node-presence.ts";
+import { NodePubSub } from "./node-pubsub.ts";
+import { NodeTopics } from "./node-topics.ts";
+import type {
+  Presence,
+  PubSub,
+  PubSubByTopic,
+  PubSubOptions,
+  PubSubOptionsByTopic,
+  TypedPubSubOptions,
+} from "./types.ts";
+
+const DEFAULT_NAME = "default";
+
+/** Topics and presences by node and pub-sub name. All pub-subs with the same name share one instance. */
+const topicsByNode = new WeakMap<NodeParts, Map<string, NodeTopics>>();
+const presencesByNode = new WeakMap<NodeParts, Map<string, NodePresence>>();
+
+/** One `phx_ref` generator per node, shared by all its presences, so that every ref is unique in the cluster. */
+const refGenerators = new WeakMap<NodeParts, () => string>();
+
+/**
+ * Creates a pub-sub that lasts as long as the node. It may be called more than once: pub-subs with the same name share topics.
+ *
+ * @throws InvalidArgumentError, BusClosedError
+ */
+export function createPubSub<Input, Output>(
+  node: CoreNode,
+  options: TypedPubSubOptions<Input, Output>,
+): PubSub<Input, Output>;
+export function createPubSub<Schemas extends Readonly<Record<string, StandardSchema>>>(
+  node: CoreNode,
+  options: PubSubOptionsByTopic<Schemas>,
+): PubSubByTopic<Schemas>;
+export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub;
+export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub {
+  return getFactory(node, PUBSUB_FACTORY, "node", "startNode")(options) as PubSub;
+}
+
+const OPTION_KEYS = keysOf<PubSubOptions>({ name: true, messages: true });
+
+/** The factory that a node carries for `createPubSub`. */
+export function openPubSub(parts: NodeParts, options: PubSubOptions | undefined): PubSub {
+  parts.core.checkOpen();
+  const checked = checkMethodOptions(options, "createPubSub", OPTION_KEYS);
+  const name = checkPubSubName(checked?.name ?? DEFAULT_NAME);
+  const { messaging } = groupsOf(parts);
+  const validator = createValidator(checked?.messages);
+  const topics = getOrCreateShared(topicsByNode, parts, name, () => new NodeTopics(parts, messaging, name));
+  const pubsub = new NodePubSub(parts, topics, messaging, name, validator);
+  attachFactory(pubsub, PRESENCE_FACTORY, () => openPresence(parts, name));
+  return pubsub;
+}
+
+/**
+ * Creates a presence tracker for the topics of a pub-sub.
+ *
+ * @throws InvalidArgumentError, BusClosedError
+ */
+export function createPresence(pubsub: PubSub<never, unknown>): Presence {
+  return getFactory(pubsub, PRESENCE_FACTORY, "pubsub", "createPubSub")() as Presence;
+}
+
+function openPresence(parts: NodeParts, name: string): Presence {
+  parts.core.checkOpen();
+  return getOrCreateShared(presencesByNode, parts, name, () => {
+    return new NodePresence(parts, groupsOf(parts), name, refGeneratorOf(parts));
+  });
+}
+
+function refGeneratorOf(parts: NodeParts): () => string {
+  const incarnation = incarnationOf(parts.core.self);
+  let refs = 0;
+  const nextRef =
+    refGenerators.get(parts) ??
+    (() => {
+      refs += 1;
+      return `${incarnation}.${refs.toString(36)}`;
+    });
+  refGenerators.set(parts, nextRef);
+  return nextRef;
+}
+
+function getOrCreateShared<T>(
+  all: WeakMap<NodeParts, Map<string, T>>,
+  parts: NodeParts,
+  name: string,
+  make: () => T,
+): T {
+  const byName = all.get(parts) ?? new Map<string, T>();
+  all.set(parts, byName);
+  const known = byName.get(name) ?? make();
+  byName.set(name, known);
+  return known;
+}
+
+function groupsOf({ scopes }: NodeParts) {
+  const scope = scopes.get(DEFAULT_SCOPE);
+  if (scope === undefined) throw new InvariantError("the default scope is open");
+  return scope.groups;
+}

@@ -1,0 +1,269 @@
+import type { AbortListeners } from "../../kernel/abort-listeners.ts";
+import { describeValue } from "../../kernel/describe.ts";
+import { InvalidArgumentError, LimitExceededError } from "../../kernel/errors.ts";
+import { checkNodeId, isPrivatePid, type NodeId, type Pid } from "../../kernel/ids.ts";
+import { isInternal } from "../../kernel/internal.ts";
+import { printAs } from "../../kernel/print.ts";
+import { quote } from "../../kernel/quote.ts";
+import { formatPath, type MessageValidator, showPath, valueAtPath } from "../../kernel/schema.ts";
+import { inEmptyContext, runCaught } from "../../kernel/user-code.ts";
+import { Value } from "../../kernel/value.ts";
+import { checkFrom } from "../../node/addressing.ts";
+import { checkSpawnOptions, toPid } from "../../node/arguments.ts";
+import { spawnProcess } from "../../node/core.ts";
+import type { GroupMessaging } from "../../node/group-messaging.ts";
+import type { NodeParts } from "../../node/parts.ts";
+import { failSpanOf } from "../../node/tracing.ts";
+import type { PublishOptions } from "../../node/types.ts";
+import { checkMethodOptions, checkSignal, keysOf } from "../../runtime/option-checks.ts";
+import type { LocalProcess } from "../../runtime/process.ts";
+import type { Span } from "../../runtime/tracer.ts";
+import type { PidLike } from "../../runtime/types.ts";
+import { ownMessage, type Payload, payloadOf, withTrace } from "../../wire/payload.ts";
+import { mutableCopy } from "./mutable-copy.ts";
+import { checkTopic } from "./names.ts";
+import type { NodeTopics, Subscriber } from "./node-topics.ts";
+import type { Listener, PubSub, SubscribeOptions, Subscription } from "./types.ts";
+
+const SUBSCRIBE_KEYS = keysOf<SubscribeOptions>({ signal: true, mailbox: true });
+
+/** The public `PubSub`, which validates arguments. Instances with the same name on one node share their topics. */
+export class NodePubSub implements PubSub {
+  static {
+    printAs(NodePubSub, "PubSub", ({ name }) => ({ name }));
+  }
+
+  readonly name: string;
+  readonly #parts: NodeParts;
+  readonly #topics: NodeTopics;
+  readonly #messaging: GroupMessaging;
+  readonly #validator: MessageValidator | undefined;
+
+  constructor(
+    parts: NodeParts,
+    topics: NodeTopics,
+    messaging: GroupMessaging,
+    name: string,
+    validator: MessageValidator | undefined,
+  ) {
+    this.name = name;
+    this.#parts = parts;
+    this.#topics = topics;
+    this.#messaging = messaging;
+    this.#validator = validator;
+  }
+
+  subscribe(topic: string, to: PidLike | Listener, options?: SubscribeOptions): Subscription {
+    const { core } = this.#parts;
+    core.checkAcceptsWork();
+    checkTopic(topic);
+    const checked = checkMethodOptions(options, "subscribe", SUBSCRIBE_KEYS);
+    const signal = checkSignal(checked?.signal);
+    const isListener = typeof to === "function";
+    if (!isListener && checked?.mailbox !== undefined)
+      throw new InvalidArgumentError(
+        "mailbox",
+        checked.mailbox,
+        "left out here, because a subscribed process has a mailbox of its own",
+      );
+    if (core.counts.subscriptions >= core.limits.subscriptions) {
+      const { subscriptions } = core.limits;
+      throw new LimitExceededError("subscriptions", subscriptions, "This node has too many subscriptions");
+    }
+    // Check the limits before anything is spawned or counted, because each of these steps can exceed one.
+    this.#topics.ensureProxy();
+    try {
+      this.#topics.checkCapacity(topic);
+      const process = isListener
+        ? this.#spawn(topic, to, checked)
+        : core.processes.checkLocal(toPid(to, "to"), "subscribe");
+      return this.#addSubscription(topic, process, isListener, signal);
+    } catch (error) {
+      this.#topics.stopProxyIfUnused();
+      throw error;
+    }
+  }
+
+  broadcast(topic: string, message: unknown): void {
+    this.#publish(topic, message, undefined);
+  }
+
+  broadcastFrom(from: PidLike | Subscription, topic: string, message: unknown): void {
+    const { self } = this.#parts.core;
+    if (from instanceof TopicSubscription) {
+      // Rollcall's own listeners are named, so that HTTP sessions can refuse their messages.
+      const sender =
+        from.isListener && !isPrivatePid(from.process.pid) ? undefined : checkFrom(self, from.process.pid);
+      this.#publish(topic, message, { from: sender, except: from.process.pid });
+      return;
+    }
+    const pid = checkFrom(self, from as PidLike);
+    this.#publish(topic, message, { from: pid, except: pid });
+  }
+
+  localBroadcast(topic: string, message: unknown): void {
+    this.#publish(topic, message, { only: "local" });
+  }
+
+  directBroadcast(node: NodeId, topic: string, message: unknown): void {
+    this.#publish(topic, message, { only: checkNodeId(node, "node") });
+  }
+
+  #publish(topic: string, message: unknown, options: PublishOptions | undefined): void {
+    const { core } = this.#parts;
+    try {
+      core.checkOpen();
+      checkTopic(topic);
+      if (this.#validator !== undefined) this.#check(this.#validator, topic, message);
+      // Send the original message, not the schema's output. Receivers apply the schema, and it must not be applied twice.
+      this.#messaging.publish(this.#topics.groupPrefix + topic, message, options, topic);
+    } catch (error) {
+      core.sendFailures.handle(error);
+    }
+  }
+
+  /** @throws InvalidArgumentError, LimitExceededError, also if the schema's output cannot be encoded for delivery */
+  #check(validator: MessageValidator, topic: string, message: unknown): void {
+    const { message: limit } = this.#parts.core;
+    let original: Value | undefined;
+    const result = validator.validate(topic, () => {
+      original = Value.encode(message, limit, "message");
+      return mutableCopy(original.get());
+    });
+    if (result === undefined) return;
+    if (result.fits) {
+      Value.encode(result.value, limit, `${validator.pathOf(topic)}.value`);
+      return;
+    }
+    const { expected, keys } = result;
+    const part = valueAtPath(original?.get(), keys);
+    const path = `message${formatPath(keys)}`;
+    const why = `The schema of topic ${quote(topic)} does not accept it: ${expected}`;
+    throw new InvalidArgumentError(
+      path,
+      part,
+      expected,
+      `message${showPath(keys)} is ${describeValue(part)}. ${why}`,
+    );
+  }
+
+  #spawn(topic: string, listener: Listener, options: SubscribeOptions | undefined): LocalProcess {
+    const { core } = this.#parts;
+    const settings = checkSpawnOptions(
+      (message, context) =>
+        runCaught(
+          () => listener(message, { topic, from: context.from, missed: context.missed }),
+          (error) => this.#onListenerError(topic, context.self.pid, error, failSpanOf(context, error)),
+        ),
+      { mailbox: options?.mailbox },
+      core.limits.mailbox,
+    );
+    const describe = () => ({ callback: "listener", subject: `topic ${quote(topic)}`, details: { topic } });
+    return spawnProcess(core, { ...settings, describe, isPrivate: isInternal(options) });
+  }
+
+  /** Reports a listener's error like a handler's, but with the topic, because users do not know the listener's pid. */
+  #onListenerError(topic: string, pid: Pid, error: unknown, span: Span | undefined): void {
+    const { counts, processes } = this.#parts.core;
+    // Ignore errors that occur after the subscription has ended.
+    if (processes.find(pid) === undefined) return;
+    counts.messages.handlerErrors += 1;
+    this.#parts.log.warn({ topic, error }, "A listener of a topic threw an error.", span);
+  }
+
+  #addSubscription(
+    topic: string,
+    process: LocalProcess,
+    isListener: boolean,
+    signal: AbortSignal | undefined,
+  ): Subscription {
+    const subscription = new TopicSubscription(topic, process, isListener, {
+      aborts: this.#parts.core.watchQuota.aborts,
+      read: this.#read,
+      onEnd: (ended) => this.#topics.remove(topic, ended),
+    });
+    this.#topics.add(topic, subscription);
+    subscription.begin(signal);
+    return subscription;
+  }
+
+  readonly #read = (topic: string, original: Payload): Payload | undefined => {
+    const validator = this.#validator;
+    if (validator === undefined) return original;
+    const message = inEmptyContext(() => this.#applySchema(validator, topic, original)) as
+      | Payload
+      | undefined;
+    if (message === undefined) this.#parts.core.counts.messages.misfits += 1;
+    return message;
+  };
+
+  #applySchema(validator: MessageValidator, topic: string, original: Payload): Payload | undefined {
+    try {
+      const result = validator.validate(topic, () => mutableCopy(ownMessage(original)));
+      if (result === undefined) return original;
+      if (!result.fits) return undefined;
+      // Reuse the payload for an unchanged primitive. Any other output is copied: it may differ, or the schema may still hold it.
+      if (Object.is(result.value, original.content)) return original;
+      const value = Value.encode(result.value, this.#parts.core.message, validator.pathOf(topic));
+      return withTrace(payloadOf(value), original.trace?.context, topic);
+    } catch (error) {
+      const trace = this.#parts.core.tracer?.at(original.trace?.context);
+      this.#parts.log.warn({ topic, error }, "A message schema failed. The message was dropped.", trace);
+      return undefined;
+    }
+  }
+}
+
+interface SubscriptionOptions {
+  readonly aborts: AbortListeners;
+  readonly read: Subscriber["read"];
+  onEnd(subscription: TopicSubscription): void;
+}
+
+class TopicSubscription implements Subscription, Subscriber {
+  static {
+    printAs(TopicSubscription, "Subscription", ({ topic }) => ({ topic }));
+  }
+
+  readonly topic: string;
+  readonly process: LocalProcess;
+  readonly isListener: boolean;
+  readonly read: Subscriber["read"];
+  readonly #options: SubscriptionOptions;
+  #signal: AbortSignal | undefined;
+  #hasEnded = false;
+
+  constructor(topic: string, process: LocalProcess, isListener: boolean, options: SubscriptionOptions) {
+    this.topic = topic;
+    this.process = process;
+    this.isListener = isListener;
+    this.read = options.read;
+    this.#options = options;
+    // Keeps them out of `JSON.stringify` and spreads.
+    for (const key of ["process", "isListener", "read"])
+      Object.defineProperty(this, key, { enumerable: false });
+  }
+
+  begin(signal: AbortSignal | undefined): void {
+    this.process.onEnd(this.unsubscribe);
+    if (signal?.aborted === true) {
+      this.unsubscribe();
+      return;
+    }
+    this.#signal = signal;
+    if (signal !== undefined) this.#options.aborts.add(signal, this.unsubscribe);
+  }
+
+  readonly unsubscribe = (): void => {
+    if (this.#hasEnded) return;
+    this.#hasEnded = true;
+    if (this.#signal !== undefined) this.#options.aborts.remove(this.#signal, this.unsubscribe);
+    this.process.offEnd(this.unsubscribe);
+    this.#options.onEnd(this);
+    if (this.isListener) this.process.exit();
+  };
+
+  [Symbol.dispose](): void {
+    this.unsubscribe();
+  }
+}

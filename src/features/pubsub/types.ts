@@ -1,0 +1,132 @@
+import type { NodeId, Pid } from "../../kernel/ids.ts";
+import type { InputOf, OutputOf, StandardSchema, TopicSchemas } from "../../kernel/schema.ts";
+import type { PidLike, WatchIterator, WatchOptions } from "../../runtime/types.ts";
+import type { PresenceEvent, PresenceMeta, Presences } from "./presence.ts";
+
+export interface PubSubOptions {
+  /** Pub-subs with the same name in a cluster share topics. 1 to 64 letters, digits, dashes and underscores. Default: `default`. */
+  readonly name?: string | undefined;
+  /**
+   * Message schemas. A message is validated when it is sent and again when it arrives, so a node with different schemas does no
+   * harm. Subscribers receive the schema's output. All nodes should use the same schemas. A schema gets a copy of the message,
+   * which it may mutate. If it throws, or its output cannot be sent, the sender gets an error.
+   */
+  readonly messages?: TopicSchemas | undefined;
+}
+
+/** Options with one schema for all topics. `Input` and `Output` are the schema's input and output types. */
+export interface TypedPubSubOptions<Input, Output> extends PubSubOptions {
+  readonly messages: StandardSchema<Input, Output>;
+}
+
+/** Options with a separate schema per topic. Topics that are not listed have no schema. */
+export interface PubSubOptionsByTopic<Schemas> extends PubSubOptions {
+  readonly messages: Schemas & Readonly<Record<string, StandardSchema>>;
+}
+
+/** The second argument of a listener. */
+export interface ListenerContext {
+  readonly topic: string;
+  /** The sender, if the message was sent with `broadcastFrom` and a process. */
+  readonly from?: Pid | undefined;
+  /** How many messages were dropped since the previous one, because the listener's `mailbox` was full. */
+  readonly missed: number;
+}
+
+/** Called with one message at a time. If it returns a promise, the next message waits until that promise settles. */
+export type Listener<Message = unknown> = (message: Message, context: ListenerContext) => unknown;
+
+export interface SubscribeOptions {
+  /** Aborting this signal ends the subscription. */
+  readonly signal?: AbortSignal | undefined;
+  /** The listener's queue size, 1 to 10,000,000. Default: `limits.mailbox`. A subscribed process uses its own mailbox. */
+  readonly mailbox?: number | undefined;
+}
+
+/** A subscription to a topic. It ends on `unsubscribe`, when its signal aborts, or when its process exits. */
+export interface Subscription extends Disposable {
+  readonly topic: string;
+  /** Stops delivery. A listener's queued messages are discarded; a process still handles the messages in its mailbox. Idempotent. */
+  unsubscribe(): void;
+}
+
+/**
+ * Topics with any number of subscribers, modelled on Phoenix.PubSub. Delivery is at most once, and in order between one sender
+ * and one subscriber, also relative to their other messages. A message costs at most one bus message per node with subscribers.
+ */
+export interface PubSub<Input = unknown, Output = Input> {
+  readonly name: string;
+  /**
+   * Subscribes a listener function, or a process, which receives the messages as if they were sent to it. Subscribing twice
+   * delivers every message twice.
+   *
+   * @throws NotLocalError, NoSuchProcessError, LimitExceededError (`subscriptions`; `processes`, for a listener)
+   */
+  subscribe(topic: string, to: PidLike | Listener<Output>, options?: SubscribeOptions): Subscription;
+  /**
+   * Sends a message to all subscribers. If this throws, no subscriber receives it.
+   *
+   * @throws InvalidArgumentError if the message does not match its schema, or if the schema itself misbehaves (the `path` then
+   * starts with `messages`); LimitExceededError like `publish`
+   */
+  broadcast(topic: string, message: Input): void;
+  /** Sends a message to all subscribers except `from`, which is a process of this node or a subscription. */
+  broadcastFrom(from: PidLike | Subscription, topic: string, message: Input): void;
+  /** Sends a message to the subscribers on this node. */
+  localBroadcast(topic: string, message: Input): void;
+  /** Sends a message to the subscribers on the given node. Does nothing if that node is unknown. */
+  directBroadcast(node: NodeId, topic: string, message: Input): void;
+}
+
+/** A pub-sub with per-topic schemas. A topic given as a string literal has its schema's types; other topics accept any message. */
+export interface PubSubByTopic<Schemas> extends PubSub {
+  subscribe<Topic extends string>(
+    topic: Topic,
+    to: PidLike | Listener<OutputOf<Schemas, Topic>>,
+    options?: SubscribeOptions,
+  ): Subscription;
+  broadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
+  broadcastFrom<Topic extends string>(
+    from: PidLike | Subscription,
+    topic: Topic,
+    message: InputOf<Schemas, Topic>,
+  ): void;
+  localBroadcast<Topic extends string>(topic: Topic, message: InputOf<Schemas, Topic>): void;
+  directBroadcast<Topic extends string>(node: NodeId, topic: Topic, message: InputOf<Schemas, Topic>): void;
+}
+
+/**
+ * Tracks which processes are present in each topic, under one or more keys and with metadata. Modelled on Phoenix.Presence. It is
+ * built on groups: when a node goes down its presences disappear, and they return if the node was only unreachable.
+ */
+export interface Presence {
+  /**
+   * Tracks a process of this node in a topic, until the process exits.
+   *
+   * @param meta a plain object. Its fields may hold any value that can be sent
+   * @throws InvalidArgumentError; AlreadyTrackedError if the process is already tracked under this key; NotLocalError,
+   * NoSuchProcessError; LimitExceededError (`metadataBytes`, for all metadata of one process in one topic)
+   */
+  track(pid: PidLike, topic: string, key: string, meta?: object): PresenceMeta;
+  /**
+   * Replaces the whole metadata. If `meta` is a function, it receives the current metadata. The result has a new `phx_ref`, and
+   * the old ref as `phx_ref_prev`.
+   *
+   * @throws NotTrackedError, and the errors of `track`
+   */
+  update(
+    pid: PidLike,
+    topic: string,
+    key: string,
+    meta: object | ((meta: PresenceMeta) => object),
+  ): PresenceMeta;
+  /** Stops tracking a process under one key, in one topic, or in all topics. Does nothing if it is not tracked. */
+  untrack(pid: PidLike, topic?: string, key?: string): void;
+  list<Meta = unknown>(topic: string): Presences<Meta>;
+  getByKey<Meta = unknown>(topic: string, key: string): readonly (PresenceMeta & Meta)[];
+  /**
+   * Yields the current presences as a `state` event, then one diff for each batch of simultaneous changes. A reader that falls
+   * behind gets a `resync` event.
+   */
+  watch(topic: string, options?: WatchOptions): WatchIterator<PresenceEvent>;
+}

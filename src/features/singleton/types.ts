@@ -1,0 +1,45 @@
+import type { Pid } from "../../kernel/ids.ts";
+import type { HandlerContext } from "../../runtime/types.ts";
+
+/** The argument of a singleton's `start` function. */
+export interface Role<T> {
+  /** The value that the previous holder's `stop` returned, if that holder left gracefully. It is a private copy. */
+  readonly handed: T | undefined;
+  /** The fencing token of a `strict` singleton, to send along with writes to external systems. */
+  readonly token: bigint | undefined;
+  /** Aborted when the singleton must stop on this node. */
+  readonly signal: AbortSignal;
+  /**
+   * True if the job may continue. With `strict` it checks the clock, because after a stall timers can fire before `signal`
+   * aborts.
+   */
+  readonly isHeld: () => boolean;
+}
+
+/** The handlers that a singleton's `start` function can return. */
+export interface Running<T> {
+  /** Handles messages to the singleton's name. */
+  handle?(message: unknown, context: HandlerContext): unknown;
+  /** Called on a graceful leave, after `signal` aborts. Its result (at most `limits.messageBytes`) is the next holder's `handed`. */
+  readonly stop?: () => T | Promise<T>;
+}
+
+export interface SingletonOptions {
+  /** Uses a lease, so that two instances never run at once. Default: false, where each side of a network split runs one. */
+  readonly strict?: boolean | undefined;
+}
+
+/** This node's candidacy for a singleton, a job that runs on one node of the cluster. */
+export interface Singleton {
+  readonly runsHere: boolean;
+  /** The process that holds the singleton's name, as known to this node. */
+  readonly holder: Pid | undefined;
+  /** Withdraws this node. Resolves when the local instance has stopped and the next holder has received its state. */
+  leave(): Promise<void>;
+}
+
+/** The return type of a singleton's `start`. It can return nothing if it handles no messages and hands over no state. */
+export type Started<T> = StartResult<T> | Promise<StartResult<T>>;
+
+/** A function is short for `{ stop }`, but is also called when the name is lost or the node stops. */
+type StartResult<T> = Running<T> | (() => T | Promise<T>) | undefined;

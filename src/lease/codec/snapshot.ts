@@ -1,0 +1,156 @@
+import { evictOldest } from "../../kernel/evict-oldest.ts";
+import { MalformedError } from "../../kernel/malformed.ts";
+import { pack, unpack } from "../../kernel/msgpack.ts";
+import type { DataDump } from "../memory/data.ts";
+import type { QueueDump } from "../memory/queue.ts";
+import type { SessionId, Vote } from "../requests.ts";
+import { markFields, readMark } from "./entry.ts";
+import { bytes, finite, integer, list, text } from "./fields.ts";
+import { MAX_PARTIAL_SNAPSHOTS, MAX_SNAPSHOT_PARTS, SNAPSHOT_PART_BYTES } from "./limits.ts";
+import type { LogMark } from "./log-mark.ts";
+
+/** The complete state of a replica at one log position. */
+export interface ReplicaDump {
+  readonly data: DataDump;
+  /** Least recently renewed first. */
+  readonly uses: readonly {
+    readonly session: SessionId;
+    readonly author: string;
+    readonly keptAt: number;
+    readonly number: number;
+  }[];
+  readonly guard: string | undefined;
+}
+
+export interface Snapshot {
+  /** The sequence number of the last entry that the snapshot covers. */
+  readonly at: number;
+  /** The log mark at that position. */
+  readonly mark: LogMark;
+  readonly dump: ReplicaDump;
+}
+
+/** A snapshot that was read from the log and reassembled. */
+export interface WholeSnapshot extends Snapshot {
+  /** Its encoded size. */
+  readonly bytes: number;
+}
+
+/** @returns the snapshot's parts in publishing order, or undefined if it is too large */
+export function encodeSnapshot(
+  { at, dump, mark }: Snapshot,
+  author: string,
+): readonly Uint8Array[] | undefined {
+  const { data, guard, uses } = dump;
+  const { configuration, floor, maxToken, queues, seenMs, sessions, sweepAt, votes } = data;
+  const body = pack([
+    ...[configuration ?? null, floor, maxToken, seenMs, sweepAt, guard ?? null],
+    sessions.map(([id, connection]) => [id, connection]),
+    votes.map(voteFields),
+    queues.map(queueFields),
+    uses.map(({ author: by, keptAt, number, session }) => [session, by, keptAt, number]),
+    ...markFields(mark),
+  ]);
+  const count = Math.ceil(body.length / SNAPSHOT_PART_BYTES);
+  if (count > MAX_SNAPSHOT_PARTS) return undefined;
+  return Array.from({ length: count }, (_, index) => {
+    const part = body.subarray(index * SNAPSHOT_PART_BYTES, (index + 1) * SNAPSHOT_PART_BYTES);
+    return pack([`${author} ${at}`, at, index, count, part]);
+  });
+}
+
+interface Parts {
+  readonly count: number;
+  readonly parts: Uint8Array[];
+}
+
+/**
+ * Reassembles snapshots from their parts. Parts from several authors may be interleaved. A missing part invalidates its snapshot.
+ */
+export class SnapshotAssembler {
+  readonly #partial = new Map<string, Parts>();
+
+  /**
+   * @returns the snapshot if this part completes it
+   * @throws MalformedError if the part or the assembled snapshot is invalid
+   */
+  take(message: Uint8Array): WholeSnapshot | undefined {
+    const [id, at, index, count, part] = list(unpack(message));
+    const key = text(id);
+    const parts = this.#partial.get(key) ?? { count: integer(count), parts: [] };
+    this.#partial.delete(key);
+    if (integer(index) !== parts.parts.length || parts.count !== integer(count)) {
+      throw new MalformedError(`part ${integer(index)} of a snapshot, after ${parts.parts.length} parts`);
+    }
+    if (parts.count > MAX_SNAPSHOT_PARTS) throw new MalformedError(`a snapshot of ${parts.count} parts`);
+    parts.parts.push(bytes(part));
+    if (parts.parts.length === parts.count) {
+      const body = Buffer.concat(parts.parts);
+      return { ...readSnapshot(integer(at), list(unpack(body))), bytes: body.length };
+    }
+    this.#partial.set(key, parts);
+    evictOldest(this.#partial, MAX_PARTIAL_SNAPSHOTS);
+    return undefined;
+  }
+}
+
+function readSnapshot(at: number, fields: readonly unknown[]): Snapshot {
+  const [configuration, floor, maxToken, seenMs, sweepAt, guard, sessions, votes, queues, uses, ...mark] =
+    fields;
+  const dump = {
+    guard: guard === null ? undefined : text(guard),
+    uses: list(uses).map((use) => {
+      const [session, author, keptAt, number] = list(use);
+      return {
+        session: text(session) as SessionId,
+        author: text(author),
+        keptAt: integer(keptAt),
+        number: integer(number),
+      };
+    }),
+    data: {
+      configuration: configuration === null ? undefined : text(configuration),
+      floor: integer(floor),
+      maxToken: integer(maxToken),
+      seenMs: finite(seenMs),
+      sweepAt: integer(sweepAt),
+      sessions: list(sessions).map((session) => {
+        const [id, connection] = list(session);
+        return [text(id) as SessionId, integer(connection), Number.POSITIVE_INFINITY] as const;
+      }),
+      votes: list(votes).map(readVote),
+      queues: list(queues).map(readQueue),
+    },
+  };
+  return { at, mark: readMark(mark), dump };
+}
+
+export function voteFields([name, { claim, session, token, value }]: readonly [string, Vote]): unknown[] {
+  return [name, session, claim, token, value];
+}
+
+export function readVote(item: unknown): readonly [string, Vote] {
+  const [name, session, claim, token, value] = list(item);
+  const vote = {
+    session: text(session) as SessionId,
+    claim: integer(claim),
+    token: integer(token),
+    value: bytes(value),
+  };
+  return [text(name), vote];
+}
+
+export function queueFields([name, { reservation, waiters }]: readonly [string, QueueDump]): unknown[] {
+  const waiterRows = waiters.map(({ claim, session, ticket }) => [session, claim, ticket]);
+  return [name, reservation?.index ?? null, reservation?.untilMs ?? null, waiterRows];
+}
+
+export function readQueue(item: unknown): readonly [string, QueueDump] {
+  const [name, index, untilMs, waiters] = list(item);
+  const reservation = index === null ? undefined : { index: integer(index), untilMs: finite(untilMs) };
+  const read = list(waiters).map((waiter) => {
+    const [session, claim, ticket] = list(waiter);
+    return { session: text(session) as SessionId, claim: integer(claim), ticket: integer(ticket) };
+  });
+  return [text(name), { reservation, waiters: read }];
+}

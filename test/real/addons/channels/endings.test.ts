@@ -1,0 +1,97 @@
+import { afterEach, beforeEach, expect, test } from "vitest";
+import { ChannelsStage, type StagedServer } from "../../../support/channels-stage.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { RawPoller } from "../../../support/raw-poller.ts";
+import { RawSocket } from "../../../support/raw-socket.ts";
+import { addSlow } from "../../../support/rooms.ts";
+
+const REPLY = ["1", "2", "slow", "phx_reply", { status: "ok", response: {} }];
+const RESTART = { code: 1012, reason: "restart" };
+
+let stage: ChannelsStage;
+let staged: StagedServer;
+let running: (() => void)[];
+
+beforeEach(async () => {
+  stage = await ChannelsStage.open();
+  running = [];
+  staged = await stage.start({ limits: { closeMs: 600_000 } });
+  addSlow(staged.app, running);
+});
+
+afterEach(async () => {
+  finishHandlers();
+  await stage[Symbol.asyncDispose]();
+});
+
+function finishHandlers(): void {
+  for (const finish of running.splice(0)) finish();
+}
+
+/** Returns a client whose handler is running. */
+async function busyClient(): Promise<RawSocket> {
+  const client = await RawSocket.open(staged.url);
+  const before = running.length;
+  client.send("1", "1", "slow", "phx_join", {});
+  client.send("1", "2", "slow", "do", {});
+  await client.take();
+  await eventually(() => running.length > before);
+  return client;
+}
+
+async function expectToWaitForHandlers(...calls: readonly Promise<void>[]): Promise<void> {
+  const settled: number[] = [];
+  const all = calls.map((call, index) => call.then(() => settled.push(index)));
+  await new Promise((resolve) => setImmediate(resolve));
+  expect(settled).toEqual([]);
+  expect(staged.app.stats().channels).toBe(running.length);
+  finishHandlers();
+  await Promise.all(all);
+  expect(staged.app.stats().channels).toBe(0);
+}
+
+test.each(["drain", "close"] as const)(
+  "%s waits for the handlers of a client that has left",
+  async (call) => {
+    await (await busyClient())[Symbol.asyncDispose]();
+    await expectToWaitForHandlers(staged.app[call]());
+  },
+);
+
+test.each([
+  ["drain", "close"],
+  ["close", "drain"],
+  ["drain", "drain"],
+] as const)("%s and then %s both wait for handlers", async (first, second) => {
+  await busyClient();
+  await busyClient();
+  await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
+});
+
+test("node.drain() sends a running call's reply, and then closes with 1012", async () => {
+  const client = await busyClient();
+  await expectToWaitForHandlers(staged.node.drain(), staged.app.drain());
+  expect(await client.whenClosed()).toEqual(RESTART);
+  expect(client.frames).toEqual([REPLY]);
+});
+
+test("draining keeps a reply for the next poll", async () => {
+  const client = await RawPoller.open(staged.http);
+  await client.post(["1", "1", "slow", "phx_join", {}], ["1", "2", "slow", "do", {}]);
+  await client.take();
+  const draining = staged.app.drain();
+  finishHandlers();
+  expect(await client.take()).toEqual([REPLY]);
+  await draining;
+  expect(await client.poll()).toMatchObject({ status: 410 });
+});
+
+test("node.drain() closes all sockets within a short deadline", async () => {
+  const clients = await Promise.all(Array.from({ length: 20 }, () => RawSocket.open(staged.url)));
+  const draining = staged.node.drain({ deadlineMs: 90 });
+  // The deadline leaves time for only one batch.
+  await eventually(() => staged.app.stats().closed.restart > 0);
+  expect(staged.app.stats().closed.restart).toBe(20);
+  await draining;
+  for (const client of clients) expect(await client.whenClosed()).toEqual(RESTART);
+});

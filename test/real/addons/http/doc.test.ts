@@ -1,0 +1,55 @@
+import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
+import { promisify } from "node:util";
+import { expect, test } from "vitest";
+import { DEFAULT_LIMITS } from "../../../../src/addons/http/limits.ts";
+import { defaultsIn } from "../../../support/documented-defaults.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { HttpClient } from "../../../support/http-client.ts";
+import { Programs } from "../../../support/program.ts";
+import { ServiceProcess } from "../../../support/service-process.ts";
+
+const PAGE = readFileSync("docs/http.md", "utf8");
+const run = promisify(execFile);
+
+test("what docs/http.md does with curl works, on the embedded bus; killed, the first server's name is gone on the second", async () => {
+  const found = /```sh\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
+  const env = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_CLUSTER: "readme-http" };
+  await using first = await ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: "first" } });
+  await using second = await ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: "second" } });
+  const script = found
+    .replace("http://127.0.0.1:4780", first.url)
+    .replace("http://127.0.0.1:4781", second.url);
+  const { stdout } = await run("bash", ["-euc", script]);
+  // Registered on the first, found on the second.
+  expect(stdout.match(/"name":"printer","pid":"first@/g)).toHaveLength(2);
+  expect(stdout).toContain('{"members":1}');
+  expect(stdout).toMatch(/event: message\ndata: .*"message":"hello"/);
+  await first.kill();
+  const there = new HttpClient(second.url);
+  await eventually(async () => (await there.get("/v1/names/printer")).body["code"] === "NO_SUCH_NAME");
+});
+
+test("its program puts a service in front of a node of its own, and ends when interrupted", async () => {
+  const programs = new Programs("http");
+  try {
+    const code = /```js\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
+    expect(code).toContain("port: 4782");
+    const own = code.replace("port: 4782", "port: 0").replace("default", programs.folder);
+    const program = programs.run("own", own);
+    await program.says("open http://127.0.0.1:");
+    program.signal("SIGINT");
+    expect(await program.ended()).toBe(0);
+  } finally {
+    programs.end();
+  }
+});
+
+test("it has the defaults of all limits", () => {
+  const [, section = ""] = /\n## Limits\n([\s\S]*?)\n## /.exec(PAGE) ?? [];
+  const rows = [...section.matchAll(/`(\w+)` \(([^)]+)\)/g)].map(
+    ([, name, value]) => `| \`${name}\` | ${value} |`,
+  );
+  expect(defaultsIn(rows.join("\n"))).toEqual(DEFAULT_LIMITS);
+});

@@ -1,0 +1,351 @@
+import { Server } from "socket.io";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { z } from "zod";
+import { createChannels } from "../../../../src/channels.ts";
+import { SHARDS } from "../../../../src/features/objects/shards.ts";
+import {
+  type ClusterNode,
+  createPubSub,
+  defineObject,
+  memoryObjects,
+  type Pid,
+  type Process,
+} from "../../../../src/index.ts";
+import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { SocketClient } from "../../../support/socket-client.ts";
+
+const Counter = defineObject("counter", { state: () => ({}), calls: { pid: (self) => self.pid } });
+const FORBIDDEN = { status: 403, body: { code: "FORBIDDEN" } };
+const CANDIDATE = { strict: false, runs: false, hands: false };
+
+let stage: ServiceStage;
+let here: Served;
+let there: Served;
+let closeApps: () => Promise<unknown>;
+/** The pid that the next private process of `there` would get, after those of the apps. */
+let unborn: string;
+
+const memberOf = (group: string): Pid | undefined => here.node.groups.members(group)[0]?.pid;
+const post = (path: string, body: object, via = here) => via.client.ask("POST", path, body);
+const publish = (group: string) => post(`/v1/groups/${encodeURIComponent(group)}/publish`, { message: "hi" });
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  here = await stage.serve({ scopes: ["rollcall:objects", "rollcall.service", "other"] });
+  there = await stage.serve();
+  there.node.host(Counter);
+  there.node.singleton("clock", () => ({ handle: () => "tick" }));
+  const io = new Server({ adapter: createAdapter(there.node, { key: "app" }) });
+  const app = createChannels(there.node, { name: "talk", connect: () => ({ id: "ann" }) });
+  closeApps = () => Promise.all([app.close(), io.of("/").adapter.close()]);
+  unborn = `${there.node.id}/1000000009`;
+  await eventually(() => here.node.names.whereis("clock") !== undefined);
+  await there.node.settled();
+});
+
+afterAll(async () => {
+  await closeApps();
+  await stage[Symbol.asyncDispose]();
+});
+
+test("clients cannot send to Rollcall's own processes, on any node", async () => {
+  // The relay, the host, the singleton's candidate, the Socket.IO server and the listener of channels.
+  const own = [1, 2, 3, 4, 6].map((serial) => `${there.node.id}/100000000${serial}`);
+  const groups = here.node.groups.list().filter((group) => /^(objects|singleton|socket\.io):/.test(group));
+  expect(groups).toHaveLength(3);
+  expect(own).toEqual(expect.arrayContaining(groups.map(memberOf)));
+  for (const pid of own)
+    expect(await there.node.call(pid as Pid, "x").catch(({ code }) => code)).not.toBe("NO_SUCH_PROCESS");
+
+  using socket = await SocketClient.connect(here.service.url);
+  for (const pid of [...own, unborn]) {
+    const request = { to: { pid }, message: "x" };
+    for (const operation of ["call", "send"]) {
+      expect(await post(`/v1/${operation}`, request)).toMatchObject(FORBIDDEN);
+      expect(await post(`/v1/${operation}`, request, there)).toMatchObject(FORBIDDEN);
+      expect(await socket.ask(operation, request)).toMatchObject({ error: FORBIDDEN.body });
+    }
+  }
+  const load = { to: { pid: `${there.node.id}/0` }, message: { kind: "load" } };
+  expect(await post("/v1/call", load)).toMatchObject({ status: 400 });
+});
+
+test("processes of earlier versions are recognized by their groups and names", async () => {
+  const services = await there.node.scope("rollcall.service");
+  const marks = [
+    ...Object.entries({
+      "objects:old": { shards: new Uint8Array(SHARDS / 8), deployment: 0 },
+      "singleton:old": CANDIDATE,
+      "socket.io:old": { isServer: true },
+      "objects-missed": ["old"],
+    }).map(([group, meta]) => async (pid: Pid) => {
+      there.node.groups.join(group, pid, { meta });
+      await there.node.settled();
+      expect(await publish(group)).toMatchObject(FORBIDDEN);
+    }),
+    (pid: Pid) => services.names.register("old", pid),
+  ];
+  for (const mark of marks) {
+    const old = there.node.spawn(() => "reached");
+    await mark(old.pid);
+    await there.node.settled();
+    expect(await post("/v1/call", { to: { pid: old.pid }, message: 1 })).toMatchObject(FORBIDDEN);
+    old.exit();
+  }
+  const subscription = createPubSub(there.node, { name: "channels" }).subscribe("phoenix", () => {});
+  await there.node.settled();
+  expect(await publish("pubsub:channels:room:1")).toMatchObject(FORBIDDEN);
+  subscription.unsubscribe();
+});
+
+test.each([
+  "objects:counter",
+  "singleton:clock",
+  "socket.io:app",
+  "rollcall.channels:talk",
+  "presence:talk:room",
+  "pubsub:talk:phoenix",
+  "pubsub:talk:room:1",
+])("clients cannot join or publish to %s", async (group) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
+  expect(await publish(group)).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}?scope=other`)).toMatchObject({ status: 201 });
+});
+
+test.each([
+  "objects:42",
+  "objects-missed",
+  "singleton:jobs",
+  "socket.io:x",
+  "rollcall.channels:default",
+  "presence:room:1",
+  "presence:default:room",
+  "pubsub:default:room",
+])("a program's own group %s and its members stay reachable", async (group) => {
+  const member = there.node.spawn(() => "reached");
+  there.node.groups.join(group, member, { meta: { runs: 3 } });
+  await there.node.settled();
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`, { meta: {} })).toMatchObject({ status: 201 });
+  expect(await publish(group)).toMatchObject({ status: 202 });
+  expect((await post("/v1/call", { to: { pid: member.pid }, message: 1 })).body).toEqual({
+    result: "reached",
+  });
+  member.exit();
+});
+
+test.each([
+  ["objects:later", { stateVersion: 1 }],
+  ["singleton:later", { hands: true }],
+  ["singleton:later", CANDIDATE],
+  ["socket.io:later", { isServer: 1 }],
+])("a session cannot pose as a member of %s with %j", async (group, meta) => {
+  const session = await here.client.openSession();
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+});
+
+test("hosts and candidates ignore other members of their groups", async () => {
+  const received: unknown[] = [];
+  const stranger = here.node.spawn((message) => void received.push(message));
+  here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
+  here.node.groups.join("singleton:late", stranger, { meta: { hands: true, strict: true } });
+  const host = here.node.host(defineObject("late", Counter.definition), { store: memoryObjects() });
+  const singleton = here.node.singleton("late", () => undefined);
+  await eventually(() => singleton.runsHere);
+  expect(await here.node.states("late").list()).toMatchObject({ keys: [] });
+  expect(await here.client.get("/v1/objects")).toMatchObject({ status: 200 });
+  expect(received).toEqual([]);
+  await Promise.all([host.close(), singleton.leave()]);
+  stranger.exit();
+});
+
+test("Socket.IO servers send nothing to other members of their group, until one acts as an emitter", async () => {
+  const received: unknown[] = [];
+  const stranger = there.node.spawn((frame) => void received.push(frame));
+  there.node.groups.join("socket.io:late", stranger, { meta: {} });
+  const io = new Server({ adapter: createAdapter(there.node, { key: "late" }) });
+  const emitter = createEmitter(there.node, { key: "late" });
+  await emitter.fetchSockets();
+  await there.node.call(stranger.pid, "last");
+  expect(received).toEqual(["last"]);
+
+  // An emitter of 0.2.0 has this metadata and a public pid, and begins with a probe.
+  const server = there.node.groups
+    .members<{ isServer?: true }>("socket.io:late")
+    .find(({ meta }) => meta?.isServer);
+  there.node.send(server?.pid as Pid, [1, 0, 0, 0, 0, -1, 0, 0, ""], { from: stranger });
+  await eventually(() => JSON.stringify(received).includes("snapshot"));
+  stranger.exit();
+  await emitter.close();
+  await io.of("/").adapter.close();
+});
+
+test("a session is removed from the groups that Socket.IO or channels begin to use", async () => {
+  const session = await here.client.openSession();
+  const taken = [
+    "socket.io:next",
+    "socket.io:former",
+    "pubsub:next:room",
+    "presence:next:room",
+    "pubsub:channels:room",
+  ];
+  for (const group of [...taken, "pubsub:mine:room"])
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+  const io = new Server({ adapter: createAdapter(there.node, { key: "next" }) });
+  const app = createChannels(there.node, { name: "next", connect: () => ({ id: "ann" }) });
+  // These two stand for servers of 0.2.0.
+  const former = there.node.spawn();
+  there.node.groups.join("socket.io:former", former, { meta: { isServer: true } });
+  createPubSub(there.node, { name: "channels" }).subscribe("phoenix", former);
+
+  await eventually(() => here.node.groups.groupsOf(session.pid as Pid).length === 1);
+  expect(here.node.groups.groupsOf(session.pid as Pid)).toEqual(["pubsub:mine:room"]);
+  former.exit();
+  await Promise.all([app.close(), io.of("/").adapter.close()]);
+});
+
+test.each(["here", "there"])(
+  "a session misses even the first broadcasts of channels that start %s",
+  async (name) => {
+    const { node } = name === "here" ? here : there;
+    const session = await here.client.openSession();
+    for (const topic of ["room", "phoenix"]) await session.ask("PUT", `/groups/pubsub:${name}:${topic}`);
+    await here.node.settled();
+    const app = createChannels(node, { name, connect: () => ({ id: "ann" }) });
+    void app
+      .channel("room", { join: () => true, accepts: {}, on: {}, emits: { said: z.object({}) } })
+      .to("room")
+      .broadcast("said", {});
+    app.disconnect("ann");
+    node.send(session.pid as Pid, "last");
+    expect((await session.ask("GET", "/events?waitMs=10000")).body).toMatchObject({
+      events: [{ message: "last" }],
+    });
+    await app.close();
+  },
+);
+
+describe.each([
+  ["here", "stays"],
+  ["here", "exits at once"],
+  ["there", "stays"],
+  ["there", "exits at once"],
+])("a server of 0.2.0 that starts %s and %s", (place, fate) => {
+  /** Returns what a session receives that has joined the group before `start` runs. */
+  async function receivedIn(
+    group: string,
+    start: (node: ClusterNode, server: Process, session: Pid) => void,
+  ) {
+    const { node } = place === "here" ? here : there;
+    const session = await here.client.openSession();
+    const pid = session.pid as Pid;
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+    await here.node.settled();
+    const server = node.spawn();
+    start(node, server, pid);
+    if (fate !== "stays") server.exit();
+    node.send(pid, "last");
+    const { body } = await session.ask("GET", "/events?waitMs=10000");
+    server.exit();
+    await node.settled();
+    return (body["events"] as { message: unknown }[]).map(({ message }) => message);
+  }
+
+  test("sends no Socket.IO frame to a session", async () => {
+    const received = await receivedIn("socket.io:first", (node, server, session) => {
+      node.groups.join("socket.io:first", server, { meta: { isServer: true } });
+      node.send(session, "frame", { from: server });
+    });
+    expect(received).toEqual(["last"]);
+  });
+
+  test("sends no Socket.IO frame to a session although its join is not known yet", async () => {
+    const received = await receivedIn("socket.io:unknown", (node, server, session) =>
+      node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
+    );
+    expect(received).toEqual(["last"]);
+  });
+
+  test("sends no broadcast of a channel to a session", async () => {
+    const received = await receivedIn("pubsub:channels-0123456789ab:room", (node, server) => {
+      const pubsub = createPubSub(node, { name: "channels-0123456789ab" });
+      pubsub.subscribe("phoenix", server);
+      pubsub.broadcast("room", ["said", "{}"]);
+    });
+    expect(received).toEqual(["last"]);
+  });
+});
+
+test("a session receives what programs send in groups with Rollcall's names", async () => {
+  const session = await here.client.openSession();
+  const groups = ["socket.io:mine", "pubsub:channels-ba9876543210:room", "pubsub:mine:phoenix"];
+  for (const group of groups) await session.ask("PUT", `/groups/${group}`);
+  await session.ask("PUT", "/groups/pubsub:talk:room?scope=other");
+  const other = await there.node.scope("other");
+  await eventually(() => other.groups.count("pubsub:talk:room") > 0);
+  const from = there.node.spawn();
+  for (const group of groups) {
+    there.node.groups.join(group, from, { meta: {} });
+    there.node.groups.publish(group, group, { from });
+  }
+  other.groups.publish("pubsub:talk:room", "other scope");
+  const numbers = [1, 2, 3, 4, 5, 6, 7, 8];
+  there.node.send(session.pid as Pid, numbers, { from });
+  const expected = [...groups, "other scope", numbers];
+  await there.node.call(here.node.spawn(() => "arrived").pid, 0);
+  expect((await session.ask("GET", "/events")).body).toMatchObject({
+    events: expected.map((message) => ({ message })),
+  });
+  from.exit();
+});
+
+test.each(["rollcall:objects", "rollcall.service"])(
+  "clients cannot use names or groups in the scope %s",
+  async (scope) => {
+    using socket = await SocketClient.connect(here.service.url);
+    for (const [operation, fields] of [
+      ["register", { scope, name: "x", takeOver: true }],
+      ["registerStrict", { scope, name: "x" }],
+      ["join", { scope, group: "x" }],
+      ["publish", { scope, group: "x", message: 1 }],
+      ["call", { to: { scope, name: "x" }, message: 1 }],
+      ["send", { to: { scope, strictName: "x" }, message: 1 }],
+    ] as const)
+      expect(await socket.ask(operation, fields)).toMatchObject({ error: FORBIDDEN.body });
+  },
+);
+
+test("clients cannot call the history of a channel", async () => {
+  const to = { object: "rollcall.history.talk", key: "room:1" };
+  expect(await post("/v1/call", { to, message: { call: "head" } })).toMatchObject(FORBIDDEN);
+});
+
+test("a forged session id is not forwarded to the process that it names", async () => {
+  const received: unknown[] = [];
+  const { pid } = there.node.spawn((message) => {
+    received.push(message);
+    throw new Error("not a server");
+  });
+  const answer = await here.client.get(`/v1/sessions/secret.${pid.replace(/[@/]/g, ".")}`);
+  expect(answer).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
+  expect(received).toEqual([]);
+});
+
+test("objects, their pids, singletons and topics stay reachable", async () => {
+  const called = await post("/v1/call", { to: { object: "counter", key: "a" }, message: { call: "pid" } });
+  expect(await post("/v1/send", { to: { pid: called.body["result"] }, message: 1 })).toMatchObject({
+    status: 202,
+  });
+  expect((await post("/v1/call", { to: { name: "clock" }, message: 1 })).body).toEqual({ result: "tick" });
+
+  const received: unknown[] = [];
+  createPubSub(there.node).subscribe("phoenix", (message) => void received.push(message));
+  await there.node.settled();
+  await publish("pubsub:default:phoenix");
+  await eventually(() => received.length === 1);
+});

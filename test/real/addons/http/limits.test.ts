@@ -1,0 +1,61 @@
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { defineObject } from "../../../../src/index.ts";
+import type { Answer } from "../../../support/http-client.ts";
+import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+
+let stage: ServiceStage;
+let served: Served;
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  served = await stage.serve();
+  served.node.host(defineObject("box", { state: () => 0, calls: { touch: () => 1 } }));
+  await served.node.names.register(
+    "sink",
+    served.node.spawn(() => 1),
+  );
+});
+
+afterAll(() => stage[Symbol.asyncDispose]());
+
+/** A text of this many bytes, which takes three times as many in a URL. */
+const text = (bytes: number): string => "é".repeat(bytes >> 1) + "x".repeat(bytes & 1);
+const call = (to: object, message: unknown) => served.client.ask("POST", "/v1/call", { to, message });
+const touch = (key: unknown, id?: string) => call({ object: "box", key }, { call: "touch", id });
+
+async function put(table: string, key: string, body?: object): Promise<Answer> {
+  const session = await served.client.openSession();
+  return session.ask("PUT", `/${table}/${encodeURIComponent(key)}`, body);
+}
+
+async function postPadded(bytes: number): Promise<Answer> {
+  const request = {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: "{}".padEnd(bytes),
+  };
+  const response = await fetch(`${served.client.url}/v1/sessions`, request);
+  return {
+    status: response.status,
+    headers: response.headers,
+    body: (await response.json()) as Answer["body"],
+  };
+}
+
+test.each<[string, number, (size: number) => Promise<Answer>]>([
+  ["a name", 512, (size) => put("names", text(size))],
+  ["a group", 512, (size) => put("groups", text(size))],
+  ["a key", 512, (size) => touch(text(size))],
+  ["a key as a list", 512, (size) => touch(["a", text(size - 1)])],
+  ["a call's id", 512, (size) => touch("x", text(size))],
+  // The encoding of such a text has a header of 3 or 5 bytes.
+  ["metadata", 8_192, (size) => put("names", `meta ${size}`, { meta: text(size - 3) })],
+  ["a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
+  ["a body", 1_048_576, postPadded],
+  ["a session's ttlMs", 3_600_000, (ttlMs) => served.client.ask("POST", "/v1/sessions", { ttlMs })],
+])("%s over HTTP: %d is accepted, and one more is refused with that number", async (_what, limit, ask) => {
+  expect((await ask(limit)).status).toBeLessThan(300);
+  const { body, status } = await ask(limit + 1);
+  expect([400, 413]).toContain(status);
+  expect(JSON.stringify(body)).toMatch(new RegExp(`\\b${limit}\\b`));
+});

@@ -1,0 +1,68 @@
+import type { Browser } from "playwright-core";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { defineObject } from "../../../../src/index.ts";
+import { openBrowser } from "../../../support/chromium.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { says, type Visit, visit } from "../../../support/page-visit.ts";
+import { ServiceStage } from "../../../support/service-stage.ts";
+
+const WIDTHS = [420, 800, 1_400];
+/** As wide as names can be. */
+const NAMES = ["WWWWWWWWWWWWW-1", "WWWWWWWWWWWWW-2", "WWWWWWWWWWWWW-3"] as const;
+
+/** What of the picture stands out of it, as text. */
+const CUT_OFF = `(() => {
+  const { left, right, top, bottom } = document.querySelector("#picture").getBoundingClientRect();
+  const isOut = (box) => box.width > 0 && (box.left < left || box.right > right || box.top < top || box.bottom > bottom);
+  return [...document.querySelectorAll("#nodes .node > *, #picture .zone")]
+    .filter((part) => isOut(part.getBoundingClientRect()))
+    .map((part) => part.outerHTML);
+})()`;
+
+let browser: Browser;
+let stage: ServiceStage;
+
+beforeAll(async () => {
+  browser = await openBrowser();
+  stage = await ServiceStage.start();
+});
+
+afterAll(async () => {
+  await browser?.close();
+  await stage?.[Symbol.asyncDispose]();
+});
+
+test("the picture shows all of each node, and one that said goodbye on this side of what is parted", async () => {
+  const [first] = await Promise.all(NAMES.map((name) => stage.serve({}, { name })));
+  const last = await stage.serve({}, { name: "leaving" });
+  const visits: Visit[] = [];
+  for (const width of WIDTHS)
+    visits.push(await visit(browser, `${first?.service.url}/`, { viewport: { width, height: 900 } }));
+  const whole = async (headline: string): Promise<void> => {
+    for (const { page } of visits) {
+      await says(page, "#headline", headline);
+      await eventually(async () => (await page.locator("#nodes .node").count()) === 4);
+      expect(await page.evaluate(CUT_OFF)).toEqual([]);
+    }
+  };
+  await whole("All 4 nodes are reachable");
+  await last.service.close();
+  await last.node.stop();
+  await whole("All 3 nodes are reachable");
+  for (const { complaints, page } of visits) {
+    expect(await page.locator("#nodes .node.left").count()).toBe(1);
+    expect(await page.locator("#links line").count()).toBe(2);
+    expect(await page.locator("#rift").getAttribute("d")).toBe("");
+    expect(complaints).toEqual([]);
+  }
+});
+
+test("a node that has no names shows how many objects run on it", async () => {
+  const { node, service } = await stage.serve({}, { cluster: "objects", name: "worker" });
+  const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
+  node.host(List);
+  for (const key of ["a", "b"]) await node.object(List, key).touch();
+  const { page } = await visit(browser, `${service.url}/`);
+  const below = page.locator("#nodes .node.self .below").first();
+  await eventually(async () => (await below.textContent()) === "2 objects");
+});

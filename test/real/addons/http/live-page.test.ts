@@ -1,0 +1,324 @@
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Browser, Page } from "playwright-core";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { partsOf } from "../../../../src/api/running-node.ts";
+import { type Service, startService } from "../../../../src/http.ts";
+import {
+  type ClusterNode,
+  defineObject,
+  embeddedBus,
+  type Key,
+  memoryObjects,
+  startNode,
+} from "../../../../src/index.ts";
+import { memoryLeases } from "../../../../src/testing.ts";
+import { openBrowser } from "../../../support/chromium.ts";
+import { rollcallHere } from "../../../support/cli/in-process.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { LiveStage, MARKUP } from "../../../support/live-stage.ts";
+import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../../../support/page-visit.ts";
+
+let browser: Browser;
+
+beforeAll(async () => {
+  browser = await openBrowser();
+});
+
+afterAll(async () => {
+  await browser?.close();
+});
+
+/** The names of nodes, as the list has them in that state. */
+async function nodesThatAre(page: Page, state: string): Promise<readonly string[]> {
+  return page.locator(`#node-list [data-state=${state}] bdi`).allInnerTexts();
+}
+
+async function fits(page: Page): Promise<boolean> {
+  return page.evaluate("document.documentElement.scrollWidth <= document.documentElement.clientWidth");
+}
+
+describe("the live page during a partition", () => {
+  let stage: LiveStage;
+  let visits: Readonly<Record<"desktop" | "phone" | "dark", Visit>>;
+
+  beforeAll(async () => {
+    stage = await LiveStage.start();
+    const { url } = stage.service;
+    visits = {
+      desktop: await visit(browser, `${url}/`, { ...DESKTOP, colorScheme: "light" }),
+      phone: await visit(browser, `${url}/`, { ...PHONE, colorScheme: "dark" }),
+      dark: await visit(browser, `${url}/`, { ...DESKTOP, colorScheme: "dark" }),
+    };
+  });
+
+  afterAll(async () => {
+    for (const { page } of Object.values(visits ?? {})) await page.context().close();
+    await stage?.stop();
+  });
+
+  const everywhere = async (where: string, text: string | RegExp): Promise<void> => {
+    for (const { page } of Object.values(visits)) await says(page, where, text);
+  };
+  const expectToFit = async (): Promise<void> => {
+    for (const { page } of Object.values(visits)) expect(await fits(page)).toBe(true);
+  };
+
+  test("the live page shows who is heard, and who holds what", async () => {
+    await everywhere("#headline", "All 5 nodes are reachable");
+    await everywhere("#status-text", /^Live/);
+    await everywhere("#ready-text", "Ready");
+    const { page } = visits.desktop;
+    expect(await nodesThatAre(page, "self")).toEqual(["oslo"]);
+    expect(await nodesThatAre(page, "up")).toEqual(["cairo", "delhi", "lima", "perth"]);
+    expect(await textOf(page, "#name-count")).toBe("16");
+    expect(await textOf(page, "#strict-count")).toBe("2");
+    expect(await textOf(page, "#member-count")).toBe("21 memberships");
+    await page.getByRole("searchbox").fill("ledger");
+    await says(page, "#names-note", "1 name of 18");
+    expect(await textOf(page, "#name-rows tr")).toMatch(/^ledger CP ?token \d+ perth/);
+    await page.getByRole("searchbox").fill("");
+    await says(page, "#names-note", "18 names");
+    await expectToFit();
+  });
+
+  test("the live page shows names for what they are, whatever they are", async () => {
+    const { page } = visits.desktop;
+    await says(page, "#name-rows", MARKUP);
+    await says(page, "#name-rows", "pay\\u{202e}gnillib\\u{202c}/\\u{200b}due");
+    expect(await page.locator("main img").count()).toBe(0);
+    expect(await page.title()).toBe("Rollcall");
+    const row = page.locator("#name-rows tr", { hasText: "<img" });
+    await row.locator("summary").click();
+    const opened = await row.locator("pre").innerText();
+    expect(opened).toContain("<script>");
+    expect(opened.length).toBeGreaterThan(10_000);
+    await row.locator("summary").click();
+  });
+
+  test("the live page shows a partition while it lasts", async () => {
+    stage.split();
+    await everywhere("#headline", /^\d of 5 nodes (is|are) reachable/);
+    await everywhere("#headline", "3 of 5 nodes are reachable");
+    const billing = stage.node("cairo").spawn();
+    await eventually(() => stage.node("cairo").names.whereis("billing") === undefined);
+    await stage.node("cairo").names.register("billing", billing);
+    const { page } = visits.desktop;
+    await everywhere(
+      "#details",
+      /^delhi and perth stopped answering \d+ s ago\. \d+ names and 9 memberships removed\.$/,
+    );
+    expect(await nodesThatAre(page, "down")).toEqual(["delhi", "perth"]);
+    expect(await page.locator("#nodes .node.down").count()).toBe(2);
+    expect(await page.locator("#links line").count()).toBe(2);
+    await says(page, "#timeline", "billing failed over from delhi to cairo");
+    await says(page, "#timeline", /names of perth removed/);
+    const taken = await stage
+      .node("oslo")
+      .strictNames.register("ledger", stage.node("oslo").spawn(), { wait: true });
+    await says(page, "#timeline", `ledger moved from perth to oslo, token ${taken.token}`);
+    await expectToFit();
+  });
+
+  test("the live page shows a page that comes late what it has missed", async () => {
+    const late = await visit(browser, `${stage.service.url}/`, DESKTOP);
+    await says(late.page, "#headline", "3 of 5 nodes are reachable");
+    await says(late.page, "#details", /delhi and perth stopped answering .* and 9 memberships removed/);
+    await says(late.page, "#timeline", "billing failed over from delhi to cairo");
+    expect(late.complaints).toEqual([]);
+    await late.page.context().close();
+  });
+
+  test("the live page shows the heal, and how each clash was decided", async () => {
+    stage.heal();
+    await everywhere("#headline", "All 5 nodes are reachable again");
+    await everywhere("#clash-rows", /billing.*delhi keeps it, cairo loses it/);
+    await everywhere("#details", /delhi and perth were away for \d+ s\. 1 name clash settled\./);
+    const { page } = visits.desktop;
+    await says(page, "#name-count", "16");
+    expect(await nodesThatAre(page, "up")).toEqual(["cairo", "delhi", "lima", "perth"]);
+    await expectToFit();
+  });
+
+  test("the live page holds its timeline for whoever reads it, and shows a part of it", async () => {
+    const { page } = visits.desktop;
+    await page.getByRole("button", { name: "Hold" }).click();
+    await stage.node("lima").names.register("late", stage.node("lima").spawn());
+    await says(page, "#name-rows", "late");
+    expect(await textOf(page, "#timeline")).not.toContain("late");
+    await page.getByRole("button", { name: "Continue" }).click();
+    await says(page, "#timeline", "late (AP) registered by lima");
+    await page.getByLabel("Which events").selectOption("Nodes");
+    await says(
+      page,
+      "#timeline",
+      /^((?!registered|removed|Clash).)*Node perth is up((?!registered|removed|Clash).)*$/,
+    );
+    await page.getByLabel("Which names").selectOption("Strict (CP)");
+    await says(page, "#names-note", "2 names of 19");
+  });
+
+  test("the live page shows where objects and singletons run, and what cannot start", async () => {
+    const { page } = visits.desktop;
+    expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
+    const Room = defineObject("room", {
+      state: (key: Key) => {
+        if (key === "cellar") throw new Error(`${MARKUP} is flooded`);
+        return { guests: 0 };
+      },
+      calls: { enter: (self) => (self.state.guests += 1) },
+    });
+    const [cairo, lima] = [stage.node("cairo"), stage.node("lima")];
+    lima.host(Room);
+    lima.singleton("clock", () => ({}));
+    await eventually(() => cairo.groups.count("objects:room") === 1);
+    await cairo.object(Room, "attic").enter();
+    await expect(cairo.object(Room, "cellar").enter()).rejects.toThrow("flooded");
+    await says(page, "#object-rows", /^room AP lima 1 object, \d shards? · in memory/);
+    await says(page, "#object-rows", `cellar could not start (1 time): ${MARKUP} is flooded`);
+    await says(page, "#singleton-rows", "clock AP runs on lima");
+    cairo.singleton("clock", () => ({}));
+    await says(page, "#singleton-rows", "runs on lima · standing by: cairo");
+    await expectToFit();
+  });
+
+  test("nothing went wrong in any of the pages, and no other host was asked", () => {
+    for (const { complaints } of Object.values(visits)) expect(complaints).toEqual([]);
+  });
+});
+
+describe("the rows of the live page", () => {
+  const READ = "read-token-of-the-test";
+  const ADMIN = "admin-token-of-the-test";
+  const Cart = defineObject("cart", {
+    state: () => ({ items: [] as string[] }),
+    calls: {
+      add: (self, item: string) => self.state.items.push(item),
+      checkout: () => sleep(750),
+      redeem: () => {
+        throw Object.assign(new Error("expired"), { code: "EXPIRED" });
+      },
+    },
+  });
+  let busPort: number;
+  let web: ClusterNode;
+  let worker: ClusterNode;
+  let old: ClusterNode;
+  let service: Service;
+  let page: Page;
+  let complaints: readonly string[];
+
+  beforeAll(async () => {
+    busPort = await freePort();
+    const leases = memoryLeases({ ttlMs: 3_000 });
+    const start = (name: string) =>
+      startNode({ cluster: "shop", name, bus: embeddedBus({ port: busPort }), leases });
+    web = await start("web");
+    [worker, old] = await Promise.all([start("worker"), start("old")]);
+    // Like a node of version 0.1.0, it now answers that there is no such process.
+    partsOf(old).inbox.reporter = undefined;
+    const store = memoryObjects();
+    for (const node of [web, worker]) node.host(Cart, { store });
+    await eventually(() => [web, worker].every((node) => node.groups.count("objects:cart") === 2));
+    for (let key = 0; key < 60; key += 1) await web.object(Cart, `user-${key}`).add("tea");
+    await web.object(Cart, MARKUP).add(MARKUP);
+    await web.object(Cart, ["eu", "a/b"]).add("rice");
+    await web.object(Cart, "user-1").checkout();
+    await expect(web.object(Cart, "user-1").redeem()).rejects.toThrow("expired");
+    const tokens = [
+      { scope: "read", token: READ },
+      { scope: "admin", token: ADMIN },
+    ] as const;
+    service = await startService(web, { port: 0, tokens });
+    ({ complaints, page } = await visit(browser, `${service.url}/`, PHONE));
+    await says(page, "#status-text", "Token needed");
+    await giveToken(page, READ);
+  });
+
+  afterAll(async () => {
+    await page?.context().close();
+    await service?.close();
+    await Promise.all([old, worker].map((node) => node?.stop()));
+    await web?.stop();
+  });
+
+  const row = (list: string, text: string) => page.locator(`${list} summary`, { hasText: text }).first();
+
+  test("one click finds the slow method, over all hosts", async () => {
+    expect([web, worker].map((node) => node.stats().objects.active > 0)).toEqual([true, true]);
+    await row("#object-rows", "cart").click();
+    await says(page, ".methods tbody", /^checkout 1 0 [\d.]+ m?s ≤ /);
+    await says(page, ".methods tbody", / add 62 0 /);
+    await says(page, ".methods tbody", / redeem EXPIRED 1 1 1 /);
+    await says(page, "#object-rows", "Counted on 2 hosts");
+    expect(await fits(page)).toBe(true);
+  });
+
+  test("only an admin sees keys and states, as text", async () => {
+    await row("#object-rows", "Keys and states").click();
+    await says(page, ".states", "need an admin token");
+    await giveToken(page, ADMIN);
+    await row("#object-rows", "Keys and states").click();
+    await says(page, ".states", /\d\d keys so far/);
+    await page.getByRole("button", { name: "More keys" }).click();
+    await says(page, ".states", /62 keys$/);
+    await row(".keys", "<img").click();
+    await says(page, ".keys", JSON.stringify(MARKUP));
+    await row(".keys", '["eu","a/b"]').click();
+    await says(page, ".keys", '"rice"');
+    expect(await page.locator("main img").count()).toBe(0);
+    expect(await fits(page)).toBe(true);
+    await page.getByLabel("Keys that start with").fill("user-5");
+    await page.keyboard.press("Enter");
+    await says(page, ".states", /11 keys$/);
+    await giveToken(page, READ);
+    await page.locator(".keys").waitFor({ state: "detached" });
+  });
+
+  test("a group opens by keyboard, and keeps focus when it moves", async () => {
+    for (const group of ["large", "large", MARKUP])
+      worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
+    await says(page, "#group-rows", /^large 2 .*<img/);
+    await row("#group-rows", "<img").press("Enter");
+    await says(page, "#group-rows .members", /^worker@\w+\/\w+ "<b>tea<\/b>"$/);
+    for (const node of [web, old]) node.groups.join(MARKUP, node.spawn());
+    await says(page, "#group-rows", /^<img.* old@.* web@.* worker@.* 3 members large 2/);
+    await page.keyboard.press("Space");
+    await page.locator(".members").waitFor({ state: "detached" });
+  });
+
+  test("a node without a service shows its load, an old one cannot", async () => {
+    const busy = worker.spawn(() => new Promise(() => {}));
+    for (let sent = 0; sent < 8; sent += 1) worker.send(busy, sent);
+    await row("#node-list", "worker").click();
+    await says(page, "#node-list", /CPU \d+ % of a core.* Heap [\d.]+ MiB of .* In mailboxes 7 /);
+    busy.exit();
+    await row("#node-list", "old").click();
+    await says(page, "#node-list", "not available. The node runs an earlier version");
+    old.host(Cart, { store: memoryObjects() });
+    await says(page, "#object-rows", "Calls on old: not available");
+    expect(await fits(page)).toBe(true);
+  });
+
+  test("a strict singleton on another node counts as a strict name", async () => {
+    expect(await textOf(page, "#strict-count")).toBe("0");
+    worker.singleton("billing", () => ({}), { strict: true });
+    await says(page, "#strict-count", /^1$/);
+    await says(page, "#name-rows", /^billing CP ?singleton worker/);
+  });
+
+  test("a switch shows internal groups and command-line nodes", async () => {
+    const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
+    expect((await rollcallHere(["nodes"], variables)).stdout).toContain("worker");
+    await eventually(() => web.nodes().length === 3);
+    await web.names.register("after", web.spawn());
+    await says(page, "#timeline", "after (AP) registered");
+    expect(await textOf(page, "main")).not.toMatch(/rollcall-cli-|objects:cart|singleton:billing/);
+    expect(await textOf(page, "#groups-note")).toBe("2 groups (2 internal hidden)");
+    await page.getByLabel("Show internal").check();
+    await says(page, "#group-rows", /objects:cart.*singleton:billing/);
+    await says(page, "#node-list", "rollcall-cli-");
+    await says(page, "#timeline", "Node rollcall-cli-");
+    expect(complaints).toEqual([]);
+  });
+});

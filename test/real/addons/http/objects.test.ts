@@ -1,0 +1,156 @@
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { z } from "zod";
+import { checked, defineObject, type Key } from "../../../../src/index.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { SocketClient } from "../../../support/socket-client.ts";
+
+const List = defineObject("list", {
+  state: (key: Key) => {
+    if (key === "broken") throw new Error("no such list");
+    return { todos: [] as string[] };
+  },
+  calls: {
+    add: checked(z.string(), (self, title) => {
+      self.state.todos.push(title);
+      return self.state.todos.length;
+    }),
+    end: (self) => self.end(),
+  },
+  reads: { todos: (state) => state.todos },
+});
+const HOME = { object: "list", key: "home" };
+
+let stage: ServiceStage;
+let here: Served;
+let there: Served;
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  here = await stage.serve();
+  there = await stage.serve();
+  there.node.host(List);
+  await eventually(() => here.node.groups.count("objects:list") === 1);
+});
+
+afterAll(async () => {
+  await stage[Symbol.asyncDispose]();
+});
+
+const call = (to: object, message: unknown, timeoutMs = 5_000) =>
+  here.client.ask("POST", "/v1/call", { to, message, timeoutMs });
+
+test("objects are called and sent to over HTTP, by any server", async () => {
+  expect(await call(HOME, { call: "add", args: ["milk"] })).toMatchObject({
+    status: 200,
+    body: { result: 1 },
+  });
+  const sent = await here.client.ask("POST", "/v1/send", {
+    to: HOME,
+    message: { call: "add", args: ["bread"] },
+  });
+  expect(sent.status).toBe(202);
+  expect((await call(HOME, { call: "todos" })).body).toEqual({ result: ["milk", "bread"] });
+  expect((await call({ object: "list", key: ["home"] }, { call: "todos" })).body).toEqual({ result: [] });
+});
+
+test("errors tell what became of the call", async () => {
+  expect(await call(HOME, { call: "add", args: [5] })).toMatchObject({
+    status: 502,
+    body: { code: "CALL_FAILED", outcome: "unsaved" },
+  });
+  expect(await call(HOME, { call: "remove" })).toMatchObject({
+    status: 400,
+    body: { code: "INVALID_ARGUMENT", outcome: "none", detail: expect.stringContaining("add, end, todos") },
+  });
+  expect(await call({ object: "list", key: "broken" }, { call: "todos" })).toMatchObject({
+    status: 502,
+    body: { code: "CALL_FAILED", outcome: "none", detail: expect.stringContaining("no such list") },
+  });
+  expect(await call({ object: "lost", key: "x" }, { call: "add" }, 100)).toMatchObject({
+    status: 504,
+    body: { code: "TIMEOUT", outcome: "none" },
+  });
+  // Those of other calls are as they were.
+  expect((await call({ name: "nobody" }, 1)).body).not.toHaveProperty("outcome");
+  for (const [to, message] of [
+    [{ object: "list" }, { call: "todos" }],
+    [{ ...HOME, name: "x" }, { call: "todos" }],
+    [{ object: "list", key: 5 }, { call: "todos" }],
+    [HOME, "todos"],
+  ] as const)
+    expect((await call(to, message)).status).toBe(400);
+});
+
+test("a session that monitors an object is told when it ends, and does not start it", async () => {
+  using client = await SocketClient.connect(here.service.url);
+  const quiet = { object: "list", key: "quiet" };
+  const { ok: first } = await client.ask("monitor", { target: quiet });
+  await eventually(() => client.events.length === 1);
+  expect(client.events[0]).toMatchObject({
+    ...{ kind: "down", reason: { kind: "noSuchProcess" } },
+    monitor: first?.["monitor"],
+  });
+  await client.ask("call", { to: quiet, message: { call: "add", args: ["x"] } });
+  await client.ask("monitor", { target: quiet });
+  await client.ask("call", { to: quiet, message: { call: "todos" } });
+  await client.ask("call", { to: quiet, message: { call: "end" } });
+  await eventually(() => client.events.length === 2);
+  expect(client.events[1]).toMatchObject({ reason: { kind: "normal" }, node: there.node.id });
+});
+
+test("metrics count objects", async () => {
+  const metrics = await (await fetch(`${there.service.url}/metrics`)).text();
+  expect(metrics).toContain("\nrollcall_object_types 1\n");
+  expect(metrics).toMatch(/\nrollcall_object_shards [1-9]/);
+  expect(metrics).toMatch(/\nrollcall_objects [1-9]/);
+  expect(metrics).toMatch(/\nrollcall_object_bytes [1-9]/);
+  expect(metrics).toMatch(/\nrollcall_object_starts_total [1-9]/);
+  expect(metrics).toContain('\nrollcall_object_saves_total{outcome="failed"} 0\n');
+});
+
+test("the service lists types with their hosts, and singletons with who runs them", async () => {
+  const broken = () => {
+    throw new Error("no printer");
+  };
+  here.node.singleton("printing", broken);
+  there.node.singleton("billing", () => ({}));
+  const singletons = async () => (await here.client.get("/v1/singletons")).body["items"] as readonly object[];
+  await eventually(async () => JSON.stringify(await singletons()).includes("no printer"));
+  await eventually(() => there.node.stats().singletons.running === 1);
+  await there.node.settled();
+  expect(await singletons()).toEqual([
+    { name: "billing", strict: false, running: [there.node.id], standingBy: [], failures: [] },
+    {
+      ...{ name: "printing", strict: false, running: [], standingBy: [here.node.id] },
+      failures: [{ node: here.node.id, reason: "no printer" }],
+    },
+  ]);
+  const types = async () => (await here.client.get("/v1/objects")).body["items"] as readonly object[];
+  // It was called in vain, which is told a little later.
+  await eventually(async () => (await types()).length === 2);
+  const [list, lost] = await types();
+  const { active, shards } = there.node.stats().objects;
+  expect(list).toMatchObject({
+    ...{ type: "list", strict: false, stored: false, free: 1_024 - shards },
+    hosts: [{ node: there.node.id, ready: true, deployment: 0, shards, active }],
+  });
+  expect(lost).toMatchObject({ type: "lost", hosts: [], missedBy: [here.node.id] });
+});
+
+test("any service reports a node's load and a type's calls", async () => {
+  for (const target of [there.node.name, there.node.id, here.node.id]) {
+    const { body } = await here.client.get(`/v1/nodes/${encodeURIComponent(target)}/load`);
+    expect(body).toMatchObject({
+      node: expect.stringContaining(target),
+      load: { pendingCalls: { used: 0 } },
+    });
+  }
+  const { calls } = there.node.stats().objects.byType["list"]?.methods["add"] ?? {};
+  expect((await here.client.get("/v1/objects/list/calls")).body).toMatchObject({
+    ...{ counted: [there.node.id], unavailable: [], silent: [] },
+    methods: expect.arrayContaining([expect.objectContaining({ method: "add", calls, errors: 1 })]),
+  });
+  for (const path of ["nodes/nobody/load", "objects/lost/calls", `objects/${"x".repeat(600)}/calls`])
+    expect((await here.client.get(`/v1/${path}`)).status).toBe(404);
+});

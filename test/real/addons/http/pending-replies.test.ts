@@ -1,0 +1,11 @@
+import { expect, test } from "vitest";
+import type { Pid } from "../../../../src/index.ts";
+import { ServiceStage } from "../../../support/service-stage.ts";
+
+test("a call over pendingReplies is refused with that limit", async () => {
+  await using stage = await ServiceStage.start();
+  const { client, node } = await stage.serve({ limits: { pendingReplies: 1 } });
+  const session = await client.openSession();
+  node.call(session.pid as Pid, "first").catch(() => undefined);
+  await expect(node.call(session.pid as Pid, "second")).rejects.toThrow("limits.pendingReplies is 1");
+});

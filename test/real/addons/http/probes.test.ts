@@ -1,0 +1,139 @@
+import { get } from "node:http";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { type ProbeOptions, type ServiceOptions, startProbes, startService } from "../../../../src/http.ts";
+import { natsBus, startNode } from "../../../../src/index.ts";
+import { rollcallHere } from "../../../support/cli/in-process.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { ServiceProcess } from "../../../support/service-process.ts";
+
+const TOKEN = "a-token-of-many-characters";
+/** Only sent as headers: the requests go to loopback. */
+const HOSTS = ["10.42.0.17:4790", "[fd00::17]:4790", "counters.shop.svc:4790"];
+const API_PATHS = ["/", "/main.js", "/openapi.json", "/v1/names", "/v1/nodes", "/v1/socket", "/metrics/x"];
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await NatsServer.start();
+});
+afterAll(() => nats?.[Symbol.asyncDispose]());
+
+const newNode = () => startNode({ cluster: "probes", bus: natsBus({ servers: nats.url }) });
+
+/** `fetch` does not let its caller set `Host`. */
+function statusOf(url: string, host = "localhost"): Promise<number | undefined> {
+  return new Promise((resolve, reject) => {
+    get(url, { headers: { host }, agent: false }, (response) => resolve(response.resume().statusCode)).on(
+      "error",
+      reject,
+    );
+  });
+}
+
+async function expectOnlyProbes(url: string): Promise<void> {
+  for (const host of HOSTS)
+    for (const path of ["/livez", "/readyz", "/readyz?verbose", "/metrics"])
+      expect([path, await statusOf(url + path, host)]).toEqual([path, 200]);
+  for (const path of API_PATHS) expect([path, await statusOf(url + path)]).toEqual([path, 404]);
+  const headers = { authorization: `Bearer ${TOKEN}` };
+  expect((await fetch(`${url}/v1/sessions`, { method: "POST", headers })).status).toBe(404);
+  expect((await fetch(`${url}/readyz`, { method: "POST" })).status).toBe(405);
+  expect((await fetch(`${url}/readyz`, { method: "HEAD" })).status).toBe(200);
+}
+
+describe("startProbes", () => {
+  test("serves probes and metrics, and no API", async () => {
+    await using node = await newNode();
+    await using probes = await startProbes(node, { port: 0 });
+    await expectOnlyProbes(probes.url);
+    await node.names.register("counted", node.spawn());
+    const metrics = async () => (await fetch(`${probes.url}/metrics`)).text();
+    await eventually(async () => (await metrics()).includes('rollcall_names{scope="default"} 1\n'));
+    expect(await metrics()).not.toContain("rollcall_http_");
+    probes.leave();
+    expect([await statusOf(`${probes.url}/readyz`), await statusOf(`${probes.url}/livez`)]).toEqual([
+      503, 200,
+    ]);
+  });
+
+  test("is not ready during a drain, and closes after it", async () => {
+    await using node = await newNode();
+    const probes = await startProbes(node, { port: 0 });
+    const service = await startService(node, { port: 0, probes: { port: 0 } });
+    const statuses = (path: string) =>
+      Promise.all([probes.url, service.url, service.probes?.url].map((url) => statusOf(url + path)));
+    expect(await statuses("/readyz")).toEqual([200, 200, 200]);
+    let finish = (): void => {};
+    const finished = new Promise<void>((resolve) => {
+      finish = resolve;
+    });
+    node.spawn(undefined, { onNotice: () => finished });
+    const drained = node.drain();
+    expect(await statuses("/readyz")).toEqual([503, 503, 503]);
+    expect(await statuses("/livez")).toEqual([200, 200, 200]);
+    expect(await statuses("/metrics")).toEqual([200, 200, 200]);
+    finish();
+    await drained;
+    await service.close();
+    for (const url of [probes.url, service.probes?.url])
+      await expect(statusOf(`${url}/livez`)).rejects.toMatchObject({ code: "ECONNREFUSED" });
+  });
+
+  test("leaves nothing behind if its port is taken", async () => {
+    await using node = await newNode();
+    await using first = await startProbes(node, { port: 0 });
+    const { processes, watches } = node.stats();
+    const taken = { port: first.port };
+    await expect(startProbes(node, taken)).rejects.toMatchObject({ code: "EADDRINUSE" });
+    const port = await freePort();
+    await expect(startService(node, { port, probes: taken })).rejects.toMatchObject({ code: "EADDRINUSE" });
+    await expect(statusOf(`http://127.0.0.1:${port}/livez`)).rejects.toMatchObject({ code: "ECONNREFUSED" });
+    expect(node.stats()).toMatchObject({ processes, watches });
+  });
+
+  test("names an invalid option", async () => {
+    await using node = await newNode();
+    await expect(startProbes(node, { port: 70_000 })).rejects.toThrow(/port.*0 to 65535/);
+    await expect(startProbes(node, { tokens: [] } as ProbeOptions)).rejects.toThrow(
+      /"tokens" for startProbes/,
+    );
+    const start = (probes: unknown) => startService(node, { port: 0, probes } as ServiceOptions);
+    await expect(start(4_790)).rejects.toThrow(/probes.*such as \{ port: 4790 \}/);
+    await expect(start({ port: "1" })).rejects.toThrow(/probes\.port.*0 to 65535/);
+    await expect(start({ prot: 1 })).rejects.toThrow(/Known options: host, port/);
+  });
+});
+
+describe("the probe port of rollcall serve", () => {
+  test("needs no token, and is not ready after SIGTERM", async () => {
+    const port = await freePort();
+    const url = `http://127.0.0.1:${port}`;
+    await using server = await ServiceProcess.start({
+      env: { NATS_URL: nats.url, ROLLCALL_TOKEN: TOKEN, ROLLCALL_PROBE_PORT: `${port}` },
+      flags: ["--linger-ms", "2000"],
+    });
+    await server.says(`Probes and metrics are at ${url} `);
+    await expectOnlyProbes(url);
+    expect(await statusOf(`${server.url}/metrics`)).toBe(401);
+    server.signal("SIGTERM");
+    await eventually(async () => (await statusOf(`${url}/readyz`)) === 503);
+    expect(await server.ended()).toBe(0);
+  });
+
+  test("errors name the flag", async () => {
+    await using node = await newNode();
+    await using taken = await startProbes(node, { port: 0 });
+    const variables = { NATS_URL: nats.url, ROLLCALL_PROBE_PORT: "0" };
+    const serve = (port: string) => rollcallHere(["serve", "--port", "0", "--probe-port", port], variables);
+    expect(await serve("http")).toMatchObject({
+      code: 2,
+      stderr: expect.stringContaining('--probe-port is "http"'),
+    });
+    const { code, stderr } = await serve(`${taken.port}`);
+    expect(code).toBe(1);
+    expect(stderr).toContain(
+      `Port ${taken.port} on 127.0.0.1 is already in use. Choose another one with --probe-port.`,
+    );
+  });
+});

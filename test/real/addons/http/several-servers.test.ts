@@ -1,0 +1,234 @@
+import { connect } from "node:net";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import type { Pid } from "../../../../src/index.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { HttpClient, HttpSession } from "../../../support/http-client.ts";
+import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { SocketClient } from "../../../support/socket-client.ts";
+
+/* As behind a balancer that sends each request wherever it likes, and in workers of `node:cluster`, which share a port. */
+
+const WRITE = "write-token-0123456789";
+
+let stage: ServiceStage;
+let home: Served;
+let other: Served;
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  home = await stage.serve();
+  other = await stage.serve();
+});
+
+afterAll(async () => {
+  await stage?.[Symbol.asyncDispose]();
+});
+
+/** A session of one server, and how it is asked at another. */
+async function openedAt(served: Served, asked = other): Promise<{ at: HttpSession; away: HttpSession }> {
+  const at = await served.client.openSession();
+  return { at, away: new HttpSession(asked.client, at.id, at.pid) };
+}
+
+describe("a session that another server has", () => {
+  test("a session that another server has does all that it does at its own", async () => {
+    const { away } = await openedAt(home);
+    expect(await away.ask("GET", "")).toMatchObject({
+      status: 200,
+      body: { session: away.id, pid: away.pid },
+    });
+    const name = encodeURIComponent("a/b c?%é");
+    const put = await away.ask("PUT", `/names/${name}`, { meta: { text: "é" } });
+    expect(put).toMatchObject({
+      status: 201,
+      body: { name: "a/b c?%é", pid: away.pid, meta: { text: "é" } },
+    });
+    expect(put.headers.get("content-type")).toContain("application/json");
+    expect(await away.ask("PUT", "/groups/g")).toMatchObject({ status: 201 });
+    expect((await away.ask("GET", "")).body).toMatchObject({ names: ["a/b c?%é"], groups: ["g"] });
+    const called = other.client.ask("POST", "/v1/call", { to: { pid: away.pid }, message: "?" });
+    const asked = await away.ask("GET", "/events?waitMs=20000");
+    expect(asked.body).toMatchObject({ events: [{ kind: "call", message: "?" }], next: 1 });
+    await away.ask("POST", "/replies", { call: "c1", result: 42 });
+    expect((await called).body).toEqual({ result: 42 });
+    const unheld = await away.ask("DELETE", "/names/never");
+    expect(unheld).toMatchObject({ status: 404, body: { code: "NOT_HELD" } });
+    expect(unheld.headers.get("content-type")).toBe("application/problem+json");
+    expect(await away.ask("DELETE", "")).toMatchObject({ status: 200 });
+    expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
+  });
+
+  test("and what is made in it have addresses, which the answers tell", async () => {
+    const { headers } = await home.client.ask("POST", "/v1/sessions");
+    const session = String(headers.get("location"));
+    expect(await other.client.get(session)).toMatchObject({ status: 200 });
+    const made = await other.client.ask("POST", `${session}/monitors`, { target: { node: home.node.id } });
+    const monitor = String(made.headers.get("location"));
+    expect(monitor).toBe(`${session}/monitors/${made.body["monitor"]}`);
+    expect(await home.client.ask("DELETE", monitor)).toMatchObject({ status: 200 });
+    expect(await other.client.ask("DELETE", session)).toMatchObject({ status: 200 });
+  });
+
+  test("a session that another server has speaks under its own address, wherever it says something", async () => {
+    const { at } = await openedAt(home);
+    const { at: listener } = await openedAt(other);
+    await listener.ask("PUT", "/groups/ears");
+    const from = at.id;
+    await other.client.ask("POST", "/v1/send", { to: { pid: listener.pid }, message: 1, from });
+    await eventually(() => home.node.groups.count("ears") === 1);
+    await other.client.ask("POST", "/v1/groups/ears/publish", { message: 2, from });
+    await eventually(async () => (await listener.ask("GET", "")).body["waiting"] === 2);
+    expect((await listener.ask("GET", "/events")).body["events"]).toEqual([
+      { id: 1, kind: "message", message: 1, from: at.pid },
+      { id: 2, kind: "message", message: 2, from: at.pid },
+    ]);
+  });
+
+  test("streams its events, and goes on where the client was at whichever server it comes back to", async () => {
+    const { at, away } = await openedAt(home);
+    const say = (message: unknown) => home.node.send(at.pid as Pid, message);
+    using stream = away.events();
+    const large = "é".repeat(100_000);
+    say(large);
+    say("b");
+    await stream.saw(({ id }) => id === "2");
+    expect(stream.events[0]?.data["message"]).toBe(large);
+    stream[Symbol.dispose]();
+    // Its server hears that the client has hung up.
+    await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] !== null);
+    say("c");
+    using atHome = at.events("1");
+    await atHome.saw(({ id }) => id === "3");
+    expect(atHome.events.map(({ data }) => data["message"])).toEqual(["b", "c"]);
+    using back = away.events("2");
+    await back.saw(({ id }) => id === "3");
+    await at.ask("DELETE", "");
+    await back.saw(({ event }) => event === "ended");
+    await eventually(() => back.hasEnded);
+  });
+
+  test("a session that another server has is taken over by a WebSocket, and lives for its grace when that drops", async () => {
+    const { at } = await openedAt(home);
+    const address = `/v1/sessions/${at.id}/socket`;
+    using socket = await SocketClient.connect(other.service.url, address);
+    expect(socket.pid).toBe(at.pid);
+    const message = "x".repeat(200_000);
+    await socket.ask("send", { to: { pid: at.pid }, message });
+    await socket.saw((event) => event["message"] === message && event["from"] === at.pid);
+    socket.drop();
+    using back = await SocketClient.connect(other.service.url, `${address}?after=0`);
+    await back.saw(({ id }) => id === 1);
+    back.close();
+    expect((await back.closed)[0]).toBe(1_000);
+    await eventually(async () => (await at.ask("GET", "")).status === 404);
+    await expect(SocketClient.connect(other.service.url, address)).rejects.toThrow("404");
+  });
+
+  test("a session of another server has its WebSocket cut off when its server does that, whatever the client does", async () => {
+    const third = await stage.serve();
+    const { at } = await openedAt(third);
+    // Answers neither pings nor goodbyes.
+    const client = connect(other.service.port, "127.0.0.1");
+    let said = "";
+    client.on("data", (bytes) => {
+      said += bytes;
+    });
+    client.write(
+      `GET /v1/sessions/${at.id}/socket HTTP/1.1\r\nHost: localhost\r\nConnection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\n\r\n`,
+    );
+    await eventually(() => said.includes("welcome"));
+    await third.service.close({ deadlineMs: 100 });
+    await eventually(() => client.closed);
+  });
+
+  test("a session that another server has is gone with its server, and the answer says so", async () => {
+    const third = await stage.serve();
+    const { away } = await openedAt(third);
+    await third.service.close();
+    const gone = await away.ask("PUT", "/names/late");
+    expect(gone).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
+    expect(gone.body["detail"]).toContain(third.node.id);
+    await third.node.stop();
+    expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
+  });
+
+  test("a session of an earlier version cannot be found, and the answer names that cause", async () => {
+    const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
+    expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
+    expect(body["detail"]).toContain("belongs to a server of an older version");
+  });
+});
+
+describe("the server that is asked", () => {
+  test("the server that is asked checks tokens and bodies itself, by its own rules", async () => {
+    const strict = await stage.serve({
+      tokens: [{ scope: "write", token: WRITE }],
+      limits: { bodyBytes: 1_000 },
+    });
+    const { at } = await openedAt(home);
+    const stranger = new HttpSession(strict.client, at.id, at.pid);
+    expect(await stranger.ask("GET", "")).toMatchObject({ status: 401 });
+    await expect(SocketClient.connect(strict.service.url, `/v1/sessions/${at.id}/socket`)).rejects.toThrow(
+      "401",
+    );
+    const known = new HttpClient(strict.service.url, { authorization: `Bearer ${WRITE}` });
+    const mine = new HttpSession(known, at.id, at.pid);
+    expect(await mine.ask("GET", "")).toMatchObject({ status: 200 });
+    expect(await mine.ask("PUT", "/names/big", { meta: "x".repeat(2_000) })).toMatchObject({ status: 413 });
+    // And the other way round: who was let in there is let in here.
+    const theirs = await known.openSession();
+    const away = new HttpSession(home.client, theirs.id, theirs.pid);
+    expect(await away.ask("PUT", "/names/big", { meta: "x".repeat(2_000) })).toMatchObject({ status: 201 });
+  });
+
+  test("the server that is asked counts requests by client, also when all of them are for another", async () => {
+    const limited = await stage.serve({ limits: { requestsPerSecond: 1, requestBurst: 3 } });
+    const { away: back } = await openedAt(limited, home);
+    const { away } = await openedAt(home, limited);
+    const answers = await Promise.all(Array.from({ length: 4 }, () => away.ask("GET", "")));
+    expect(answers.map(({ status }) => status).sort()).toEqual([200, 200, 429, 429]);
+    // Those that others have let in are not counted again.
+    const handed = await Promise.all(Array.from({ length: 5 }, () => back.ask("GET", "")));
+    expect(handed.every(({ status }) => status === 200)).toBe(true);
+  });
+
+  test("the server that is asked hands on as many requests as it takes from others, and says when either is too many", async () => {
+    const full = await stage.serve({ limits: { connections: 2 } });
+    const { away } = await openedAt(full);
+    const { at } = await openedAt(home);
+    // Over one connection, without waiting for answers.
+    const client = connect(full.service.port, "127.0.0.1");
+    let said = "";
+    client.on("data", (bytes) => {
+      said += bytes;
+    });
+    const poll = `GET /v1/sessions/${at.id}/events?waitMs=60000 HTTP/1.1\r\nHost: localhost\r\n`;
+    client.write(`${poll}\r\n${poll}\r\n${poll}Connection: close\r\n\r\n`);
+    await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] === null);
+    const polls = [away, away, away].map((session) => session.ask("GET", "/events?waitMs=60000"));
+    expect(await Promise.race(polls)).toMatchObject({
+      status: 429,
+      body: { code: "LIMIT_EXCEEDED", limit: "connections", allowed: 2 },
+    });
+    full.node.send(away.pid as Pid, "go on");
+    expect((await Promise.all(polls)).map(({ status }) => status).sort()).toEqual([200, 200, 429]);
+    home.node.send(at.pid as Pid, "go on");
+    await eventually(() => client.closed);
+    expect(said.match(/HTTP\/1.1 \d+|"limit":"\w+"/g)).toEqual([
+      "HTTP/1.1 200",
+      "HTTP/1.1 200",
+      "HTTP/1.1 429",
+      '"limit":"connections"',
+    ]);
+  });
+
+  test("the server that is asked sends those who wait to another one when it leaves", async () => {
+    const leaving = await stage.serve();
+    const { at, away } = await openedAt(home, leaving);
+    const polled = away.ask("GET", "/events?waitMs=60000");
+    await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] === null);
+    await leaving.service.close({ deadlineMs: 20_000 });
+    expect(await polled).toMatchObject({ status: 503, body: { code: "DRAINING" } });
+    await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] !== null);
+  });
+});

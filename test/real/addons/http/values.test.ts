@@ -1,0 +1,259 @@
+import { connect } from "node:net";
+import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { eventually } from "../../../support/eventually.ts";
+import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { SocketClient } from "../../../support/socket-client.ts";
+
+const ID = "1234567890123456789";
+const CALL = '{"to":{"name":"echo"},"message":"café"}';
+const ADMIN = "admin/token+0123456789==";
+
+let stage: ServiceStage;
+let served: Served;
+
+beforeAll(async () => {
+  stage = await ServiceStage.start();
+  served = await stage.serve({
+    tokens: [{ scope: "admin", token: ADMIN }],
+    hosts: ["rollcall.example"],
+  });
+  await served.node.names.register(
+    "echo",
+    served.node.spawn((message) => message),
+  );
+});
+
+afterAll(async () => {
+  await stage?.[Symbol.asyncDispose]();
+});
+
+interface Told {
+  readonly status: number;
+  readonly text: string;
+  readonly headers: Headers;
+}
+
+async function ask(
+  method: string,
+  path: string,
+  body?: string | Buffer,
+  headers: Readonly<Record<string, string>> = {},
+): Promise<Told> {
+  const answer = await fetch(`${served.service.url}${path}`, {
+    method,
+    headers: { authorization: `Bearer ${ADMIN}`, "content-type": "application/json", ...headers },
+    ...(body === undefined ? {} : { body }),
+  });
+  return { status: answer.status, text: await answer.text(), headers: answer.headers };
+}
+
+/** Everything that the server says until it hangs up. */
+async function say(text: string): Promise<string> {
+  const socket = connect(served.service.port, "127.0.0.1");
+  let said = "";
+  socket.on("data", (data) => {
+    said += data.toString();
+  });
+  socket.on("error", () => {});
+  socket.write(`${text}\r\n\r\n`);
+  await new Promise((resolve) => socket.on("close", resolve));
+  return said;
+}
+
+describe("a value in a body", () => {
+  test.each([
+    [`{"id":${ID}}`, "message.id is a number that loses digits"],
+    ['{"a":[1e400]}', "message.a[0] is a number that does not fit"],
+    ['{"a":1,"a":2}', "message.a appears twice"],
+    ['"\\ud800"', "lone surrogate"],
+  ])("a value in a body that would arrive changed is refused by its place: %s", async (message, why) => {
+    const body = `{"to":{"name":"echo"},"message":${message}}`;
+    const { status, text } = await ask("POST", "/v1/call", body);
+    expect([status, JSON.parse(text).detail]).toEqual([400, expect.stringContaining(why)]);
+  });
+
+  test("in metadata is looked at as well, and one that JavaScript has a word for arrives", async () => {
+    const { body } = await served.client.get("/livez");
+    expect(body).toEqual({ ok: true });
+    const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
+    const put = (meta: string) =>
+      ask("PUT", `/v1/sessions/${session}/names/valued`, `{"meta":${meta}}`).then(({ status }) => status);
+    expect([await put(ID), await put(`["${ID}",1e21,{"__proto__":0.1}]`)]).toEqual([400, 201]);
+    const { text } = await ask("GET", "/v1/names/valued");
+    expect(text).toContain(`"meta":["${ID}",1e+21,{"__proto__":0.1}]`);
+    await ask("DELETE", `/v1/sessions/${session}`);
+  });
+});
+
+describe("a body", () => {
+  const utf16 = Buffer.from(`\ufeff${CALL}`, "utf16le");
+
+  test.each<[string, Buffer, Record<string, string>]>([
+    ["with a byte order mark", Buffer.from(`\ufeff${CALL}`), {}],
+    ["in UTF-16", utf16, {}],
+    [
+      "in Latin-1",
+      Buffer.from(CALL, "latin1"),
+      { "content-type": 'application/json ; charset="ISO-8859-1"' },
+    ],
+    ["packed by gzip", gzipSync(CALL), { "content-encoding": "GZip" }],
+    ["packed by deflate", deflateSync(CALL), { "content-encoding": "deflate" }],
+    ["packed by deflate without a header", deflateRawSync(CALL), { "content-encoding": "deflate" }],
+    ["packed by brotli", brotliCompressSync(CALL), { "content-encoding": "br" }],
+  ])("a body %s is read as what it is", async (_what, body, headers) => {
+    expect(await ask("POST", "/v1/call", body, headers)).toMatchObject({
+      status: 200,
+      text: '{"result":"café"}\n',
+    });
+  });
+
+  test.each<[string, Buffer, Record<string, string>, number, RegExp]>([
+    [
+      "in an encoding that it does not name",
+      Buffer.from(CALL, "latin1"),
+      {},
+      400,
+      /is not valid UTF-8.*charset=/,
+    ],
+    [
+      "in an encoding that nobody knows",
+      Buffer.from(CALL),
+      { "content-type": "application/json; charset=x" },
+      415,
+      /charset "x"/,
+    ],
+    [
+      "that is not packed as it says",
+      Buffer.from(CALL),
+      { "content-encoding": "gzip" },
+      400,
+      /is not valid gzip/,
+    ],
+    [
+      "packed by what is not known",
+      gzipSync(CALL),
+      { "content-encoding": "compress" },
+      415,
+      /gzip, deflate, br/,
+    ],
+    [
+      "that is small, and huge unpacked",
+      gzipSync(Buffer.alloc(50_000_000, " ")),
+      { "content-encoding": "gzip" },
+      413,
+      /up to 1048576 bytes/,
+    ],
+    ["that is no JSON", Buffer.from("{'a':1}"), {}, 400, /is not valid JSON: .+/],
+    [
+      "with a key that is not known",
+      Buffer.from('{"to":{"name":"x"},"message":1,"timeout":5}'),
+      {},
+      400,
+      /^Unrecognized key: "timeout"$/,
+    ],
+  ])("a body %s is refused in words", async (_what, body, headers, status, why) => {
+    const answer = await ask("POST", "/v1/call", body, headers);
+    expect([answer.status, JSON.parse(answer.text).detail]).toEqual([status, expect.stringMatching(why)]);
+    const takes = headers["content-encoding"] === "compress" ? "gzip, deflate, br" : null;
+    expect(answer.headers.get("accept-encoding")).toBe(takes);
+    expect(answer.text).toMatch(/\}\n$/);
+  });
+
+  test("a body that is not there may be said to be anything", async () => {
+    const type = { "content-type": "application/x-www-form-urlencoded" };
+    const { status, text } = await ask("POST", "/v1/sessions", undefined, type);
+    expect(status).toBe(201);
+    // As the shell likes it.
+    expect(text).toMatch(/\}\n$/);
+    await ask("DELETE", `/v1/sessions/${JSON.parse(text).session}`);
+  });
+});
+
+test("a name in an address is UTF-8, or refused; a percent sign may stand for itself", async () => {
+  const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
+  const put = async (name: string) => {
+    const { status, text } = await ask("PUT", `/v1/sessions/${session}/names/${name}`);
+    return [status, JSON.parse(text).name];
+  };
+  expect([await put("caf%E9"), await put("caf%C3%A9"), await put("100%")]).toEqual([
+    [400, undefined],
+    [201, "café"],
+    [201, "100%"],
+  ]);
+  expect((await ask("GET", "/v1/names?prefix=caf%E9")).status).toBe(400);
+  await ask("DELETE", `/v1/sessions/${session}`);
+});
+
+describe("a request of a WebSocket", () => {
+  const bearer = `base64url.bearer.rollcall.${Buffer.from(ADMIN).toString("base64url")}`;
+
+  test("a request of a WebSocket is answered under the id that it has, however large, and refused for what would arrive changed", async () => {
+    using client = await SocketClient.connect(served.service.url, "/v1/socket", [bearer]);
+    const texts: string[] = [];
+    client.onText((text) => texts.push(text));
+    client.send(`{"id":${ID},"op":"session"}`);
+    client.send(`{"op":"call","to":{"name":"echo"},"message":{"id":${ID}1},"id":${ID}}`);
+    client.send(`\ufeff{"id":"marked","op":"call","to":{"name":"echo"},"message":"é"}`);
+    await eventually(() => texts.length === 3);
+    expect(texts.toSorted()).toEqual([
+      expect.stringMatching(`^{"id":"marked","ok":{"result":"é"}}$`),
+      expect.stringMatching(`^{"id":${ID},"error":.*message.id is a number that loses digits`),
+      expect.stringMatching(`^{"id":${ID},"ok":{"session":`),
+    ]);
+    client.close();
+  });
+});
+
+describe("behind a proxy", () => {
+  test.each([
+    ["/livez", "10.1.2.3:4780", "200"],
+    ["/readyz", "rollcall.default.svc:4780", "200"],
+    ["/metrics", "[fd00::7]:4780", "200"],
+    ["/v1/nodes", "rollcall.example", "200"],
+    ["/v1/nodes", "evil.example", "403"],
+  ])("behind a proxy %s at %s is answered %s", async (path, host, status) => {
+    const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
+    expect((await say(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
+  });
+
+  test("idle connections are kept longer than load balancers keep theirs, or as long as it is told", async () => {
+    expect((await ask("GET", "/livez")).headers.get("keep-alive")).toBe("timeout=75");
+    const { service } = await stage.serve({ limits: { keepAliveMs: 5_000 } });
+    expect((await fetch(`${service.url}/livez`)).headers.get("keep-alive")).toBe("timeout=5");
+  });
+
+  test("a service on another address of the machine takes its own URL", async () => {
+    const { service } = await stage.serve({ host: "127.0.0.2" });
+    expect((await fetch(`${service.url}/v1/nodes`)).status).toBe(200);
+  });
+});
+
+describe("what HTTP demands beside a status", () => {
+  const CLOSE = "host: localhost\r\nconnection: close";
+  const UPGRADE = "host: localhost\r\nconnection: upgrade\r\nupgrade: websocket";
+  const KNOWN = `authorization: Bearer ${ADMIN}`;
+
+  test.each([
+    ["a wrong method", `DELETE /v1/sessions HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 405, "allow: POST"],
+    ["a method that is taken nowhere", `PATCH /livez HTTP/1.1\r\n${CLOSE}`, 405, "allow: GET, HEAD"],
+    [
+      "a WebSocket that begins otherwise",
+      `POST /v1/socket HTTP/1.1\r\n${UPGRADE}\r\n${KNOWN}`,
+      405,
+      "allow: GET",
+    ],
+    ["no WebSocket", `GET /v1/socket HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 426, "upgrade: websocket"],
+    ["no token", `GET /v1/nodes HTTP/1.1\r\n${CLOSE}`, 401, 'www-authenticate: Bearer realm="rollcall"'],
+    ["a WebSocket without one", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
+  ])("%s is answered with the header that HTTP demands", async (_what, request, status, header) => {
+    const said = await say(request);
+    expect(said.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
+    expect(said).toContain(`\r\n${header}`);
+  });
+
+  test("an address that is not there is not there for any method", async () => {
+    for (const method of ["GET", "DELETE", "PATCH"])
+      expect((await ask(method, "/v1/nowhere")).status).toBe(404);
+  });
+});

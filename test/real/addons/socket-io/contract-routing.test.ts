@@ -1,0 +1,97 @@
+import { describe, expect, test } from "vitest";
+import { adapterOf } from "../../../../src/socket-io.ts";
+import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { heardBy, next, range, roundTrip, stagePerTest } from "./stage.ts";
+
+const stage = stagePerTest();
+
+/** The proxy can delay everything to and from the second server. */
+async function delayedPair() {
+  const proxy = await stage().proxy();
+  const [a, b] = await stage().pair({}, { busPort: proxy.port });
+  return { a, b, proxy };
+}
+
+describe.concurrent("routing", () => {
+  test("a server without members receives no emits", async () => {
+    const [a, b, c] = await stage().trio();
+    const [member, former] = [await stage().guest(b, ["x"]), await stage().guest(c, ["x"])];
+    former.socket.leave("x");
+    await roundTrip(a);
+    const [before, text] = [c.traffic.bytes, "x".repeat(500_000)];
+    a.io.to("x").emit("say", text);
+    a.io.to(member.socket.id).emit("say", text);
+    a.io.of("/elsewhere").emit("say", text);
+    await heardBy(a, member);
+    expect(member.heard).toHaveLength(2);
+    // Heartbeats go on.
+    expect(c.traffic.bytes - before).toBeLessThan(text.length);
+  });
+
+  test("emits that outrun a join are forwarded", async () => {
+    const { a, b, proxy } = await delayedPair();
+    const guest = await stage().guest(b);
+    a.io.to("x").emit("say", "before the join");
+    await roundTrip(a);
+    proxy.stall();
+    guest.socket.join("x");
+    for (const index of range(3)) a.io.to("x").emit("say", index);
+    const answers = a.io.to("x").timeout(PATIENCE_MS).emitWithAck("ask");
+    const sockets = a.io.in("x").timeout(PATIENCE_MS).fetchSockets();
+    proxy.heal();
+    expect(await heardBy(a, guest)).toEqual([range(3)]);
+    expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);
+  });
+
+  test("emits reach a socket and namespace still unannounced", async () => {
+    const { a, b, proxy } = await delayedPair();
+    proxy.stall();
+    b.io.of("/new");
+    const { client, heard } = stage().client(b.port, "/new");
+    await next(client, "connect");
+    a.io.of("/new").emit("say", "namespace");
+    a.io
+      .of("/new")
+      .to(client.id ?? "")
+      .emit("say", "id");
+    proxy.heal();
+    await eventually(() => heard.length === 2);
+    expect(heard).toEqual(["namespace", "id"]);
+  });
+
+  test("an emit precedes socketsLeave despite an unannounced join", async () => {
+    const { a, b, proxy } = await delayedPair();
+    const guest = await stage().guest(b);
+    proxy.stall();
+    guest.socket.join("x");
+    a.io.to("x").emit("say", "bye");
+    a.io.socketsLeave("x");
+    proxy.heal();
+    expect(await heardBy(a, guest)).toEqual([["bye"]]);
+  });
+
+  test("an awaited join waits for reachable servers only", async () => {
+    const { a, b, proxy } = await delayedPair();
+    const guest = await stage().guest(a);
+    const beganMs = performance.now();
+    await guest.socket.join("x");
+    // On a slow machine the join may have given up.
+    if (performance.now() - beganMs < 400) expect(adapterOf(b.io).socketCount("x")).toBe(1);
+    proxy.stall();
+    await guest.socket.join("y");
+    await expect(a.io.timeout(10).fetchSockets()).rejects.toThrow("only 0 responses received out of 1");
+    proxy.heal();
+  });
+
+  test.for(["both servers", "the receiver"])("unannounced rooms work when set on %s", async (where) => {
+    const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
+    const [a, b] = await stage().pair(where === "both servers" ? partial : {}, partial);
+    const guest = await stage().guest(b, ["chat:1", "quiet"]);
+    const rooms = ["chat:1", "quiet", guest.socket.id];
+    for (const room of rooms) a.io.to(room).emit("say", room);
+    expect(await heardBy(a, guest)).toEqual([rooms]);
+    expect(await a.io.in("quiet").fetchSockets()).toHaveLength(1);
+    expect([...adapterOf(a.io).roomCounts()]).toEqual([["chat:1", 1]]);
+    expect([a, b].map(({ io }) => adapterOf(io).socketCount("quiet"))).toEqual([0, 1]);
+  });
+});

@@ -1,0 +1,83 @@
+import { describe, expect, test } from "vitest";
+import { InvalidArgumentError, TimeoutError } from "../../../../src/index.ts";
+import { adapterOf } from "../../../../src/socket-io.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { heardBy, next, range, stagePerTest } from "./stage.ts";
+
+const stage = stagePerTest();
+
+describe.concurrent("an emitter", () => {
+  test("selects sockets and keeps commands in order", async () => {
+    const [a, b] = await stage().pair();
+    b.io.of("/orders");
+    const [x, y] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x", "y"])];
+    const orders = await stage().guest(b, [], "/orders");
+    const { emitter } = await stage().emitter();
+    await emitter.flushed();
+    emitter.of("orders").volatile.compress(false).emit("say", Buffer.of(1));
+    emitter.to("x").except("y").emit("say", "except");
+    emitter.in("y").socketsJoin("z");
+    emitter.to("z").emit("say", "joined");
+    emitter.socketsLeave(["z"]);
+    emitter.to("z").emit("say", "left");
+    await emitter.flushed();
+    expect(await heardBy(a, x, y, orders)).toEqual([["except"], ["joined"], [Buffer.of(1)]]);
+    emitter.in("y").disconnectSockets();
+    await next(y.client, "disconnect");
+    expect(x.socket.connected).toBe(true);
+  });
+
+  test("sends a burst before a drain, and reports one that a stop cuts off", async () => {
+    const guest = await stage().guest(await stage().site());
+    const burst = async (ending: "drain" | "stop") => {
+      const { emitter, errors, node } = await stage().emitter();
+      for (const _ of range(60)) emitter.emit("say", "x".repeat(100_000));
+      await node[ending]();
+      return String(errors);
+    };
+    expect(await burst("drain")).toBe("");
+    await eventually(() => guest.heard.length === 60);
+    expect(await burst("stop")).toContain("stopped before all emits were sent");
+  });
+
+  test("gets answers without counting as a server", async () => {
+    const site = await stage().site();
+    const { id } = (await stage().guest(site, ["x"])).socket;
+    site.io.on("double", (value, answer) => answer(2 * value));
+    const { emitter } = await stage().emitter();
+    await emitter.flushed();
+    expect([emitter.socketCount(), emitter.roomCounts().get("x")]).toEqual([1, 1]);
+    expect(await emitter.emitWithAck("ask")).toEqual([id]);
+    expect(await emitter.in("x").fetchSockets()).toMatchObject([{ id, rooms: [id, "x"] }]);
+    const answers = new Promise((resolve) =>
+      emitter.serverSideEmit("double", 2, (...result: unknown[]) => resolve(result)),
+    );
+    expect(await answers).toEqual([null, [4]]);
+    await expect(emitter.timeout(10).emitWithAck("ignored")).rejects.toThrow(TimeoutError);
+    expect(await adapterOf(site.io).serverCount()).toBe(1);
+    expect(await site.io.serverSideEmitWithAck("anybody")).toEqual([]);
+  });
+
+  test("delivers emits made just before node.stop()", async () => {
+    const guest = await stage().guest(await stage().site(), ["x"]);
+    const { emitter, node } = await stage().emitter();
+    for (const index of range(50)) emitter.to("x").emit("say", index);
+    await node.stop();
+    await eventually(() => guest.heard.length >= 50);
+    expect(guest.heard).toEqual(range(50));
+  });
+
+  test("reports bad values, missing servers and use after close", async () => {
+    const { emitter, errors } = await stage().emitter();
+    expect(() => emitter.emit("disconnect")).toThrow(InvalidArgumentError);
+    expect(() => emitter.emit("say", () => undefined)).toThrow("emitWithAck");
+    emitter.emit("say", 1n);
+    await emitter.close();
+    emitter.emit("say", 1);
+    expect(errors.map(String)).toEqual([
+      expect.stringContaining("BigInt"),
+      expect.stringContaining("knows no Socket.IO server"),
+      expect.stringContaining("closed"),
+    ]);
+  });
+});

@@ -1,0 +1,148 @@
+import { describe, expect, test } from "vitest";
+import { LimitExceededError } from "../../../../src/index.ts";
+import { adapterOf } from "../../../../src/socket-io.ts";
+import { programOf } from "../../../programs/program.ts";
+import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { OsProcess } from "../../../support/os-process.ts";
+import { acquainted, heardBy, range, roundTrip, type Site, type SiteOptions, stagePerTest } from "./stage.ts";
+
+const stage = stagePerTest();
+
+const GRACE = {
+  shorter: {},
+  longer: { busGraceMs: 300, disconnectGraceMs: 200 },
+} as const;
+
+const isAlone = ({ io }: Site): boolean => adapterOf(io).stats().servers === 0;
+
+/** A sender, and a guest whose server has lost the bus until `heal()`. */
+async function cutOff(adapter: NonNullable<SiteOptions["adapter"]>) {
+  const proxy = await stage().proxy();
+  const failureDetection = GRACE.longer;
+  const [a, b] = await stage().pair({ adapter, failureDetection }, { busPort: proxy.port, failureDetection });
+  const guest = await stage().guest(b);
+  proxy.cut();
+  await eventually(() => isAlone(a));
+  const heal = async (): Promise<void> => {
+    proxy.heal();
+    await acquainted([a, b]);
+  };
+  return { a, guest, heal };
+}
+
+describe.concurrent("faults", () => {
+  test("requests end when a server is killed", async () => {
+    const [a, b] = await stage().pair({ failureDetection: { disconnectGraceMs: 750 } }, {});
+    const survivor = await stage().guest(b);
+    b.io.on("ask", (answer) => answer("b"));
+    const program = programOf(new URL("faults-server.ts", import.meta.url));
+    const victim = stage().own(new OsProcess([program, stage().cluster, `${stage().natsPort}`]));
+    await victim.says(/^\d+\n/m);
+    stage().client(Number(victim.lines[0]));
+    await eventually(() => adapterOf(a.io).socketCount() === 2);
+    const [lost = expect.unreachable()] = await a.io.except(survivor.socket.id).fetchSockets();
+    victim.signal("SIGSTOP");
+    const sockets = a.io.timeout(PATIENCE_MS).fetchSockets();
+    const acks = a.io.timeout(PATIENCE_MS).emitWithAck("ask");
+    const answers = a.io.serverSideEmitWithAck("ask");
+    const single = expect(lost.timeout(2_000).emitWithAck("ask")).rejects.toThrow("timed out");
+    await victim.kill();
+    expect((await sockets).map(({ id }) => id)).toEqual([survivor.socket.id]);
+    expect([await acks, await answers]).toEqual([[survivor.socket.id], ["b"]]);
+    expect(adapterOf(a.io).socketCount()).toBe(1);
+    await single;
+  });
+
+  test.for(["shorter", "longer"] as const)("outages %s than busGraceMs lose nothing", async (length) => {
+    const nats = stage().own(await NatsServer.start());
+    const [a, b] = await stage().pair({ busPort: nats.port, failureDetection: GRACE[length] });
+    const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
+    const late = await stage().guest(b);
+    let sent = 0;
+    const emit = (): void => range(100).forEach(() => void a.io.to("x").emit("say", sent++));
+    emit();
+    await eventually(() => far.heard.length > 0);
+    // NATS accepts these and never passes them on.
+    nats.signal("SIGSTOP");
+    emit();
+    await eventually(() => near.heard.length === sent);
+    await nats.kill();
+    if (length === "longer") await eventually(() => isAlone(a) && isAlone(b));
+    emit();
+    late.socket.join("y");
+    a.io.to("y").emit("say", "joined meanwhile");
+    await eventually(() => near.heard.length === sent);
+    await nats.run();
+    emit();
+    await eventually(() => far.heard.length >= sent && late.heard.length > 0);
+    expect(await heardBy(a, far, late)).toEqual([range(sent), ["joined meanwhile"]]);
+    expect([...a.errors, ...b.errors]).toEqual([]);
+  });
+
+  test("cut connections lose and repeat nothing", async () => {
+    const [left, right] = [await stage().proxy(), await stage().proxy()];
+    const [a, b] = await stage().pair({ busPort: left.port }, { busPort: right.port });
+    const guest = await stage().guest(b);
+    let sent = 0;
+    for (const proxy of [left, right]) {
+      const { connections } = proxy;
+      proxy.stall();
+      for (const _ of range(100)) a.io.emit("say", sent++);
+      await eventually(() => adapterOf(a.io).stats().bufferedBytes > 0);
+      await guest.socket.emitWithAck("ask");
+      proxy.cut();
+      proxy.heal();
+      await eventually(() => proxy.connections > connections && guest.heard.length >= sent);
+    }
+    expect(await heardBy(a, guest)).toEqual([range(sent)]);
+  });
+
+  test("volatile emits are not buffered for absent servers", async () => {
+    const { a, guest, heal } = await cutOff({});
+    a.io.volatile.emit("say", "volatile");
+    a.io.emit("say", "kept");
+    await heal();
+    expect(await heardBy(a, guest)).toEqual([["kept"]]);
+  });
+
+  test("emitWithAck is buffered for an absent server", async () => {
+    const { a, guest, heal } = await cutOff({});
+    expect(await a.io.timeout(PATIENCE_MS).emitWithAck("say", "asked")).toEqual([]);
+    await heal();
+    expect((await heardBy(a, guest)).flat()[0]).toBe("asked");
+  });
+
+  test("closing reports a server that is unreachable", async () => {
+    const { a } = await cutOff({});
+    a.io.emit("say", "lost");
+    await a.io.close();
+    expect(String(a.errors)).toContain("may have missed emits");
+  });
+
+  test("an overflow is reported and delivery resumes", async () => {
+    const bufferBytes = 20_000;
+    const { a, guest, heal } = await cutOff({ bufferBytes });
+    for (const index of range(500)) a.io.emit("say", index);
+    expect(adapterOf(a.io).stats().bufferedBytes).toBeLessThanOrEqual(bufferBytes);
+    expect(a.errors[0]).toBeInstanceOf(LimitExceededError);
+    expect(adapterOf(a.io).stats().overflows).toBe(a.errors.length);
+    await heal();
+    a.io.emit("say", 500);
+    await heardBy(a, guest);
+    expect(guest.heard.length).toBeLessThan(500);
+    expect(guest.heard).toEqual(range(501).slice(-guest.heard.length));
+  });
+
+  test("a server returns after peerTimeoutMs has passed", async () => {
+    const { a, guest, heal } = await cutOff({ peerTimeoutMs: 200 });
+    a.io.emit("say", "may be lost");
+    await eventually(() => adapterOf(a.io).stats().bufferedBytes === 0);
+    await heal();
+    await roundTrip(a);
+    a.io.to(guest.socket.id).emit("say", "back");
+    await heardBy(a, guest);
+    expect(guest.heard.filter((text) => text !== "may be lost")).toEqual(["back"]);
+    expect(adapterOf(a.io).socketCount()).toBe(1);
+  });
+});

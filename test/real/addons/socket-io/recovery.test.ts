@@ -1,0 +1,326 @@
+import { afterAll, beforeAll, describe, expect, test } from "vitest";
+import { adapterOf } from "../../../../src/socket-io.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+import { flushed, type Host, park, Stage, socketOf, welcome } from "./recovery-stage.ts";
+
+let nats: NatsServer;
+beforeAll(async () => {
+  nats = await NatsServer.start();
+});
+afterAll(() => nats[Symbol.asyncDispose]());
+
+const WITH_MIDDLEWARES = { server: { connectionStateRecovery: { skipMiddlewares: false } } };
+
+/** Holds back recovered sockets. Returns their `next` functions. */
+function gate(...hosts: Host[]): ((error?: Error) => void)[] {
+  const held: ((error?: Error) => void)[] = [];
+  for (const { io } of hosts) io.use((socket, next) => (socket.recovered ? held.push(next) : next()));
+  return held;
+}
+
+const statsOf = ({ io }: Host) => adapterOf(io).stats();
+
+describe.concurrent("a client recovers", () => {
+  test("on the same and other servers, repeatedly", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    const { id } = client;
+    const data = { user: "ann", key: Buffer.from([1, 2]) };
+    socketOf(a, client).data = data;
+    for (const from of [a, b, (await stage.emitter()).to("room")]) stage.stream(from);
+    for (const [round, to] of [a, b, b, a, b, a, a, b].entries()) {
+      await client.drop();
+      if (round % 2 === 0) await stage.traffic();
+      expect(await client.connect(to)).toBe(true);
+      expect(socketOf(to, client)).toMatchObject({ id, data, rooms: new Set([id, "room"]) });
+    }
+    await stage.expectComplete(client);
+    expect([a, b].map((host) => statsOf(host).sessions)).toEqual([0, 1]);
+  });
+
+  test("while its old connection still seems open", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    await using proxy = await TcpProxy.start(a.port);
+    const client = await stage.client(proxy);
+    for (const from of [a, b]) stage.stream(from);
+    for (const to of [proxy, b]) {
+      await stage.traffic();
+      proxy.stall();
+      await stage.traffic();
+      proxy.acceptNew();
+      expect(await client.move(to)).toBe(true);
+    }
+    await stage.expectComplete(client);
+    expect(a.io.sockets.sockets.size).toBe(0);
+  });
+
+  test("and a live old connection is closed", async () => {
+    await using stage = new Stage(nats.url);
+    const host = await stage.server();
+    const [first, second] = [await stage.client(host), await stage.client(host)];
+    second.socket.auth = {
+      pid: Reflect.get(first.socket, "_pid"),
+      offset: Reflect.get(first.socket, "_lastOffset"),
+    };
+    await second.drop();
+    second.dial(host);
+    await eventually(() => second.socket.id === first.id && first.socket.disconnected);
+  });
+
+  test("exactly the events that were meant for it", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    await stage.client(a);
+    for (const [from, to] of [
+      [a, a],
+      [a, b],
+    ] as const) {
+      const socket = socketOf(from, client);
+      await park(client, from);
+      socket.emit("note", "direct");
+      socket.emit("note", "wants an answer", () => undefined);
+      socket.to("room").emit("note", "its own broadcast");
+      await flushed(a);
+      b.io.except("room").emit("note", "excepted");
+      b.io.to("other").emit("note", "another room");
+      b.io.of("/other").emit("note", "another namespace");
+      b.io.volatile.emit("note", "volatile");
+      b.io.timeout(1).emit("note", "wants answers", () => undefined);
+      b.io.to(["room", client.id]).emit("note", "two rooms");
+      b.io.emit("note", { bytes: Buffer.from([0, 255]) });
+      await flushed(b);
+      expect(await client.connect(to)).toBe(true);
+      expect(client.notes.splice(0)).toEqual(["direct", "two rooms", { bytes: Buffer.from([0, 255]) }]);
+    }
+  });
+
+  test("the rooms that changed in its absence", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    await socketOf(a, client).join(["left before", "left during"]);
+    b.io.to("left before").emit("note", "as a member");
+    await eventually(() => client.notes.length === 1);
+    await socketOf(a, client).leave("left before");
+    await park(client, a);
+    b.io.emit("note", "to all");
+    a.io.to("joined").emit("note", "too early");
+    b.io.in(client.id).socketsJoin("joined");
+    b.io.in(client.id).socketsLeave("left during");
+    for (const room of ["left before", "left during", "joined"]) b.io.to(room).emit("note", room);
+    await flushed(b);
+    expect(await client.connect(b)).toBe(true);
+    expect(client.notes).toEqual(["as a member", "to all", "joined"]);
+    expect(socketOf(b, client).rooms).toEqual(new Set([client.id, "room", "joined"]));
+  });
+
+  test("after slow, interrupted and refusing middlewares", async () => {
+    await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
+    const [a, b] = await stage.pair();
+    const held = gate(a, b);
+    const client = await stage.client(a);
+    for (const from of [a, b]) stage.stream(from);
+    await client.drop();
+    await stage.traffic();
+    client.dial(a);
+    await eventually(() => held.length === 1);
+    const refused = new Promise((resolve) => client.socket.once("connect_error", resolve));
+    held[0]?.(new Error("not now"));
+    await refused;
+    expect(client.socket.receiveBuffer).toEqual([]);
+    await client.drop();
+    client.dial(b);
+    await eventually(() => held.length === 2);
+    await client.drop();
+    await eventually(() => b.io.engine.clientsCount === 0);
+    const recovered = client.connect(a);
+    await eventually(() => statsOf(a).pendingRequests > 0);
+    held[1]?.();
+    await eventually(() => held.length === 3);
+    await stage.traffic();
+    held[2]?.();
+    expect(await recovered).toBe(true);
+    await stage.expectComplete(client);
+  });
+
+  test("in a dynamic namespace that gets cleaned up", async () => {
+    await using stage = new Stage(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
+    const [a, b] = await stage.pair();
+    const [parent] = [a, b].map(({ io }) => io.of(/^\/team-/).on("connection", welcome));
+    await using proxy = await TcpProxy.start(a.port);
+    const client = await stage.client(proxy, "/team-1");
+    stage.stream((await stage.emitter("/team-1")).of("/team-1").to("room"));
+    proxy.stallOpen();
+    expect(await client.move(a)).toBe(true);
+    parent?.emit("note", "from the parent");
+    await client.drop();
+    await eventually(() => !a.io._nsps.has("/team-1"));
+    await stage.traffic();
+    expect(await client.connect(b)).toBe(true);
+    await stage.expectComplete(client);
+    expect(client.notes).toEqual(["from the parent"]);
+  });
+
+  test("across a restart of the NATS server", async () => {
+    await using own = await NatsServer.start();
+    await using stage = new Stage(own.url);
+    const [a, b] = await stage.pair();
+    const [staying, moving] = [await stage.client(a), await stage.client(a)];
+    for (const from of [a, b]) stage.stream(from);
+    await moving.drop();
+    await own.kill();
+    await stage.traffic();
+    expect(await staying.move(a)).toBe(true);
+    await own.run();
+    await stage.expectComplete(staying);
+    await stage.linked();
+    expect(await moving.connect(b)).toBe(true);
+    await stage.expectComplete(moving);
+  });
+});
+
+describe.concurrent("a deploy", () => {
+  test("of all servers loses no session", async () => {
+    await using stage = new Stage(nats.url);
+    const old = await stage.pair();
+    const clients = await Promise.all([...old, ...old].map((host) => stage.client(host)));
+    for (const from of [...old, (await stage.emitter()).to("room")]) stage.stream(from);
+    const away = clients.slice(2);
+    for (const client of away) await client.drop();
+    const fresh = await Promise.all([stage.server(), stage.server()]);
+    await stage.linked();
+    for (const [index, host] of old.entries()) {
+      // The client races the handover of its session.
+      const [, recovered] = await Promise.all([
+        stage.close(host),
+        clients[index]?.move(fresh[index] ?? host),
+      ]);
+      expect(recovered).toBe(true);
+    }
+    for (const client of away) expect(await client.connect(fresh[0])).toBe(true);
+    await stage.expectComplete(...clients);
+  });
+
+  test("of two servers at once loses none", async () => {
+    await using stage = new Stage(nats.url);
+    const [last, ...old] = await Promise.all([stage.server(), stage.server(), stage.server()]);
+    await stage.linked();
+    const clients = await Promise.all(old.map((host) => stage.client(host)));
+    for (const from of [last, ...old]) stage.stream(from);
+    await stage.traffic();
+    await Promise.all(old.map((host) => stage.close(host)));
+    for (const client of clients) expect(await client.move(last)).toBe(true);
+    await stage.expectComplete(...clients);
+  });
+
+  test("keeps a session that is in the middlewares", async () => {
+    await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
+    const [a, b] = await stage.pair();
+    const held = gate(a);
+    const client = await stage.client(a);
+    stage.stream(b);
+    await client.drop();
+    client.dial(a);
+    await eventually(() => held.length === 1);
+    const closed = stage.close(a);
+    held[0]?.();
+    await closed;
+    await eventually(() => client.socket.io.engine.readyState === "closed");
+    expect(await client.connect(b)).toBe(true);
+    await stage.expectComplete(client);
+  });
+});
+
+describe.concurrent("recovery is refused", () => {
+  test("after expiry, which leaves nothing behind", async () => {
+    const server = { connectionStateRecovery: { maxDisconnectionDuration: 50 } };
+    await using stage = new Stage(nats.url, { server: { ...server, pingInterval: 100, pingTimeout: 2_000 } });
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    await park(client, a);
+    b.io.to("room").emit("note", "missed");
+    await eventually(() => statsOf(a).sessions + statsOf(a).recoveryBytes === 0);
+    a.io.to("room").emit("note", "for nobody");
+    expect(statsOf(a).recoveryBytes).toBe(0);
+    expect(await client.connect(b)).toBe(false);
+    expect(client.notes).toEqual([]);
+  });
+
+  test("when missed events exceed recoveryBytes", async () => {
+    await using stage = new Stage(nats.url, { ...WITH_MIDDLEWARES, adapter: { recoveryBytes: 5_000 } });
+    const [a, b] = await stage.pair();
+    const held = gate(a);
+    const client = await stage.client(a);
+    for (const to of [b, a]) {
+      await client.drop();
+      b.io.emit("note", "x".repeat(6_000));
+      expect(await client.connect(to)).toBe(false);
+    }
+    // The same while the middlewares run, when the socket already counts as recovered.
+    await client.drop();
+    client.dial(a);
+    await eventually(() => held.length === 1);
+    a.io.emit("note", "x".repeat(6_000));
+    held[0]?.();
+    await eventually(() => client.socket.io.engine.readyState === "closed");
+    expect(a.io.sockets.sockets.size).toBe(0);
+    expect(await client.connect(a)).toBe(false);
+  });
+
+  test("after a sender's buffer has overflowed", async () => {
+    await using stage = new Stage(nats.url, { adapter: { bufferBytes: 20_000 } });
+    const [a, b] = await stage.pair();
+    const [staying, moving] = [await stage.client(a), await stage.client(a)];
+    for (const client of [staying, moving]) await park(client, a);
+    b.io.to("room").emit("note", "x".repeat(30_000));
+    expect(statsOf(b).overflows).toBe(1);
+    expect([await moving.connect(b), await staying.connect(a)]).toEqual([false, false]);
+  });
+
+  test("when the server ended without a handover", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    await a.node.stop();
+    expect(await client.move(b)).toBe(false);
+  });
+
+  test("for forged offsets, pids and namespaces", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    const offsets = ["", "__proto__", "x".repeat(100_000)].map((offset) => () => ({ offset }));
+    const pids = ["", "constructor", "x".repeat(100_000)].map((pid) => () => ({ pid }));
+    const nearby = ["0", "-1", "zzzz"].map((end) => (real: string) => ({
+      offset: real.replace(/\w+$/, end),
+    }));
+    for (const [index, forge] of [...offsets, ...pids, ...nearby].entries()) {
+      client.socket.auth = forge(Reflect.get(client.socket, "_lastOffset"));
+      expect(await client.move(index % 3 === 0 ? a : b)).toBe(false);
+    }
+    b.io.of("/other").on("connection", welcome);
+    const other = await stage.client(b, "/other");
+    other.socket.auth = {
+      pid: Reflect.get(client.socket, "_pid"),
+      offset: Reflect.get(client.socket, "_lastOffset"),
+    };
+    expect(await other.move(b)).toBe(false);
+    expect(socketOf(b, client).connected).toBe(true);
+    expect(stage.errors).toEqual([]);
+  });
+
+  test("after disconnectSockets in the client's absence", async () => {
+    await using stage = new Stage(nats.url);
+    const [a, b] = await stage.pair();
+    const client = await stage.client(a);
+    await park(client, a);
+    b.io.in("room").disconnectSockets();
+    await flushed(b);
+    expect(await client.connect(a)).toBe(false);
+  });
+});

@@ -1,0 +1,195 @@
+import { once } from "node:events";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
+import { Server, type ServerOptions, type Socket } from "socket.io";
+import { type Socket as ClientSocket, io as openClient } from "socket.io-client";
+import { afterAll, beforeAll } from "vitest";
+import { type Bus, type ClusterNode, type NodeOptions, natsBus, startNode } from "../../../../src/index.ts";
+import {
+  type AdapterOptions,
+  adapterOf,
+  createAdapter,
+  createEmitter,
+  type Emitter,
+} from "../../../../src/socket-io.ts";
+import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { perTest } from "../../../support/per-test.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+/** No busy machine gets a node declared down. */
+const PATIENT = {
+  discoveryMs: 20,
+  deadAfterMs: PATIENCE_MS,
+  disconnectGraceMs: 60_000,
+  busGraceMs: PATIENCE_MS,
+};
+
+export interface SiteOptions {
+  readonly adapter?: AdapterOptions;
+  readonly server?: Partial<ServerOptions>;
+  readonly failureDetection?: NodeOptions["failureDetection"];
+  /** The port of a NATS server or a proxy. Default: that of the shared NATS server. */
+  readonly busPort?: number;
+}
+
+/** A Socket.IO server on a node of its own. */
+export interface Site {
+  readonly node: ClusterNode;
+  readonly io: Server;
+  readonly port: number;
+  /** What `onError` got. */
+  readonly errors: unknown[];
+  /** Everything that the node received from the bus. */
+  readonly traffic: { bytes: number };
+}
+
+export interface Client {
+  readonly client: ClientSocket;
+  /** The first argument of each event named "say". */
+  readonly heard: unknown[];
+}
+
+/** A client, and its socket on the server. */
+export type Guest = Client & { readonly socket: Socket };
+
+/** The servers and clients of one test, in a cluster of their own. */
+export class Stage implements AsyncDisposable {
+  readonly cluster = `socket-io-${crypto.randomUUID()}`;
+  readonly natsPort: number;
+  readonly #clients: ClientSocket[] = [];
+  readonly #sites: Site[] = [];
+  readonly #nodes: ClusterNode[] = [];
+  readonly #resources: AsyncDisposable[] = [];
+
+  constructor(natsPort: number) {
+    this.natsPort = natsPort;
+  }
+
+  /** Keeps a resource until the nodes have stopped. */
+  own<T extends AsyncDisposable>(resource: T): T {
+    this.#resources.push(resource);
+    return resource;
+  }
+
+  async proxy(): Promise<TcpProxy> {
+    return this.own(await TcpProxy.start(this.natsPort));
+  }
+
+  async node(options: SiteOptions = {}, traffic = { bytes: 0 }): Promise<ClusterNode> {
+    const nats = natsBus({ servers: `nats://127.0.0.1:${options.busPort ?? this.natsPort}` });
+    const bus: Bus = {
+      kind: nats.kind,
+      connect: (connection) =>
+        nats.connect({
+          ...connection,
+          onMessage(subject, data) {
+            traffic.bytes += data.length;
+            connection.onMessage(subject, data);
+          },
+        }),
+    };
+    const failureDetection = { ...PATIENT, ...options.failureDetection };
+    const node = await startNode({ cluster: this.cluster, bus, failureDetection });
+    this.#nodes.push(node);
+    return node;
+  }
+
+  async site(options: SiteOptions = {}): Promise<Site> {
+    const [errors, traffic] = [[] as unknown[], { bytes: 0 }];
+    const node = await this.node(options, traffic);
+    const http = createServer();
+    const adapter = createAdapter(node, { onError: (error) => errors.push(error), ...options.adapter });
+    const io = new Server(http, { adapter, serveClient: false, ...options.server });
+    await once(http.listen(0, "127.0.0.1"), "listening");
+    const site = { node, io, port: (http.address() as AddressInfo).port, errors, traffic };
+    this.#sites.push(site);
+    return site;
+  }
+
+  /** Two servers that know each other's rooms. */
+  async pair(first: SiteOptions = {}, second = first): Promise<[Site, Site]> {
+    const sites = await Promise.all([this.site(first), this.site(second)]);
+    await acquainted(sites);
+    return sites;
+  }
+
+  async trio(options: SiteOptions = {}): Promise<[Site, Site, Site]> {
+    const sites = await Promise.all([this.site(options), this.site(options), this.site(options)]);
+    await acquainted(sites);
+    return sites;
+  }
+
+  async emitter(): Promise<{ emitter: Emitter; node: ClusterNode; errors: unknown[] }> {
+    const [node, errors] = [await this.node(), [] as unknown[]];
+    await eventually(() => node.groups.members("socket.io:default").length >= this.#sites.length);
+    return { emitter: createEmitter(node, { onError: (error) => errors.push(error) }), node, errors };
+  }
+
+  /** Returns before the client has connected. */
+  client(port: number, namespace = "/"): Client {
+    const client = openClient(`http://127.0.0.1:${port}${namespace}`, {
+      transports: ["websocket"],
+      reconnection: false,
+      forceNew: true,
+      timeout: PATIENCE_MS,
+    });
+    const heard: unknown[] = [];
+    client.on("say", (value) => heard.push(value));
+    this.#clients.push(client);
+    return { client, heard };
+  }
+
+  /** Resolves when the other servers know the rooms. The client answers the event "ask" with its id. */
+  async guest({ io, port }: Site, rooms: readonly unknown[] = [], namespace = "/"): Promise<Guest> {
+    const { client, heard } = this.client(port, namespace);
+    client.on("ask", (answer) => answer(client.id));
+    await next(client, "connect");
+    const socket = io.of(namespace).sockets.get(client.id ?? "") as Socket;
+    await socket.join(rooms as string[]);
+    // An awaited join gives up on a slow machine.
+    await roundTrip({ io });
+    return { client, heard, socket };
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const client of this.#clients) client.close();
+    await Promise.all(this.#nodes.map((node) => node.stop()));
+    await Promise.all(this.#sites.map(({ io }) => io.close()));
+    for (const resource of this.#resources) await resource[Symbol.asyncDispose]();
+  }
+}
+
+/** Starts one NATS server for the file. @returns a getter for the stage of the calling test */
+export function stagePerTest(): () => Stage {
+  let nats: NatsServer;
+  beforeAll(async () => {
+    nats = await NatsServer.start();
+  });
+  afterAll(() => nats[Symbol.asyncDispose]());
+  return perTest(() => new Stage(nats.port));
+}
+
+export async function acquainted(sites: readonly Site[], servers = sites.length): Promise<void> {
+  for (const { io } of sites) await eventually(async () => (await adapterOf(io).serverCount()) === servers);
+}
+
+/** Afterwards, the reachable servers have handled all that this one sent, and it knows their rooms. */
+export async function roundTrip({ io }: Pick<Site, "io">): Promise<void> {
+  await io.in("no such room").timeout(PATIENCE_MS).fetchSockets();
+}
+
+export function next(client: ClientSocket, event: string): Promise<unknown[]> {
+  return new Promise((resolve) => client.once(event, (...values: unknown[]) => resolve(values)));
+}
+
+/** What each guest has heard, once everything that the sender emitted so far has arrived. */
+export async function heardBy(sender: Site, ...guests: Guest[]): Promise<unknown[][]> {
+  // The first trip brings the news of joins, and the second follows the emits that were forwarded because of it.
+  await roundTrip(sender);
+  await roundTrip(sender);
+  await Promise.all(guests.map(({ socket }) => socket.emitWithAck("ask")));
+  return guests.map(({ heard }) => heard);
+}
+
+export const range = (length: number): number[] => Array.from({ length }, (_, index) => index);

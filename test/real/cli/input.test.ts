@@ -1,0 +1,88 @@
+import { spawn } from "node:child_process";
+import { once } from "node:events";
+import { fileURLToPath } from "node:url";
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { Shop } from "../../support/cli/cluster.ts";
+import { Cli } from "../../support/cli/command.ts";
+import { rollcallHere } from "../../support/cli/in-process.ts";
+
+const MAIN = fileURLToPath(new URL("../../../dist/cli/main.js", import.meta.url));
+let shop: Shop;
+
+beforeAll(async () => {
+  shop = await Shop.open();
+  await shop.node.names.register(
+    "echo",
+    shop.node.spawn((message) => message),
+  );
+});
+
+afterAll(async () => {
+  await shop[Symbol.asyncDispose]();
+});
+
+test("a message is read from a pipe", async () => {
+  await using cli = new Cli(["call", "echo"], shop.variables);
+  cli.child.stdin?.write("hel");
+  cli.child.stdin?.end("lo\n");
+  expect([await cli.ended(), cli.stdout, cli.stderr]).toEqual([0, "hello\n", ""]);
+});
+
+/** What is called with this on its standard input. */
+async function piped(input: string | Buffer) {
+  const { code, stderr, stdout } = await rollcallHere(["call", "echo", "--json"], shop.variables, input);
+  return { code, said: stdout + stderr };
+}
+
+test.each<[string, string | Buffer, string]>([
+  ["JSON", '{"name":\n"café"}\n', '{\n  "name": "café"\n}\n'],
+  ["text, without the end of its line", "hello\r\n", '"hello"\n'],
+  ["JSON as PowerShell writes it", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
+])("standard input may be %s", async (_what, input, said) => {
+  expect(await piped(input)).toEqual({ code: 0, said });
+});
+
+test.each<[string, string | Buffer, RegExp]>([
+  ["that is empty", "", /Standard input is empty/],
+  ["in another encoding", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
+  ["that would arrive changed", '{"id":1234567890123456789}', /message\.id is a number that loses digits/],
+])("standard input %s is refused", async (_what, input, why) => {
+  expect(await piped(input)).toEqual({ code: 2, said: expect.stringMatching(why) });
+});
+
+test.each([
+  [["publish", "room", "[12345678901234567890]"], /^rollcall: message\[0\] is a number that loses digits/],
+  [
+    ["join", "room", "--meta", '{"id":12345678901234567890}'],
+    /^rollcall: --meta\.id is a number that loses digits/,
+  ],
+])("an argument that would arrive changed is refused: %j", async (words, why) => {
+  expect(await rollcallHere(words, shop.variables)).toEqual({
+    code: 2,
+    stdout: "",
+    stderr: expect.stringMatching(why),
+  });
+});
+
+test("what looks like JSON and is none is sent as text, and that is told", async () => {
+  const { code, stderr, stdout } = await rollcallHere(["call", "echo", "{add:5}"], shop.variables);
+  expect([code, stdout]).toEqual([0, "{add:5}\n"]);
+  expect(stderr).toMatch(/^rollcall: The message is not valid JSON and is sent as text: .*JSON.*\n$/);
+  expect(await rollcallHere(["call", "echo", "[a] b"], shop.variables)).toMatchObject({
+    code: 0,
+    stderr: "",
+  });
+});
+
+test("an argument that is not UTF-8 is refused", async () => {
+  // A shell, because Node.js writes arguments in UTF-8.
+  const shell = spawn("sh", ["-c", `exec "$0" "$1" whereis "$(printf 'caf\\351')"`, process.execPath, MAIN], {
+    stdio: "pipe",
+  });
+  let said = "";
+  shell.stderr.setEncoding("utf8").on("data", (text: string) => {
+    said += text;
+  });
+  const [code] = await once(shell, "close");
+  expect([code, said]).toEqual([2, expect.stringMatching(/^rollcall: Argument 2 is not valid UTF-8/)]);
+});

@@ -1,0 +1,70 @@
+import { readFileSync } from "node:fs";
+import { constants } from "node:os";
+import { expect, test } from "vitest";
+import type { Summary } from "../../../tools/sim/summary.ts";
+import { shippedProgram } from "../../programs/program.ts";
+import { eventually } from "../../support/eventually.ts";
+import { STDERR_AS_TERMINAL } from "../../support/node-flags.ts";
+import { OsProcess } from "../../support/os-process.ts";
+
+/** `rollcall sim` with more to do than it is given time for, in a group of processes of its own, as a terminal has it. */
+class LongSimulation extends OsProcess {
+  constructor(flags: readonly string[] = []) {
+    const words = ["sim", "--seeds", "10000000", "--jobs", "1", "--json"];
+    super([...flags, shippedProgram("cli/main.js"), ...words], { detached: true });
+  }
+
+  /** Until it hands signals on. It begins to with all of them at once, and no other program of ours catches this one. */
+  async handsOn(): Promise<void> {
+    const { SIGCONT } = constants.signals;
+    await eventually(() => {
+      const status = readFileSync(`/proc/${this.pid}/status`, "utf8");
+      const caught = BigInt(`0x${/^SigCgt:\s+(\w+)$/m.exec(status)?.[1]}`);
+      return (caught & (1n << BigInt(SIGCONT - 1))) !== 0n;
+    });
+  }
+
+  /** Until it tells how far it is. */
+  async runs(): Promise<void> {
+    await this.says(/ of \d+ seeds/);
+  }
+
+  /** As Ctrl-C does it. */
+  signalGroup(signal: NodeJS.Signals): void {
+    process.kill(-this.pid, signal);
+  }
+
+  /** By a signal that it hands on: the simulation is in a session of its own, and would go on. */
+  override async [Symbol.asyncDispose](): Promise<void> {
+    if (!this.hasEnded) this.signal("SIGTERM");
+    await this.ended();
+  }
+}
+
+test.each([
+  ["it alone", []],
+  ["its whole group", STDERR_AS_TERMINAL],
+] as const)(
+  "SIGINT to %s ends the simulator in good order, once: it tells what it has found",
+  async (to, flags) => {
+    await using simulation = new LongSimulation(flags);
+    await simulation.runs();
+    if (to === "it alone") simulation.signal("SIGINT");
+    else simulation.signalGroup("SIGINT");
+    expect(await simulation.ended()).toBe(130);
+    const summary = JSON.parse(simulation.stdout) as Summary;
+    expect(summary).toMatchObject({ failures: {}, violations: [] });
+    expect(summary.seeds).toBeGreaterThan(0);
+  },
+);
+
+test.each([
+  ["SIGHUP", 129],
+  ["SIGTERM", 143],
+  ["SIGQUIT", 131],
+] as const)("%s to it alone ends the simulator too", async (signal, code) => {
+  await using simulation = new LongSimulation();
+  await simulation.handsOn();
+  simulation.signal(signal);
+  expect(await simulation.ended()).toBe(code);
+});

@@ -1,0 +1,379 @@
+import { readFileSync } from "node:fs";
+import { type AddressInfo, connect as connectTo, createServer, type Socket } from "node:net";
+import { connect, type NatsConnection } from "nats";
+import { expect, test } from "vitest";
+import { ENTRIES_PER_SNAPSHOT } from "../../../../src/drivers/jetstream/limits.ts";
+import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
+import { makeSessionId } from "../../../../src/lease/requests.ts";
+import { Member } from "../../../contract/lease/member.ts";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { LeasePeer } from "../../../support/lease-peer.ts";
+import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
+import { ownedPerTest } from "../../../support/per-test.ts";
+import { QuorumNode } from "../../../support/quorum-node.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+/** Of what is contended for. Whatever is over after a ttl has to be waited for. */
+const TTL_MS = 4_000;
+/** Until the servers have found each other again. */
+const MARGIN_MS = 4_000;
+const STREAM = "rollcall-lease-default";
+
+const own = ownedPerTest();
+
+/** Tests mostly wait for elections, so they run at once, each on servers of its own. */
+async function threeServers(): Promise<NatsCluster> {
+  return own(await startNatsCluster({ size: 3, jetstream: true, proxied: true }));
+}
+
+function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
+  const peer = new LeasePeer(jetstreamLeases(options), name);
+  own({ [Symbol.asyncDispose]: () => peer.close() });
+  return peer;
+}
+
+async function member(options: JetstreamLeasesOptions, name: string): Promise<Member> {
+  const peer = ownPeer(options, name);
+  await peer.connected(0);
+  const made = new Member(peer, 0);
+  expect(await made.open()).toMatchObject({ kind: "kept" });
+  return made;
+}
+
+/** Nodes that are after one name all the time, and what is promised about it, looked at each time that one gets it. */
+class Contest implements AsyncDisposable {
+  readonly nodes = new Map<string, QuorumNode>();
+  /** Acquisitions by owner. */
+  readonly #counts = new Map<string, number>();
+  readonly broken: string[] = [];
+  /** As `broken`, while copies of the log may differ unnoticed. */
+  readonly excused: string[] = [];
+  #isExcused = false;
+  #lastToken = 0;
+  #isOver = false;
+  #runs: Promise<void>[] = [];
+  readonly #holding = new Map<string, number>();
+
+  constructor(nodes: Readonly<Record<string, JetstreamLeasesOptions>>) {
+    for (const [owner, options] of Object.entries(nodes)) {
+      this.nodes.set(owner, new QuorumNode(jetstreamLeases(options), owner, this.nodes));
+    }
+  }
+
+  async start(): Promise<void> {
+    await eventually(() => [...this.nodes.values()].every(({ reached }) => reached === 1));
+    this.#runs = [...this.nodes.values()].map((node) => this.#run(node));
+  }
+
+  /** It goes on as it should: everyone, or those named, get the name again, and again. */
+  async goesOn(owners: readonly string[] = [...this.nodes.keys()]): Promise<void> {
+    const before = new Map(this.#counts);
+    const gained = (owner: string): number => (this.#counts.get(owner) ?? 0) - (before.get(owner) ?? 0);
+    await eventually(() => owners.every((owner) => gained(owner) >= 4), {
+      what: () =>
+        `${owners.map((owner) => `${owner}: ${gained(owner)}`).join(", ")}; ${this.broken.join("; ")}`,
+    });
+    expect(this.broken).toEqual([]);
+  }
+
+  /** For a while there may be two holders, and tokens may be given twice. */
+  excuse(): void {
+    this.#isExcused = true;
+  }
+
+  /** That is over: also for those who had the name before, and for tokens that were given before. */
+  excuseNoMore(): void {
+    this.#isExcused = false;
+    const holders = [...this.#holding.keys()].filter((owner) => this.#holds(owner));
+    if (holders.length > 1) this.broken.push(`${holders.join(" and ")} still hold it`);
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isOver = true;
+    await Promise.all(this.#runs);
+    for (const node of this.nodes.values()) await node[Symbol.asyncDispose]();
+  }
+
+  #holds(owner: string): boolean {
+    const claim = this.#holding.get(owner);
+    return claim !== undefined && this.nodes.get(owner)?.holds("x", claim) === true;
+  }
+
+  async #run(node: QuorumNode): Promise<void> {
+    while (!this.#isOver) {
+      const outcome = await node.acquire("x", { wait: true, timeoutMs: 2_000 });
+      if (outcome.kind !== "granted") {
+        // Where nobody leads, that is said at once.
+        await pause(10);
+        continue;
+      }
+      const { claim, token } = outcome;
+      if (node.holds("x", claim)) {
+        const count = (this.#counts.get(node.owner) ?? 0) + 1;
+        this.#counts.set(node.owner, count);
+        const broken = this.#isExcused ? this.excused : this.broken;
+        for (const owner of this.#holding.keys()) {
+          if (this.#holds(owner)) broken.push(`${node.owner} and ${owner} hold it`);
+        }
+        if (token <= this.#lastToken) broken.push(`token ${token} after ${this.#lastToken}`);
+        this.#lastToken = Math.max(this.#lastToken, token);
+        this.#holding.set(node.owner, claim);
+        // Now and then for long, so that faults find it held.
+        await pause(count % 4 === 0 ? 300 : 20);
+      }
+      this.#holding.delete(node.owner);
+      await node.release("x", claim);
+    }
+  }
+}
+
+/** Contenders of which each knows one of the servers, in their order. */
+async function contend(cluster: NatsCluster): Promise<Contest> {
+  const common = { ttlMs: TTL_MS, replicas: 3 } as const;
+  const [a, b, c] = cluster.servers.map(({ url }) => ({ ...common, servers: url }));
+  if (a === undefined || b === undefined || c === undefined) throw new Error("there are too few servers");
+  const contest = own(new Contest({ a, b, c }));
+  await contest.start();
+  await contest.goesOn();
+  return contest;
+}
+
+function everywhere(cluster: NatsCluster) {
+  return { servers: cluster.servers.map(({ url }) => url), replicas: 3 } as const;
+}
+
+/** Who leads the stream. */
+async function leaderOf(cluster: NatsCluster): Promise<NatsServer> {
+  return withClient(cluster.servers[0]?.url ?? "", async (client) => {
+    const manager = await client.jetstreamManager({ checkAPI: false });
+    let leader: NatsServer | undefined;
+    await eventually(async () => {
+      const info = await manager.streams.info(STREAM).catch(() => undefined);
+      leader = cluster.servers[Number(info?.cluster?.leader?.slice(1) ?? -1)];
+      return leader !== undefined;
+    });
+    if (leader === undefined) throw new Error("nobody leads");
+    return leader;
+  });
+}
+
+async function withClient<T>(url: string, use: (client: NatsConnection) => Promise<T>): Promise<T> {
+  const client = await connect({ servers: url });
+  try {
+    return await use(client);
+  } finally {
+    await client.close();
+  }
+}
+
+// That nobody overlaps while leaders and others are killed and stopped: `test/real/strict-storm-jetstream.test.ts`.
+test.concurrent("while a follower of the stream stands still names are granted, and it goes on when it wakes", async () => {
+  const cluster = await threeServers();
+  const contest = await contend(cluster);
+  const leader = await leaderOf(cluster);
+  const follower = cluster.servers.findIndex((server) => server !== leader);
+  cluster.servers[follower]?.signal("SIGSTOP");
+  await contest.goesOn([...contest.nodes.keys()].filter((_, index) => index !== follower));
+  cluster.servers[follower]?.signal("SIGCONT");
+  await contest.goesOn();
+});
+
+// On 2.9.10 the copy of the former leader has messages, after the heal, that the others do not have, and keeps them for ever. What was
+// asked there meanwhile may be answered from these until somebody has read of the others: no longer than a ttlMs. Then all is closed,
+// begins anew, and is as it should be.
+test.concurrent.each(["reset", "stall"] as const)(
+  "the leader is cut off, and a node with it: the others go on, and after the heal all do, without a second holder once a ttl is over (%s)",
+  async (how) => {
+    const cluster = await threeServers();
+    const contest = await contend(cluster);
+    const cutOff = cluster.servers.indexOf(await leaderOf(cluster));
+    const others = [0, 1, 2].filter((index) => index !== cutOff);
+    contest.excuse();
+    for (const index of others) cluster.cut(cutOff, index, how);
+    await contest.goesOn([...contest.nodes.keys()].filter((_, index) => index !== cutOff));
+    for (const index of others) cluster.heal(cutOff, index);
+    await Promise.all([contest.goesOn(), pause(TTL_MS + MARGIN_MS)]);
+    contest.excuseNoMore();
+    await contest.goesOn();
+    await pause(TTL_MS);
+    await contest.goesOn();
+  },
+);
+
+test.concurrent("the whole cluster is killed and started again: names, tokens and sessions are as they were", async () => {
+  const cluster = await threeServers();
+  const long = { ...everywhere(cluster), ttlMs: 120_000 };
+  const a = await member(long, "a");
+  const token = await a.take("y");
+  await Promise.all(cluster.servers.map((server) => server.kill()));
+  await Promise.all(cluster.servers.map((server) => server.run()));
+  const b = new Member(ownPeer(long, "b"), 0);
+  await b.peer.connected(0);
+  // The servers accept connections before the stream has a stable leader. Until then a request may fail.
+  await eventually(async () => (await b.open()).kind === "kept");
+  expect(await b.acquire("y")).toMatchObject({ kind: "held", vote: { session: a.id, token } });
+  await a.peer.connected(0);
+  a.connection += 1;
+  expect(await a.renew()).toMatchObject({ kind: "kept" });
+  await a.release("y");
+  expect(await b.take("y")).toBeGreaterThan(token);
+});
+
+test.concurrent("a log that was deleted under living nodes is noticed: they keep out for a guard, and tokens go on above the last", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const options = { servers: server.url, ttlMs: 1_000, replicas: 1 } as const;
+  const a = await member(options, "a");
+  const token = await a.take("x", { proposal: 7_000 });
+  await withClient(server.url, async (client) => {
+    await (await client.jetstreamManager()).streams.delete(STREAM);
+  });
+  const status = await (async () => {
+    // By now it may be connected again.
+    await eventually(() => a.peer.calls.includes("disconnected 0"));
+    return a.peer.askAgain(0, { kind: "status" });
+  })();
+  expect(status).toMatchObject({ kind: "guarded", needsFloor: false });
+  // Whoever comes now has never seen the other log, and is told all the same.
+  const late = ownPeer(options, "b");
+  expect(await late.askAgain(0, { kind: "status" })).toMatchObject({ kind: "guarded" });
+  // After how long is told in virtual time: `test/unit/drivers/jetstream/log.test.ts`.
+  await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
+  const b = new Member(late, 0);
+  expect(await b.open()).toMatchObject({ kind: "kept" });
+  expect(await b.take("x")).toBeGreaterThan(token);
+});
+
+test.concurrent("a log that grows is shortened, and whoever comes later knows all that was in it", async () => {
+  const cluster = await threeServers();
+  const options = { ...everywhere(cluster), ttlMs: 60_000 };
+  const a = await member(options, "a");
+  const token = await a.take("x", { proposal: 5_000 });
+  await Promise.all(Array.from({ length: 4 * ENTRIES_PER_SNAPSHOT }, () => a.renew()));
+  await withClient(cluster.servers[0]?.url ?? "", async (client) => {
+    const { streams } = await client.jetstreamManager();
+    const messages = async (): Promise<number> => (await streams.info(STREAM)).state.messages;
+    await eventually(async () => (await messages()) < 2 * ENTRIES_PER_SNAPSHOT);
+    expect(await messages()).toBeGreaterThan(0);
+  });
+  const b = await member(options, "b");
+  const session = makeSessionId("a", 1);
+  expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { session, token } });
+  await a.release("x");
+  expect(await b.take("x")).toBeGreaterThan(token);
+});
+
+test.concurrent("whoever was away for longer than the log goes back gives up its session, and whoever was not keeps it", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const proxy = own(await TcpProxy.start(server.port));
+  const options = { ttlMs: 600_000, replicas: 1 } as const;
+  const a = await member({ ...options, servers: `nats://127.0.0.1:${proxy.port}` }, "a");
+  const b = await member({ ...options, servers: server.url }, "b");
+  const token = await a.take("x");
+  const renewedAfter = async (entries: number) => {
+    proxy.cut();
+    await eventually(() => !a.peer.isConnected(0));
+    await Promise.all(Array.from({ length: entries }, () => b.renew()));
+    proxy.heal();
+    a.connection += 1;
+    return a.peer.askAgain(0, { kind: "renew", session: a.id, connection: a.connection });
+  };
+  expect(await renewedAfter(ENTRIES_PER_SNAPSHOT / 2)).toMatchObject({ kind: "kept" });
+  // What it was given might stand in a part that it cannot compare any more.
+  expect(await renewedAfter(4 * ENTRIES_PER_SNAPSHOT)).toEqual({ kind: "noSession" });
+  await eventually(async () => (await b.acquire("x")).kind === "granted");
+  expect(await b.take("x")).toBeGreaterThan(token);
+});
+
+test.concurrent("a request that is larger than the server takes fails, and nothing else does", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const a = await member({ servers: server.url, replicas: 1, ttlMs: 60_000 }, "a");
+  const item = { name: "x", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(2_000_000) };
+  expect(await a.ask("acquire", { items: [item] })).toMatchObject({ kind: "failed" });
+  expect(await a.read("x")).toEqual({ kind: "none" });
+});
+
+test.concurrent("what does not fit is refused at the start, and the remedy is told", async () => {
+  const plain = own(await NatsServer.start());
+  const single = own(await NatsServer.start({ jetstream: true }));
+  const warningOf = async (options: JetstreamLeasesOptions): Promise<string> => {
+    const peer = ownPeer(options, "a");
+    await eventually(() => peer.warnings.length > 0);
+    expect(peer.isConnected(0)).toBe(false);
+    return peer.warnings[0] ?? "";
+  };
+  expect(await warningOf({ servers: plain.url, replicas: 1 })).toMatch(/Enable JetStream on the servers/);
+  expect(await warningOf({ servers: single.url, bucket: "three", replicas: 3 })).toMatch(/replicas: 1/);
+  expect(await warningOf({ servers: "nats://127.0.0.1:1" })).toMatch(/no server answers: 127\.0\.0\.1:1/);
+  // It is in no cluster, so nobody has to say that one replica will do.
+  await member({ servers: single.url }, "b");
+  expect(await warningOf({ servers: single.url, replicas: 3 })).toMatch(/has 1 replicas/);
+});
+
+test.concurrent("any ttl will do, whatever parts of it are", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  for (const ttlMs of [5_000, 7_001, 333]) {
+    const a = await member({ servers: server.url, replicas: 1, ttlMs, bucket: `ttl-${ttlMs}` }, "a");
+    expect(await a.read("x")).toEqual({ kind: "none" });
+  }
+});
+
+test.concurrent("a server that greets and cannot be used is told of once, however often it is tried", async () => {
+  const denied = 'publish: { deny: ["$JS.API.CONSUMER.>"] }';
+  const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, replicas: 1, ttlMs: 300 }, "a");
+  const refusals = () => server.log.match(/Publish Violation/g)?.length ?? 0;
+  await eventually(() => refusals() >= 3);
+  expect(peer.warnings).toHaveLength(new Set(peer.warnings).size);
+  expect(peer.warnings.length).toBeGreaterThan(1);
+});
+
+test.concurrent("a server that greets and cannot be used does not keep a node from one that can, and greets later", async () => {
+  const unusable = own(await NatsServer.start());
+  const good = own(await NatsServer.start({ jetstream: true }));
+  const late = own(await delayed(good.port, 300));
+  await member({ servers: [unusable.url, `nats://127.0.0.1:${late.port}`], replicas: 1 }, "a");
+});
+
+// Alone: moving so many bytes would hold up the event loop of tests that depend on time.
+test("the permissions that the documentation gives are enough", async () => {
+  const doc = readFileSync(new URL("../../../../docs/jetstream.md", import.meta.url), "utf8");
+  const permissions = /```\n(publish: [\s\S]*?)```/.exec(doc)?.[1] ?? "";
+  expect(permissions).toMatch(/^subscribe: /m);
+  const config = `authorization { users: [ { user: u, password: p, permissions: {\n${permissions} } } ] }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  const options = { servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 60_000, replicas: 1 } as const;
+  const a = await member(options, "a");
+  await Promise.all(Array.from({ length: 3 * ENTRIES_PER_SNAPSHOT }, () => a.renew()));
+  // So much at once that the server asks whether it is read.
+  const item = { name: "x", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(500_000) };
+  await Promise.all(Array.from({ length: 60 }, () => a.ask("acquire", { items: [item] })));
+  // It has read a snapshot, and asked for the log to be shortened.
+  await a.peer.ask(0, { kind: "status" });
+  expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
+  expect(a.peer.calls).not.toContain("disconnected 0");
+  expect(server.log).not.toMatch(/Violation/i);
+});
+
+/** Connections to this port are passed on to the other after a while. */
+async function delayed(port: number, ms: number): Promise<AsyncDisposable & { readonly port: number }> {
+  const sockets = new Set<Socket>();
+  const door = createServer((near) => {
+    const keep = (socket: Socket): Socket =>
+      sockets.add(socket) &&
+      socket.on("error", () => socket.destroy()).on("close", () => sockets.delete(socket));
+    keep(near);
+    setTimeout(() => {
+      const far = keep(connectTo(port, "127.0.0.1"));
+      near.pipe(far).pipe(near);
+    }, ms);
+  });
+  await new Promise<void>((resolve) => door.listen(0, "127.0.0.1", resolve));
+  return {
+    port: (door.address() as AddressInfo).port,
+    async [Symbol.asyncDispose]() {
+      for (const socket of sockets) socket.destroy();
+      await new Promise((resolve) => door.close(resolve));
+    },
+  };
+}

@@ -1,0 +1,16 @@
+import { expect, test } from "vitest";
+import { jetstreamLeases } from "../../../../src/jetstream.ts";
+import { LeasePeer } from "../../../support/lease-peer.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { withSilentNameServer } from "../../../support/silent-name-server.ts";
+
+test("servers of leases are found by names that the system knows, whatever a name server does not say", async () => {
+  const server = await NatsServer.start({ jetstream: true });
+  const peer = new LeasePeer(jetstreamLeases({ servers: `localhost:${server.port}`, replicas: 1 }), "a");
+  try {
+    expect(await withSilentNameServer(() => peer.connected(0))).toBe(0);
+  } finally {
+    await peer.close();
+    await server[Symbol.asyncDispose]();
+  }
+});

@@ -1,0 +1,234 @@
+import { connect, type JetStreamManager, type NatsConnection } from "nats";
+import { expect, test } from "vitest";
+import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
+import type { LeaseReply } from "../../../../src/lease/requests.ts";
+import { Member } from "../../../contract/lease/member.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { LeasePeer } from "../../../support/lease-peer.ts";
+import { NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
+import { ownedPerTest } from "../../../support/per-test.ts";
+
+const STREAM = "rollcall-lease-default";
+/** More than any test takes. */
+const LONG_TTL_MS = 120_000;
+
+const own = ownedPerTest();
+
+function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
+  const peer = new LeasePeer(jetstreamLeases({ replicas: 1, ...options }), name);
+  own({ [Symbol.asyncDispose]: () => peer.close() });
+  return peer;
+}
+
+async function member(options: JetstreamLeasesOptions, name: string): Promise<Member> {
+  const peer = ownPeer(options, name);
+  await peer.connected(0);
+  const made = new Member(peer, 0);
+  expect(await made.open()).toMatchObject({ kind: "kept" });
+  return made;
+}
+
+/** The connection may be lost while there is no room, and with it what was asked. */
+function renewed({ connection, id: session, peer }: Member): Promise<LeaseReply> {
+  return peer.askAgain(0, { kind: "renew", session, connection });
+}
+
+async function withManager<T>(
+  url: string,
+  use: (manager: JetStreamManager, client: NatsConnection) => Promise<T>,
+): Promise<T> {
+  const { host, password: pass, username: user } = new URL(url);
+  const client = await connect({ servers: host, user, pass });
+  try {
+    return await use(await client.jetstreamManager({ checkAPI: false }), client);
+  } finally {
+    await client.close();
+  }
+}
+
+/** A server whose only account has limits of its own. */
+async function limited(jetstream: string): Promise<string> {
+  const config = `accounts { A { users: [{ user: u, password: p }], jetstream { ${jetstream} } } }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  return `nats://u:p@127.0.0.1:${server.port}`;
+}
+
+/** Another stream takes all the room there is. */
+async function fill(manager: JetStreamManager, client: NatsConnection): Promise<void> {
+  await manager.streams.add({ name: "other", subjects: ["other"] });
+  for (const bytes of [100_000, 1_000, 10, 1]) {
+    const publish = async (): Promise<void> => {
+      for (;;) await client.jetstream().publish("other", new Uint8Array(bytes));
+    };
+    await publish().catch(() => undefined);
+  }
+}
+
+test.concurrent("another stream fills the account for a while: strict names can be had again when there is room, also by who comes then", async () => {
+  const url = await limited("max_file: 3MB, max_memory: 1MB");
+  const options = { servers: url, ttlMs: LONG_TTL_MS };
+  const a = await member(options, "a");
+  const token = await a.take("x");
+  await withManager(url, async (manager, client) => {
+    await fill(manager, client);
+    const warned = (): boolean => a.peer.warnings.some((warning) => warning.includes("raise its limits"));
+    await eventually(async () => {
+      // Some of these find a little room.
+      await renewed(a);
+      return warned();
+    });
+    await manager.streams.purge("other");
+  });
+  await eventually(async () => (await renewed(a)).kind === "kept");
+  const b = await member(options, "b");
+  expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  await a.release("x");
+  expect(await b.take("x")).toBeGreaterThan(token);
+  expect(await a.acquire("x")).toMatchObject({ kind: "held" });
+});
+
+test.concurrent("who comes when the end of the log was taken back, and nobody writes, can have strict names", async () => {
+  const url = await limited("max_file: 3MB, max_memory: 1MB");
+  const options = { servers: url, ttlMs: LONG_TTL_MS };
+  const a = await member(options, "a");
+  const token = await a.take("x");
+  await withManager(url, async (manager, client) => {
+    await fill(manager, client);
+    const refused = await Promise.all(Array.from({ length: 3 }, () => renewed(a)));
+    expect(refused.at(-1)?.kind).toBe("failed");
+    await a.peer.close();
+    await manager.streams.purge("other");
+  });
+  const b = await member(options, "b");
+  expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  expect(b.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
+});
+
+test.concurrent("a log in a small stream is shortened in time, however much is asked", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
+  const a = await member(options, "a");
+  const token = await a.take("x");
+  for (let round = 0; round < 40; round += 1) {
+    const answers = await Promise.all(Array.from({ length: 50 }, () => renewed(a)));
+    expect(new Set(answers.map(({ kind }) => kind))).toEqual(new Set(["kept"]));
+  }
+  const b = await member(options, "b");
+  expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
+});
+
+test.concurrent("a log that was full before there was a snapshot makes room by itself, and nothing in it is lost", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
+  const [a, b] = [await member(options, "a"), await member(options, "b")];
+  const token = await a.take("x");
+  // More than the stream takes, before anybody has read the first of it.
+  const asked = await Promise.all([a, b].flatMap((each) => Array.from({ length: 600 }, () => renewed(each))));
+  expect(asked.at(-1)?.kind).toBe("failed");
+  for (const each of [a, b]) await eventually(async () => (await renewed(each)).kind === "kept");
+  const late = await member(options, "late");
+  for (const each of [b, late])
+    expect(await each.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  expect(late.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
+});
+
+test.concurrent("a log that fills its stream makes room by itself, as long as there is a snapshot", async () => {
+  const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
+  const urls = servers.map(({ url }) => url);
+  const options = { servers: urls, ttlMs: LONG_TTL_MS, replicas: 3 } as const;
+  const a = await member(options, "a");
+  const token = await a.take("x");
+  await Promise.all(Array.from({ length: 300 }, () => renewed(a)));
+  await withManager(urls[0] ?? "", async (manager) => {
+    const { config, state } = await manager.streams.info(STREAM);
+    await manager.streams.update(STREAM, { ...config, max_bytes: state.bytes + 100 });
+  });
+  const kinds = new Set<string>();
+  for (let each = 0; each < 1_000; each += 1) kinds.add((await renewed(a)).kind);
+  expect(kinds).toContain("failed");
+  expect((await renewed(a)).kind).toBe("kept");
+  const b = await member(options, "b");
+  expect(await b.acquire("x")).toMatchObject({ kind: "held", vote: { token } });
+  expect(a.peer.warnings.join()).not.toMatch(/is full/);
+});
+
+test.concurrent("a stream that is full of what is needed is told of, in the words of the server, and goes on when it may take more", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const a = await member({ servers: server.url, ttlMs: LONG_TTL_MS }, "a");
+  await withManager(server.url, async (manager) => {
+    const { config, state } = await manager.streams.info(STREAM);
+    await manager.streams.update(STREAM, { ...config, max_bytes: state.bytes });
+    const warned = (): boolean =>
+      a.peer.warnings.some((warning) => /maximum bytes exceeded\. Raise max_bytes/.test(warning));
+    await eventually(async () => (await renewed(a)).kind === "failed" && warned());
+    await manager.streams.update(STREAM, { ...config, max_bytes: -1 });
+  });
+  await eventually(async () => (await renewed(a)).kind === "kept");
+});
+
+test.concurrent("an account that wants a limit for every stream: the option is named, and with it the stream is made", async () => {
+  const url = await limited("max_file: 10MB, max_memory: 1MB, max_bytes_required: true");
+  const options = { servers: url, ttlMs: LONG_TTL_MS };
+  const peer = ownPeer(options, "a");
+  await eventually(() => peer.warnings.length > 0);
+  expect(peer.warnings[0]).toMatch(/max bytes set\. .*maxBytes/);
+  await member({ ...options, maxBytes: 5_000_000 }, "b");
+  await peer.connected(0);
+});
+
+test.concurrent("whoever deletes all that is in the log closes strict names for a ttl, and not for good", async () => {
+  const server = own(await NatsServer.start({ jetstream: true }));
+  const options = { servers: server.url, ttlMs: 1_000 };
+  const a = await member(options, "a");
+  const token = await a.take("x");
+  await withManager(server.url, (manager) => manager.streams.purge(STREAM));
+  const late = ownPeer(options, "b");
+  await late.connected(0);
+  expect(late.warnings.join()).toMatch(/beginning of the lease log is missing/);
+  await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
+  const b = new Member(late, 0);
+  expect(await b.open()).toMatchObject({ kind: "kept" });
+  expect(await b.take("x")).toBeGreaterThan(token);
+});
+
+const FORBIDDEN = [
+  ["publish", "rollcall-lease.default.>"],
+  ["publish", `$JS.API.STREAM.INFO.${STREAM}`],
+  ["publish", `$JS.API.STREAM.CREATE.${STREAM}`],
+  ["publish", `$JS.API.CONSUMER.CREATE.${STREAM}`],
+  ["publish", `$JS.API.STREAM.PURGE.${STREAM}`],
+  ["subscribe", "_INBOX_rc.>"],
+] as const;
+
+test.concurrent.each(FORBIDDEN)(
+  "what the server forbids is told by its name: to %s to %s",
+  async (what, subject) => {
+    const denied = `${what}: { deny: ["${subject}"] }`;
+    const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
+    const server = own(await NatsServer.start({ jetstream: true, config }));
+    const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 3_000 }, "a");
+    const named = subject.replace(".>", "");
+    const isTold = (): boolean =>
+      peer.warnings.some((warning) => warning.includes(named) && warning.includes("docs/jetstream.md"));
+    await eventually(async () => {
+      // Some things a node does only when the log has grown.
+      for (let each = 0; each < 50 && peer.isConnected(0); each += 1) void peer.ask(0, { kind: "status" });
+      return isTold();
+    });
+  },
+);
+
+// Alone: moving so many bytes would hold up the event loop of the other tests.
+test("who may not answer for flow control is told so, and reads the log without it", async () => {
+  const config = `authorization { users: [ { user: u, password: p, permissions: { publish: { deny: ["$JS.FC.>"] } } } ] }`;
+  const server = own(await NatsServer.start({ jetstream: true, config }));
+  const a = await member({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: LONG_TTL_MS }, "a");
+  const item = { name: "y", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(500_000) };
+  for (let each = 0; each < 60; each += 1) void a.ask("acquire", { items: [item] });
+  await eventually(() => a.peer.warnings.some((warning) => warning.includes('publish to "$JS.FC.')));
+  await a.peer.connected(0);
+  a.connection += 1;
+  expect(await renewed(a)).toMatchObject({ kind: "kept" });
+  expect(await a.take("x")).toBeGreaterThan(0);
+});

@@ -1,0 +1,228 @@
+import { Client, type Pool, type PoolConfig } from "pg";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
+import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts";
+import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/stage.ts";
+import { eventually } from "../../../support/eventually.ts";
+import type { PostgresServer } from "../../../support/postgres-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+const [A, B] = [idOf("a"), idOf("b")];
+const TIMED_OUT = /did not answer within|Query read timeout/;
+
+/** Part of objects-store-postgres.test.ts, whose server it shares. */
+export function describePostgresFaults(
+  server: () => PostgresServer,
+  newPool: (options?: PoolConfig) => Pool,
+  newTable: () => string,
+): void {
+  async function newClient(): Promise<Client> {
+    const client = new Client({ connectionString: server().url });
+    await client.connect();
+    onTestFinished(() => client.end());
+    return client;
+  }
+
+  async function proxied(options: PoolConfig = {}) {
+    const proxy = await TcpProxy.start(server().port);
+    onTestFinished(() => proxy[Symbol.asyncDispose]());
+    const connectionString = server().url.replace(`:${server().port}/`, `:${proxy.port}/`);
+    return { proxy, pool: newPool({ connectionString, idleTimeoutMillis: 0, ...options }) };
+  }
+
+  /** A table in which A and B have a state. */
+  async function filled(pool: PostgresPool = newPool()) {
+    const table = newTable();
+    const store = postgresObjects(pool, { table });
+    const fill = async (id: typeof A): Promise<bigint> => {
+      const { turn } = await take(store, id);
+      await store.save(id, turn, 1, recordOf("first", 5));
+      return turn;
+    };
+    return { table, store, a: await fill(A), b: await fill(B) };
+  }
+
+  test.each(["pool", "wrapper"])("one timeout removes the silent connections of a %s", async (kind) => {
+    const { pool, proxy } = await proxied();
+    const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
+    if (kind === "pool") await Promise.all([1, 2, 3, 4].map(() => pool.query("SELECT 1")));
+    await eventually(() => pool.idleCount === pool.totalCount);
+    const before = pool.totalCount;
+    proxy.stallOpen();
+    await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
+    // The connections behind a wrapper are out of reach, except for the one that was used.
+    await eventually(() => pool.totalCount === (kind === "pool" ? 0 : before - 1));
+    if (kind === "pool") expect(await store.save(A, a, 1, recordOf("x"))).toBe("saved");
+  });
+
+  test("a login that hangs fails the first check, and frees its slot in the pool", async () => {
+    const { pool, proxy } = await proxied({ max: 1 });
+    const store = postgresObjects(pool, { table: newTable() });
+    proxy.stall();
+    await expect(withDeadline(200, (request) => store.claim(A, undefined, request))).rejects.toThrow(
+      TIMED_OUT,
+    );
+    await eventually(() => pool.totalCount === 0);
+    proxy.acceptNew();
+    await take(store, A);
+  });
+
+  test("a load goes on past its deadline while the state arrives", async () => {
+    const { pool, proxy } = await proxied({ max: 1 });
+    const { a, store } = await filled(pool);
+    await store.save(A, a, 2, { version: 1, state: new Uint8Array(2 ** 20) });
+    proxy.slowDown(70);
+    const claimed = await withDeadline(1_000, (request) => store.claim(A, undefined, request));
+    expect(claimed).toHaveProperty("record.state.length", 2 ** 20);
+  });
+
+  test.each(["pool", "client"])("with a %s, a locked row holds up only its own object", async (kind) => {
+    const { a, b, store, table } = await filled(kind === "pool" ? newPool({ max: 1 }) : await newClient());
+    const other = await newClient();
+    await other.query(`BEGIN; SELECT FROM ${table} WHERE key = '"a"' FOR UPDATE`);
+    const locked = store.save(A, a, 2, recordOf("second"));
+    expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
+    const request = { timeoutMs: 600, signal: new AbortController().signal };
+    await expect(store.claim(A, undefined, request)).rejects.toThrow("locked by another transaction");
+    expect(await read(store, B)).toBe("second");
+    await other.query("COMMIT");
+    expect(await locked).toBe("saved");
+  });
+
+  test("a statement that timed out leaves no backend waiting for a lock", async () => {
+    const { a, store, table } = await filled();
+    const other = await newClient();
+    await other.query(`BEGIN; LOCK TABLE ${table}`);
+    const waiting = async () => (await other.query("SELECT FROM pg_locks WHERE NOT granted")).rowCount;
+    await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
+    await eventually(async () => (await waiting()) === 0);
+  });
+
+  test("hanging statements do not hold up other saves", async () => {
+    const pool = newPool();
+    let hanging: number | undefined;
+    const { a, b, store } = await filled({
+      query: (given) => {
+        if (hanging === undefined || hanging === 2 || !given.text.startsWith("UPDATE"))
+          return pool.query(given);
+        hanging += 1;
+        return new Promise(() => undefined);
+      },
+    });
+    hanging = 0;
+    for (const count of [1, 2]) {
+      void saveWithin(3_600_000, store, A, a);
+      await eventually(() => hanging === count);
+    }
+    expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
+  });
+
+  test("an object whose save fails is retried apart from the others", async () => {
+    const { a, b, store, table } = await filled();
+    await server().ask(`ALTER TABLE ${table} ADD CHECK (key <> '"a"' OR seq = 1)`);
+    const saveBoth = async () => {
+      const saves = [store.save(A, a, 2, recordOf("x")), store.save(B, b, 2, recordOf("x"))];
+      return (await Promise.allSettled(saves)).map(({ status }) => status);
+    };
+    expect(await saveBoth()).toEqual(["rejected", "rejected"]);
+    expect(await saveBoth()).toEqual(["rejected", "fulfilled"]);
+  });
+
+  test.each([
+    ["type parsers", { types: { getTypeParser: () => () => ({}) } }],
+    ["binary mode", { binary: true }],
+    ["bytea_output", { options: "-c bytea_output=escape" }],
+  ])("the program's %s cannot change results", async (_, options) => {
+    const { a, store } = await filled(newPool(options as PoolConfig));
+    const record = { version: 2, alarmMs: 7, state: Buffer.from([0, 255, 128, 92]) };
+    expect(await store.save(A, a, 2, record)).toBe("saved");
+    expect((await take(store, A)).record).toEqual(record);
+    expect(await store.save(A, a, 3, record)).toBe("superseded");
+    expect(await store.due("list", 7, 6, 10)).toEqual([{ key: "b", atMs: 5 }]);
+    expect(await store.dueShards?.("list", 6)).toEqual([7]);
+  });
+
+  test.each([
+    ["no rows", () => []],
+    ["rows as arrays", (rows: object[]) => rows.map(Object.values)],
+    ["rows without columns", (rows: object[]) => rows.map(() => ({}))],
+  ])("a result with %s is an error, not an empty or superseded object", async (_, change) => {
+    const pool = newPool();
+    let isChanged = false;
+    const { a, store } = await filled({
+      async query(given) {
+        const { rows } = await pool.query(given);
+        return { rows: isChanged ? (change(rows) as typeof rows) : rows };
+      },
+    });
+    isChanged = true;
+    await expect(store.save(A, a, 2, recordOf("x"))).rejects.toThrow("Unexpected result from PostgreSQL");
+    await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
+  });
+
+  test("a state that arrives cut short is an error", async () => {
+    const pool = newPool();
+    const { store } = await filled({
+      async query(given) {
+        const { rows = [] } = await pool.query(given);
+        return { rows: rows.map((row) => (row.state ? { ...row, state: "" } : row)) };
+      },
+    });
+    await expect(store.claim(A, undefined)).rejects.toThrow("the state has the wrong length");
+  });
+
+  test("a listing goes on after a whole page of rows without a state", async () => {
+    const { store, table } = await filled();
+    await server().ask(`INSERT INTO ${table} (type, key, shard, token, turn)
+      SELECT 'list', '"' || n || '"', 0, 0, 1 FROM generate_series(1, 20000) AS n`);
+    const first = await store.list?.("list", { prefix: "", limit: 10 });
+    const second = await store.list?.("list", { prefix: "", limit: 10, after: first?.next });
+    expect([first?.keys, second?.keys, second?.next]).toEqual([[], ["a", "b"], undefined]);
+  });
+
+  test("a row that has lost its state is an error", async () => {
+    const { store, table } = await filled();
+    await server().ask(`UPDATE ${table} SET state = NULL`);
+    await expect(store.claim(A, undefined)).rejects.toThrow('the column "state" is NULL');
+  });
+
+  test("no turn comes twice after the database has lost its latest claims", async () => {
+    const { a, store, table } = await filled();
+    const turns = [a];
+    for (let round = 0; round < 3; round += 1) {
+      turns.push((await take(store, A)).turn);
+      await server().ask(`UPDATE ${table} SET turn = ${a}; ALTER SEQUENCE ${table}_turn RESTART`);
+    }
+    expect(new Set(turns).size).toBe(4);
+  });
+
+  test("turns grow, also if the server's clock is behind them", async () => {
+    const { a, store, table } = await filled();
+    await server().ask(`UPDATE ${table} SET turn = ${2n * a}`);
+    expect((await take(store, A)).turn).toBeGreaterThan(2n * a);
+  });
+
+  test("a table restored without sequence and comment works, and gets both back for earlier releases", async () => {
+    const { a, table } = await filled();
+    const nextTurn = async () =>
+      BigInt(String((await server().ask(`SELECT nextval('${table}_turn')`))[0]?.["nextval"]));
+    const before = await nextTurn();
+    await server().ask(`DROP SEQUENCE ${table}_turn; COMMENT ON TABLE ${table} IS NULL`);
+    expect(await read(postgresObjects(newPool(), { table }), A)).toBe("first");
+    const after = await nextTurn();
+    expect(before < after && after < a).toBe(true);
+    expect(await server().ask(`SELECT obj_description('${table}'::regclass, 'pg_class') AS comment`)).toEqual(
+      [{ comment: "Objects of Rollcall, version 1" }],
+    );
+  });
+
+  test("a dropped table is created again, with a warning", async () => {
+    const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+    onTestFinished(() => warn.mockRestore());
+    const { a, store, table } = await filled();
+    await server().ask(`DROP TABLE ${table}`);
+    expect(await store.save(A, a, 2, recordOf("x"))).toBe("superseded");
+    expect((await take(store, A)).turn).toBeGreaterThan(a);
+    expect(String(warn.mock.calls)).toContain(`${table} has disappeared`);
+  });
+}

@@ -1,0 +1,64 @@
+import { afterAll, beforeAll, expect, vi } from "vitest";
+import { redisLeases } from "../../../../src/redis.ts";
+import { describeLeases, type LeaseHarness } from "../../../contract/lease.contract.ts";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { RedisServer } from "../../../support/redis-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+/** Short, because time passes as it does; long enough for a busy machine to be in time with what has to happen within half of it. */
+const TTL_MS = 2_000;
+
+/** Tests that wait for time to pass run at once, each on a server of its own. */
+const AT_ONCE = 5;
+vi.setConfig({ maxConcurrency: AT_ONCE });
+
+let servers: readonly RedisServer[];
+/** Servers that no test uses now, the longest idle first. */
+let idle: RedisServer[];
+beforeAll(async () => {
+  servers = await Promise.all(Array.from({ length: AT_ONCE }, () => RedisServer.start()));
+  idle = [...servers];
+});
+afterAll(async () => {
+  await Promise.all(servers.map((server) => server[Symbol.asyncDispose]()));
+});
+
+async function redisHarness(): Promise<LeaseHarness> {
+  const server = idle.shift() ?? expect.unreachable("more tests run than there are servers");
+  await server.ask("FLUSHALL");
+  // As new: a server that was wiped as it ran says so.
+  await server.ask("CONFIG", "RESETSTAT");
+  // The first use of a server is only told from a loss of its data when it has been running for longer than sessions last.
+  await eventually(async () => (await server.uptimeSeconds()) * 1_000 > TTL_MS + 1_000);
+  const proxy = await TcpProxy.start(server.port);
+  // The suite looks at one server. The others are never there.
+  const ports = [proxy.port, await freePort(), await freePort()];
+  const urls = ports.map((port) => `redis://127.0.0.1:${port}`);
+  return {
+    store: redisLeases(urls, { ttlMs: TTL_MS }),
+    otherwise: redisLeases(urls, { ttlMs: TTL_MS, clockRateBound: 0.02 }),
+    pass: pause,
+    cut: () => proxy.cut(),
+    heal: () => proxy.heal(),
+    losing: {
+      restart: async (_index, data) => {
+        if (data === "lost") await server.ask("FLUSHALL");
+        await server.ask("SAVE");
+        await server.kill();
+        await server.run();
+      },
+      wipe: async () => {
+        proxy.cut();
+        await server.ask("FLUSHALL");
+        proxy.heal();
+      },
+    },
+    async [Symbol.asyncDispose]() {
+      await proxy[Symbol.asyncDispose]();
+      idle.push(server);
+    },
+  };
+}
+
+describeLeases("redisLeases", redisHarness);

@@ -1,0 +1,40 @@
+import { expect, test } from "vitest";
+import { ITEMS_PER_REQUEST } from "../../../../src/lease/limits.ts";
+import { redisLeases } from "../../../../src/redis.ts";
+import { VALUE } from "../../../contract/lease/member.ts";
+import type { RedisServer } from "../../../support/redis-server.ts";
+import { RedisStage } from "./leases-stage.ts";
+
+const MANY = 10_000;
+const RENEWALS = 10;
+
+test("a renewal costs the server the same commands for 10,000 names as for one", async () => {
+  await using stage = new RedisStage();
+  const server = await stage.server();
+  const member = await stage.member(redisLeases(server.url, { ttlMs: 600_000 }));
+  const costOfRenewals = async (): Promise<ReadonlyMap<string, number>> => {
+    await server.ask("CONFIG", "RESETSTAT");
+    for (let count = 0; count < RENEWALS; count += 1) {
+      expect(await member.renew()).toMatchObject({ kind: "kept" });
+    }
+    return commandsOf(server);
+  };
+  await member.take("x");
+  const few = await costOfRenewals();
+  expect(few.get("evalsha")).toBe(RENEWALS);
+  for (let first = 0; first < MANY; first += ITEMS_PER_REQUEST) {
+    const items = Array.from({ length: Math.min(ITEMS_PER_REQUEST, MANY - first) }, (_, index) => ({
+      ...{ name: `name ${first + index}`, claim: 1, proposal: 1, value: VALUE, ticket: undefined },
+    }));
+    expect(await member.ask("acquire", { items })).toMatchObject({ kind: "acquired" });
+  }
+  expect(Number(await server.ask("DBSIZE"))).toBeGreaterThan(MANY);
+  expect(await costOfRenewals()).toEqual(few);
+});
+
+/** How often each command was carried out since `CONFIG RESETSTAT`, those that scripts call included. */
+async function commandsOf(server: RedisServer): Promise<ReadonlyMap<string, number>> {
+  const stats = String(await server.ask("INFO", "commandstats"));
+  const counted = [...stats.matchAll(/^cmdstat_([^:]+):calls=(\d+)/gm)];
+  return new Map(counted.map(([, name = "", calls]) => [name, Number(calls)]));
+}

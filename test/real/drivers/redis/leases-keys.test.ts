@@ -1,0 +1,70 @@
+import { expect, test } from "vitest";
+import { makeSessionId } from "../../../../src/lease/requests.ts";
+import { redisLeases } from "../../../../src/redis.ts";
+import { Member } from "../../../contract/lease/member.ts";
+import { guardOf, RedisStage } from "./leases-stage.ts";
+
+const TTL_MS = 600_000;
+const PREFIX = "rollcall:{keys}:";
+
+async function setUp(stage: RedisStage) {
+  const server = await stage.server();
+  const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS, namespace: "keys" }));
+  const keys = async () =>
+    String(await server.ask("KEYS", "*"))
+      .replaceAll(PREFIX, "")
+      .split(",")
+      .sort();
+  return { server, member, keys };
+}
+
+test("released votes, left queues and closed sessions leave no key", async () => {
+  await using stage = new RedisStage();
+  const { member, keys } = await setUp(stage);
+  const waiter = new Member(member.peer, 0, makeSessionId("b", 1));
+  await waiter.open();
+  await member.take("x");
+  await waiter.acquire("x", { ticket: 0 });
+  expect(await member.release("x")).toBe(waiter.id);
+  await waiter.release("x");
+  expect(await keys()).toEqual([`session:${member.id}`, `session:${waiter.id}`, "sessions", "state"]);
+  await member.take("x");
+  await waiter.acquire("x", { ticket: 0 });
+  for (const each of [waiter, member]) await each.ask("close", {});
+  expect(await keys()).toEqual(["state"]);
+});
+
+test("acquire and attach extend the session, and confirm and release do not", async () => {
+  await using stage = new RedisStage();
+  const { server, member } = await setUp(stage);
+  const key = `${PREFIX}session:${member.id}`;
+  const extended: boolean[] = [];
+  for (const request of [
+    () => member.take("x"),
+    () => member.confirm("y", 1, "attach"),
+    () => member.confirm("x", 1),
+    () => member.release("x"),
+  ]) {
+    await server.ask("PEXPIRE", key, `${TTL_MS / 2}`);
+    await request();
+    extended.push(Number(await server.ask("PTTL", key)) > TTL_MS / 2);
+  }
+  expect(extended).toEqual([true, true, false, false]);
+});
+
+test("a server with the data of another run is not taken for unused", async () => {
+  await using stage = new RedisStage();
+  const { server, member } = await setUp(stage);
+  await server.ask("HSET", `${PREFIX}state`, "run", "earlier", "replication", "earlier");
+  const { guard } = await guardOf(member.peer);
+  const reply = await member.peer.ask(0, { kind: "recover", guard, floor: 1, first: true });
+  expect(reply).toMatchObject({ kind: "guarded", needsFloor: true, empty: false });
+});
+
+test("a database that does not exist and a user without scripts are refused", async () => {
+  await using stage = new RedisStage();
+  const server = await stage.server();
+  expect(await stage.warningOf(`${server.url}/99`)).toMatch(/database/i);
+  await server.ask("ACL", "SETUSER", "default", "-script");
+  expect(await stage.warningOf(server.url)).toContain("does not allow a command");
+});

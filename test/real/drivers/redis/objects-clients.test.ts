@@ -1,0 +1,194 @@
+import { Cluster, Redis, type RedisOptions } from "ioredis";
+import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
+import type { ObjectStore } from "../../../../src/features/objects/store.ts";
+import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
+import { type RedisClient, redisObjects } from "../../../../src/redis.ts";
+import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/stage.ts";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { freePort } from "../../../support/free-port.ts";
+import { RedisServer } from "../../../support/redis-server.ts";
+import { TcpProxy } from "../../../support/tcp-proxy.ts";
+
+const ID = idOf("home");
+const CLUSTER_KEY = 'rollcall:objects:{default/list}:state:"home"';
+
+let server: RedisServer;
+/** A Redis Cluster. The first has only the slot of the objects, so a command without a key misses it. */
+let source: RedisServer;
+let target: RedisServer;
+beforeAll(async () => {
+  const busPorts = [await freePort(), await freePort()];
+  const member = (port: number | undefined) =>
+    RedisServer.start({
+      config: `appendonly yes\ncluster-enabled yes\ncluster-announce-ip 127.0.0.1\ncluster-port ${port}`,
+    });
+  [server, source, target] = await Promise.all([
+    RedisServer.start({ config: "appendonly yes" }),
+    member(busPorts[0]),
+    member(busPorts[1]),
+  ]);
+  const slot = Number(await source.ask("CLUSTER", "KEYSLOT", CLUSTER_KEY));
+  await source.ask("CLUSTER", "ADDSLOTS", `${slot}`);
+  await target.ask("CLUSTER", "ADDSLOTSRANGE", "0", `${slot - 1}`, `${slot + 1}`, "16383");
+  await source.ask("CLUSTER", "MEET", "127.0.0.1", `${target.port}`, `${busPorts[1]}`);
+});
+afterAll(() => Promise.all([server, source, target].map((one) => one[Symbol.asyncDispose]())));
+
+let tests = 0;
+function open(to: string | RedisClient): ObjectStore {
+  tests += 1;
+  return redisObjects(to, { namespace: `test-${tests}` });
+}
+
+const keyOfId = (): string => `rollcall:objects:{test-${tests}/list}:state:"home"`;
+
+function newClient(port: number, options: object = {}): Redis {
+  const client = new Redis({ host: "127.0.0.1", port, ...options }).on("error", () => undefined);
+  onTestFinished(() => client.disconnect());
+  return client;
+}
+
+async function newCluster(): Promise<Cluster> {
+  for (const one of [source, target])
+    await eventually(async () => String(await one.ask("CLUSTER", "INFO")).includes("cluster_state:ok"));
+  const cluster = new Cluster([{ host: "127.0.0.1", port: source.port }], { retryDelayOnTryAgain: 1 });
+  onTestFinished(() => cluster.disconnect());
+  return cluster;
+}
+
+async function newProxy(): Promise<TcpProxy> {
+  const proxy = await TcpProxy.start(server.port);
+  onTestFinished(() => proxy[Symbol.asyncDispose]());
+  return proxy;
+}
+
+async function setPolicy(on: RedisServer, policy: string): Promise<void> {
+  await on.ask("CONFIG", "SET", "maxmemory-policy", policy);
+  onTestFinished(async () => void (await on.ask("CONFIG", "SET", "maxmemory-policy", "noeviction")));
+}
+
+test.each<RedisOptions>([
+  { stringNumbers: true },
+  { stringNumbers: true, protocol: 2 },
+  { replyMapping: "resp3" },
+  { replyMapping: "resp3", stringNumbers: true },
+])("the client options %o cannot change results", async (options) => {
+  const store = open(newClient(server.port, options));
+  const { turn } = await take(store, ID, 5n);
+  const record = { version: 2, alarmMs: 7.5, state: new Uint8Array([0, 255, 128]) };
+  expect(await store.save(ID, turn, 1, record)).toBe("saved");
+  expect(await store.claim(ID, 4n)).toBe("superseded");
+  expect((await take(store, ID)).record).toEqual(record);
+  expect(await store.save(ID, turn, 2, record)).toBe("superseded");
+  expect(await store.due("list", 7, 8, 10)).toEqual([{ key: "home", atMs: 7.5 }]);
+  expect(await store.dueShards?.("list", 8)).toEqual([7]);
+});
+
+test.each([[null], [undefined], [0], ["OK"], [{}], [["1"]]])("the reply %o is an error", async (reply) => {
+  vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+  onTestFinished(() => void vi.restoreAllMocks());
+  const store = open({ pipeline: () => ({ callBuffer: () => ({ exec: async () => [[null, reply]] }) }) });
+  await expect(store.claim(ID, 1n)).rejects.toThrow("Unexpected reply from Redis");
+  await expect(store.save(ID, 1n, 1, undefined)).rejects.toThrow("Unexpected reply from Redis");
+  await expect(store.due("list", 7, 1, 1)).rejects.toThrow("Unexpected reply from Redis");
+});
+
+test.each([
+  ["HDEL", "about"],
+  ["HDEL", "state"],
+  ["HSET", "about", "nonsense"],
+])("an object that was damaged by %s %s is an error", async (command, ...args) => {
+  const store = open(server.url);
+  await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
+  await server.ask(command, keyOfId(), ...args);
+  await expect(store.claim(ID, undefined)).rejects.toThrow(`${keyOfId()} does not hold a valid object`);
+});
+
+test.each(["URL", "client"])("with a %s, saves go on after the connection has gone silent", async (kind) => {
+  const proxy = await newProxy();
+  const store = open(kind === "URL" ? `redis://127.0.0.1:${proxy.port}` : newClient(proxy.port));
+  const { turn } = await take(store, ID);
+  proxy.stallOpen();
+  await expect(saveWithin(100, store, ID, turn)).rejects.toThrow("did not answer within 100 ms");
+  await eventually(async () => (await saveWithin(100, store, ID, turn).catch(() => undefined)) === "saved");
+});
+
+test("a client on which the program waits is not reconnected", async () => {
+  const proxy = await newProxy();
+  const client = newClient(proxy.port);
+  const store = open(client);
+  const { turn } = await take(store, ID);
+  const popped = client.blpop("nothing", 1);
+  await saveWithin(50, store, ID, turn).catch(() => undefined);
+  expect(await popped).toBeNull();
+  expect(proxy.connections).toBe(1);
+});
+
+test("a load goes on past its deadline while the state arrives", async () => {
+  const proxy = await newProxy();
+  const store = open(`redis://127.0.0.1:${proxy.port}`);
+  await store.save(ID, (await take(store, ID)).turn, 1, { version: 1, state: new Uint8Array(2 ** 20) });
+  proxy.slowDown(90);
+  const claimed = await withDeadline(1_000, (request) => store.claim(ID, undefined, request));
+  expect(claimed).toHaveProperty("record.state.length", 2 ** 20);
+});
+
+test("a large save keeps its connection, though a small request behind it times out", async () => {
+  const proxy = await newProxy();
+  const store = open(`redis://127.0.0.1:${proxy.port}`);
+  const { turn } = await take(store, ID);
+  proxy.stallOpen();
+  const saving = store.save(ID, turn, 1, { version: 1, state: new Uint8Array(2 ** 20) });
+  await expect(saveWithin(50, store, idOf("other"), turn)).rejects.toThrow("did not answer");
+  await pause(700);
+  proxy.heal();
+  expect(await saving).toBe("saved");
+  expect(proxy.connections).toBe(1);
+});
+
+test("a policy that is set later is noticed, on a new connection at once", async () => {
+  const client = newClient(server.port);
+  const [own, given] = [open(server.url), open(client)];
+  await Promise.all([take(own, ID), take(given, ID)]);
+  await setPolicy(server, "allkeys-lru");
+  client.disconnect(true);
+  await new Promise((resolve) => client.once("ready", resolve));
+  await expect(take(given, ID)).rejects.toThrow("allkeys-lru");
+  await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
+});
+
+test("a volatile policy is used, with a warning", async () => {
+  const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+  onTestFinished(() => warn.mockRestore());
+  await setPolicy(server, "volatile-lru");
+  await take(open(server.url), ID);
+  expect(String(warn.mock.calls)).toContain("Its maxmemory-policy is volatile-lru");
+});
+
+test("in a cluster, the server that keeps the states is checked", async () => {
+  const cluster = await newCluster();
+  await setPolicy(source, "allkeys-lru");
+  await expect(take(redisObjects(cluster), ID)).rejects.toThrow("allkeys-lru");
+});
+
+test("while a slot migrates, only saves that change an alarm wait", async () => {
+  const store = redisObjects(await newCluster());
+  const { turn } = await take(store, ID);
+  await store.save(ID, turn, 1, recordOf("first", 5));
+  const slot = String(await source.ask("CLUSTER", "KEYSLOT", CLUSTER_KEY));
+  await target.ask("CLUSTER", "SETSLOT", slot, "IMPORTING", String(await source.ask("CLUSTER", "MYID")));
+  await source.ask("CLUSTER", "SETSLOT", slot, "MIGRATING", String(await target.ask("CLUSTER", "MYID")));
+  for (const place of ["source", "target"]) {
+    if (place === "target")
+      await source.ask("MIGRATE", "127.0.0.1", `${target.port}`, CLUSTER_KEY, "0", "5000");
+    const claimed = await take(store, ID);
+    expect(await store.save(ID, claimed.turn, 1, recordOf(place, 5))).toBe("saved");
+    for (const alarmMs of [6, undefined])
+      await expect(store.save(ID, claimed.turn, 2, recordOf("x", alarmMs))).rejects.toThrow("is migrating");
+    expect(await read(store, ID)).toBe(place);
+    const fresh = idOf(`new at ${place}`);
+    expect(await store.save(fresh, (await take(store, fresh)).turn, 1, recordOf("new"))).toBe("saved");
+    expect(await store.dueShards?.("list", 10)).toContain(7);
+    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
+  }
+});

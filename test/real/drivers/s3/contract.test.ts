@@ -1,0 +1,96 @@
+import { setTimeout as delay } from "node:timers/promises";
+import { PutObjectCommand, S3Client } from "@aws-sdk/client-s3";
+import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
+import { findProgram } from "../../../../scripts/optional-programs.ts";
+import { SeededRandom } from "../../../../src/kernel/random.ts";
+import { type ObjectStore, type S3ObjectsOptions, s3Objects } from "../../../../src/s3.ts";
+import { idOf, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
+import { describeWith } from "../../../support/optional.ts";
+import { S3Server } from "../../../support/s3-server.ts";
+import { WeedServer } from "../../../support/weed-server.ts";
+
+// Tests on SeaweedFS mostly wait for it.
+vi.setConfig({ maxConcurrency: 16 });
+
+/** For the test of several pages. The server's own is 1,000. */
+const PAGE_SIZE = 60;
+
+/** A store without the default deadline, which SeaweedFS exceeds while it warms up and when writers meet. */
+function patientStore(options: S3ObjectsOptions): ObjectStore {
+  const store = s3Objects(options);
+  const request = () => ({ timeoutMs: 600_000, signal: new AbortController().signal });
+  return {
+    claim: (id, token) => store.claim(id, token, request()),
+    save: (id, turn, seq, record) => store.save(id, turn, seq, record, request()),
+    due: (type, shard, beforeMs, limit) => store.due(type, shard, beforeMs, limit, request()),
+    dueShards: (type, beforeMs) => store.dueShards?.(type, beforeMs, request()) ?? expect.unreachable(),
+    list: (type, query) => store.list?.(type, query, request()) ?? expect.unreachable(),
+    read: (id) => store.read?.(id, request()) ?? expect.unreachable(),
+  };
+}
+
+let server: WeedServer;
+beforeAll(async () => {
+  const command = findProgram("weed");
+  if (command !== undefined) server = await WeedServer.start(command);
+});
+afterAll(() => server?.[Symbol.asyncDispose]());
+
+// First, while the real server warms up.
+describeObjectStore("s3Objects on the stand-in", async () => {
+  const standIn = await S3Server.start();
+  // Else a claim, which is two requests, only ever gets through when nobody saves.
+  const random = new SeededRandom("latency");
+  standIn.before = () => delay(random.u32() % 6);
+  return {
+    open: () => patientStore({ client: standIn.client(), bucket: standIn.bucket }),
+    [Symbol.asyncDispose]: () => standIn[Symbol.asyncDispose](),
+  };
+});
+
+describeWith("weed", "on SeaweedFS", () => {
+  // Writers of one file sleep for seconds in the server when they meet. Concurrent tests do that at the same time.
+  describe.concurrent("side by side", () => {
+    let tests = 0;
+    describeObjectStore("s3Objects", async () => {
+      tests += 1;
+      // Connections of its own: sleeping writers keep theirs.
+      const client = new S3Client(server.clientSettings);
+      const options = { client, bucket: server.bucket, prefix: `test-${tests}/` };
+      return { open: () => patientStore(options), [Symbol.asyncDispose]: async () => client.destroy() };
+    });
+
+    test.each(["/slash/", "two//slashes/", "dot/./", "up/../down/", "back\\slash/", "ü +%2F&/", "no-slash"])(
+      "alarms are found with the prefix %s",
+      async (prefix) => {
+        const store = patientStore({ client: server.client, bucket: server.bucket, prefix });
+        await store.save(idOf("a"), (await take(store, idOf("a"))).turn, 1, recordOf("x", 5));
+        expect(await store.dueShards?.("list", 10)).toEqual([7]);
+        expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "a", atMs: 5 }]);
+      },
+    );
+
+    test("dueShards finds the due alarms of several pages", async () => {
+      const { bucket: Bucket } = server;
+      const client = new S3Client(server.clientSettings);
+      using _ = { [Symbol.dispose]: () => client.destroy() };
+      let pages = 0;
+      client.middlewareStack.add((next, { commandName }) => (call) => {
+        if (commandName !== "ListObjectsV2Command") return next(call);
+        pages += 1;
+        return next({ ...call, input: { ...call.input, MaxKeys: PAGE_SIZE } });
+      });
+      const due = [1, 11, 51, 511, 991];
+      const add = (shard: number, atMs: number) => {
+        const Key = `pages/list/alarms/${shard}/${`${atMs}`.padStart(16, "0")}/key/1.1`;
+        return client.send(new PutObjectCommand({ Bucket, Key, Body: new Uint8Array() }));
+      };
+      await Promise.all(due.map((shard) => add(shard, 5)));
+      await Promise.all(Array.from({ length: PAGE_SIZE + 4 }, (_, index) => add(index % 2, 100 + index)));
+      const found = await patientStore({ client, bucket: Bucket, prefix: "pages/" }).dueShards?.("list", 10);
+      expect(new Set(found)).toEqual(new Set(due));
+      expect(pages).toBeGreaterThan(1);
+    });
+  });
+});

@@ -1,0 +1,354 @@
+import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
+import type { ObjectStore, StoreRequest } from "../../../../src/features/objects/store.ts";
+import { s3Objects } from "../../../../src/s3.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { eventually } from "../../../support/eventually.ts";
+import { type S3Fault, S3Server } from "../../../support/s3-server.ts";
+
+const ID = idOf("home");
+const FILE = "rollcall/list/objects/home";
+
+const NOTHING = Buffer.alloc(0);
+
+let server: S3Server;
+let store: ObjectStore;
+beforeEach(async () => {
+  server = await S3Server.start();
+  store = open();
+});
+afterEach(() => server[Symbol.asyncDispose]());
+
+function open(): ObjectStore {
+  return s3Objects({ client: server.client(), bucket: server.bucket });
+}
+
+/** Of the next requests of that kind for the object. */
+function failNext(method: string, fault: S3Fault, times = 1): void {
+  let left = times;
+  server.fault = (asked, name) => {
+    if (asked !== method || name !== FILE || left === 0) return undefined;
+    left -= 1;
+    return fault;
+  };
+}
+
+/** An alarm's entry whose object does not exist. */
+function addEntry(shard: number, atMs: number, key = "gone"): void {
+  server.files.set(`rollcall/list/alarms/${shard}/${`${atMs}`.padStart(16, "0")}/${key}/1.1`, NOTHING);
+}
+
+const alarms = () => [...server.files.keys()].filter((name) => name.includes("/alarms/"));
+
+test("a save whose answer was lost has succeeded when the file says so", async () => {
+  const { turn } = await take(store, ID);
+  failNext("PUT", "lost");
+  expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("saved");
+  expect(await read(store, ID)).toBe("saved");
+});
+
+test("a save whose answer was lost, and that a later owner has read, is not said to be refused", async () => {
+  const { turn } = await take(store, ID);
+  failNext("PUT", "lost");
+  let writes = 0;
+  let readByOther: string | undefined;
+  server.before = async (method, name) => {
+    if (method === "PUT" && name === FILE) writes += 1;
+    // The client tries again by itself, and the next owner is there before that.
+    if (writes === 2 && readByOther === undefined) {
+      readByOther = "(reading)";
+      readByOther = await read(open(), ID);
+    }
+  };
+  const saving = store.save(ID, turn, 1, recordOf("saved"));
+  await expect(saving).rejects.toThrow("did not confirm the save");
+  expect(readByOther).toBe("saved");
+  expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("superseded");
+});
+
+test("a claim whose answer was lost takes the object over", async () => {
+  failNext("PUT", "lost");
+  const { turn } = await take(store, ID);
+  expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
+});
+
+test("writes that collide in the server are tried again", async () => {
+  failNext("PUT", "conflict", 2);
+  const { turn } = await take(store, ID);
+  failNext("PUT", "conflict", 2);
+  expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
+});
+
+test("a running object costs one request for each save", async () => {
+  const { turn } = await take(store, ID);
+  server.requests.length = 0;
+  for (let seq = 1; seq <= 3; seq += 1) await store.save(ID, turn, seq, recordOf(`${seq}`));
+  expect(server.requests).toEqual([`PUT ${FILE}`, `PUT ${FILE}`, `PUT ${FILE}`]);
+});
+
+test("a bucket that cannot be used is named, with the reason", async () => {
+  const wrong = s3Objects({ client: server.client(), bucket: "other" });
+  await expect(wrong.claim(ID, undefined)).rejects.toThrow(
+    "The S3 bucket other could not be used: NoSuchBucket: NoSuchBucket was asked for.",
+  );
+});
+
+test("a server that ignores conditions is refused, since two owners could save side by side", async () => {
+  server.ignoresConditions = true;
+  await expect(store.claim(ID, undefined)).rejects.toThrow("ignores If-Match or If-None-Match");
+  server.ignoresConditions = false;
+  await take(store, ID);
+});
+
+test("an alarm whose object is still on its way is kept, and found when that is there", async () => {
+  const { turn } = await take(store, ID);
+  let before: unknown;
+  server.before = async (method, name) => {
+    if (method === "PUT" && name === FILE) before = [alarms().length, await open().due("list", 7, 10, 10)];
+  };
+  await store.save(ID, turn, 1, recordOf("x", 5));
+  expect(before).toEqual([1, []]);
+  expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
+});
+
+test("an alarm that was changed leaves nothing behind, also if its owner ended before it had cleaned up", async () => {
+  const { turn } = await take(store, ID);
+  await store.save(ID, turn, 1, recordOf("x", 5));
+  const [left = ""] = alarms();
+  await store.save(ID, turn, 2, recordOf("x", 9));
+  await eventually(() => !server.files.has(left));
+  server.files.set(left, Buffer.alloc(0));
+  expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 9 }]);
+  expect(alarms()).toHaveLength(1);
+});
+
+test("alarms are found beyond the first page of a list", async () => {
+  for (let index = 0; index < 40; index += 1) addEntry(7, index);
+  const { turn } = await take(store, ID);
+  await store.save(ID, turn, 1, recordOf("x", 2_000));
+  expect(await store.due("list", 7, 3_000, 10)).toEqual([{ key: "home", atMs: 2_000 }]);
+  expect(alarms()).toHaveLength(1);
+});
+
+test("a write that is throttled is sent again", async () => {
+  store = s3Objects({ client: server.client({ maxAttempts: 1 }), bucket: server.bucket });
+  const { turn } = await take(store, ID);
+  failNext("PUT", "throttled");
+  expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
+});
+
+test("a former owner cannot revive a removed file where If-Match ignores missing files", async () => {
+  server.ignoresIfMatchOfMissing = true;
+  const { turn } = await take(store, ID);
+  expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
+  server.files.delete(FILE);
+  expect(await store.save(ID, turn, 2, recordOf("late"))).toBe("superseded");
+  expect([...server.files.keys()]).toEqual(["rollcall/conditions"]);
+});
+
+describe("deadlines", () => {
+  const METHODS = {
+    claim: (_turn: bigint, request: StoreRequest) => store.claim(ID, undefined, request),
+    save: (turn: bigint, request: StoreRequest) => store.save(ID, turn, 2, recordOf("x"), request),
+    due: (_turn: bigint, request: StoreRequest) => store.due("list", 7, 10, 10, request),
+    dueShards: (_turn: bigint, request: StoreRequest) => store.dueShards?.("list", 10, request),
+  };
+
+  test.each([
+    ["claim", "silent"],
+    ["claim", "stalled"],
+    ["save", "silent"],
+    ["due", "silent"],
+    ["dueShards", "stalled"],
+  ] as const)("%s rejects and closes its connection when the server is %s", async (method, fault) => {
+    const { turn } = await take(store, ID);
+    let isAsked = false;
+    server.fault = () => {
+      isAsked = true;
+      return fault;
+    };
+    const deadline = new AbortController();
+    const asking = METHODS[method](turn, { timeoutMs: 60_000, signal: deadline.signal });
+    await eventually(() => isAsked);
+    deadline.abort(new Error("too late"));
+    await expect(asking).rejects.toThrow("too late");
+    await eventually(() => server.openRequests === 0);
+  });
+
+  test("a first check that gets no reply is made again", async () => {
+    server.fault = (method) => (method === "PUT" ? "silent" : undefined);
+    const request = { timeoutMs: 100, signal: new AbortController().signal };
+    await expect(store.claim(ID, undefined, request)).rejects.toThrow("did not answer within 100 ms");
+    server.fault = () => undefined;
+    await take(store, ID);
+  });
+
+  test("the deadline of a claim is extended when much of the state has arrived", async () => {
+    await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x".repeat(100_000)));
+    let isProgressing = (): boolean => false;
+    const extendWhile = (given: () => boolean): void => {
+      isProgressing = given;
+    };
+    await store.claim(ID, undefined, {
+      timeoutMs: 60_000,
+      signal: new AbortController().signal,
+      extendWhile,
+    });
+    expect([isProgressing(), isProgressing()]).toEqual([true, false]);
+  });
+
+  test("many requests under one deadline cause no warning about listeners", async () => {
+    const warnings: string[] = [];
+    const note = ({ name }: Error): void => void warnings.push(name);
+    process.on("warning", note);
+    onTestFinished(() => void process.off("warning", note));
+    for (let index = 0; index < 40; index += 1) addEntry(7, index);
+    await store.due("list", 7, 100, 100);
+    expect(warnings).not.toContain("MaxListenersExceededWarning");
+  });
+});
+
+describe("unexpected replies", () => {
+  test.each(["proxy page", "proxy 404"] as const)("a %s is an error for every method", async (fault) => {
+    const { turn } = await take(store, ID);
+    server.fault = () => fault;
+    const unusable = "The S3 bucket bucket could not be used";
+    await expect(store.claim(ID, undefined)).rejects.toThrow(unusable);
+    await expect(store.save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+    await expect(open().save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+    await expect(store.due("list", 7, 10, 10)).rejects.toThrow(unusable);
+    await expect(store.dueShards?.("list", 10)).rejects.toThrow(unusable);
+  });
+
+  const BYTES = { transformToByteArray: async () => new Uint8Array(1) };
+  test.each([
+    [{ ETag: '"a"' }, "no body"],
+    [{ ETag: '"a"', Body: "text" }, "no body"],
+    [{ Body: BYTES }, "no ETag"],
+    [{ ETag: '"a"', Body: BYTES, ContentLength: 2 }, "1 bytes instead of 2"],
+  ])("a file that arrives as %j is an error", async (reply, message) => {
+    const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
+    await expect(odd.claim(ID, undefined)).rejects.toThrow(message);
+  });
+
+  test.each([
+    [{ IsTruncated: true }, "incomplete"],
+    [{ IsTruncated: true, NextContinuationToken: "same" }, "incomplete"],
+    [{ Contents: [{}] }, "has the name undefined"],
+    [{ Contents: [{ Key: "rollcall%2Flist" }] }, 'has the name "rollcall%2Flist"'],
+  ])("a list that arrives as %j is an error", async (reply, message) => {
+    const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
+    await expect(odd.due("list", 7, 10, 10)).rejects.toThrow(message);
+  });
+
+  test.each<[string, (text: string) => string]>([
+    ["is empty", () => ""],
+    ["has other JSON", () => "{}\n"],
+    ["has lost its version", (text) => text.replace('"version":1,', "")],
+    ["has a number as its turn", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
+    ["is another object's", (text) => text.replace("home", "Home")],
+  ])("a file that %s fails its object only, and stays as it is", async (_what, damage) => {
+    const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
+    await store.save(ID, turn, 1, recordOf("x", 5));
+    await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
+    const damaged = Buffer.from(damage(`${server.files.get(FILE)}`));
+    server.files.set(FILE, damaged);
+    const message = `The file ${FILE} in the S3 bucket bucket is damaged`;
+    await expect(store.claim(ID, undefined)).rejects.toThrow(message);
+    await expect(store.save(ID, turn, 2, undefined)).rejects.toThrow(message);
+    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "other", atMs: 6 }]);
+    await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+      keys: ["other"],
+      unreadable: [expect.stringContaining(message)],
+    });
+    expect(server.files.get(FILE)).toBe(damaged);
+  });
+});
+
+describe("prefixes that servers change", () => {
+  async function setAlarm(prefix: string, key: string): Promise<ObjectStore> {
+    const prefixed = s3Objects({ client: server.client(), bucket: server.bucket, prefix });
+    await prefixed.save(idOf(key), (await take(prefixed, idOf(key))).turn, 1, recordOf("x", 5));
+    return prefixed;
+  }
+
+  test("/shop/ and shop/ stay apart on a server that changes no names", async () => {
+    await setAlarm("shop/", "plain");
+    const slashed = await setAlarm("/shop/", "slashed");
+    expect(await slashed.due("list", 7, 10, 10)).toEqual([{ key: "slashed", atMs: 5 }]);
+    expect([...server.files.keys()].filter((name) => name.includes("~check"))).toEqual([]);
+  });
+
+  test("if a prefix is changed in an unknown way, states open and the search for alarms names it", async () => {
+    server.nameOf = (name) => name.replace(" ", "+");
+    const prefixed = await setAlarm("my shop/", "home");
+    expect(await read(prefixed, ID)).toBe("x");
+    await expect(prefixed.dueShards?.("list", 10)).rejects.toThrow(
+      'changes names with the prefix "my shop/"',
+    );
+  });
+});
+
+describe("dueShards", () => {
+  const FAR_MS = 1_000_000;
+  const DUE = [0, 1, 10, 77, 500, 999, 1_023];
+
+  /** @returns the shards that it names, and how many requests that took */
+  async function search(farOf: (shard: number) => number): Promise<{ found: number[]; requests: number }> {
+    for (let shard = 0; shard < 1_024; shard += 1)
+      for (let index = 0; index < farOf(shard); index += 1) addEntry(shard, FAR_MS + index);
+    for (const shard of DUE) addEntry(shard, 5);
+    const found = [...((await store.dueShards?.("list", FAR_MS)) ?? [])].sort((one, other) => one - other);
+    return { found, requests: server.requests.length };
+  }
+
+  test("up to 1,000 alarms take one request", async () => {
+    server.files.set("rollcall/list/alarms/3/", Buffer.alloc(0));
+    expect(await search((shard) => shard % 2)).toEqual({ found: DUE, requests: 1 });
+  });
+
+  test("5,000 alarms take a few requests", async () => {
+    const { found, requests } = await search(() => 5);
+    expect(found).toEqual(DUE);
+    expect(requests).toBeLessThan(10);
+  });
+
+  test("the far alarms of a crowded shard are skipped", async () => {
+    const { found, requests } = await search((shard) => (shard === 0 || shard === 2 ? 5_000 : 0));
+    expect(found).toEqual(DUE);
+    expect(requests).toBeLessThan(8);
+  });
+
+  test("with 100,000 alarms it stops early, and each shard costs one small page", async () => {
+    const { found, requests } = await search(() => 100);
+    expect(found).toEqual(expect.arrayContaining(DUE));
+    expect(requests).toBe(3);
+    expect(await store.due("list", 600, FAR_MS, 1_000)).toEqual([]);
+    expect(server.requests).toHaveLength(4);
+  });
+
+  test("no due alarm is missed in a list that is not sorted", async () => {
+    server.sortsLists = false;
+    expect((await search(() => 2)).found).toEqual(expect.arrayContaining(DUE));
+    for (let index = 0; index < 100; index += 1) addEntry(7, FAR_MS + index);
+    await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x", 5));
+    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
+  });
+
+  test("times with an exponent sort first, and hide no due alarm", async () => {
+    for (let index = 0; index < 1_001; index += 1) addEntry(7, 1e300, `never-${index}`);
+    await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x", 1_800_000_000_000));
+    expect(await store.dueShards?.("list", 2e12)).toContain(7);
+    expect(await store.due("list", 7, 2e12, 10)).toHaveLength(1);
+  });
+});
+
+const CLIENT = { send: async () => ({}) };
+
+test.each([
+  [{ bucket: "a" }, "s3Objects.client"],
+  [{ client: CLIENT, bucket: "" }, "s3Objects.bucket"],
+  [{ client: CLIENT, bucket: "a", region: "x" }, 'Unknown option "region"'],
+])("wrong options are refused: %j", (options, message) => {
+  expect(() => s3Objects(options as never)).toThrow(message);
+});

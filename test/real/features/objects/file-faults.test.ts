@@ -1,0 +1,234 @@
+import { execFileSync } from "node:child_process";
+import fs, { type FileHandle } from "node:fs/promises";
+import { syncBuiltinESMExports } from "node:module";
+import { tmpdir } from "node:os";
+import { basename, dirname, join } from "node:path";
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import type { ObjectStore } from "../../../../src/features/objects/store.ts";
+import { fileObjects } from "../../../../src/index.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+
+const HOME = idOf("home");
+const OTHER = idOf("other");
+const real = { ...fs };
+
+let folder: string;
+let store: ObjectStore;
+beforeEach(async () => {
+  folder = await fs.mkdtemp(join(tmpdir(), "rollcall-objects-"));
+  store = fileObjects(folder);
+});
+afterEach(async () => {
+  restore();
+  await fs.rm(folder, { recursive: true });
+});
+
+function restore(): void {
+  vi.restoreAllMocks();
+  syncBuiltinESMExports();
+}
+
+/** Replaces a function of `node:fs/promises` for the store too. */
+function replace<K extends "open" | "rename" | "rm" | "writeFile">(name: K, stub: (typeof fs)[K]): void {
+  vi.spyOn(fs, name).mockImplementation(stub as never);
+  syncBuiltinESMExports();
+}
+
+function failWith(code: string): () => Promise<never> {
+  return () => Promise.reject(Object.assign(new Error(`${code} was asked for`), { code }));
+}
+
+/** Changes each file handle that is opened with these flags. */
+function changeHandles(flags: string, change: (handle: FileHandle) => void): void {
+  replace("open", async (path, given, mode) => {
+    const handle = await real.open(path, given, mode);
+    if (given === flags) change(handle);
+    return handle;
+  });
+}
+
+async function filesNamed(start: string): Promise<readonly string[]> {
+  const paths = await fs.readdir(folder, { recursive: true });
+  return paths.filter((path) => basename(path).startsWith(start)).map((path) => join(folder, path));
+}
+
+interface Files {
+  readonly mark: string;
+  readonly state: string;
+  readonly object: string;
+}
+
+/** Saves `HOME` with an alarm at 5, and `OTHER` with one at 6. @returns the files of the first */
+async function saveBoth(): Promise<Files> {
+  await store.save(HOME, (await take(store, HOME)).turn, 1, recordOf("home", 5));
+  const [[mark = ""], [state = ""]] = [await filesNamed("mark"), await filesNamed("state")];
+  await store.save(OTHER, (await take(store, OTHER)).turn, 1, recordOf("other", 6));
+  return { mark, state, object: dirname(mark) };
+}
+
+async function swap(path: string, make: (path: string) => unknown): Promise<void> {
+  await fs.rm(path, { recursive: true });
+  await make(path);
+}
+
+test("too many open files are an error of the store, and no damage of an object", async () => {
+  await saveBoth();
+  replace("open", failWith("EMFILE"));
+  await expect(store.read?.(HOME)).rejects.toMatchObject({ code: "EMFILE" });
+  await expect(store.due("list", 7, 10, 10)).rejects.toMatchObject({ code: "EMFILE" });
+  await expect(store.list?.("list", { prefix: "", limit: 10 })).rejects.toMatchObject({ code: "EMFILE" });
+});
+
+test("a read starts over if a save replaces the file that it was about to open", async () => {
+  await saveBoth();
+  replace("open", async (...given) => {
+    restore();
+    await store.save(HOME, 1n, 2, recordOf("later", 5));
+    return real.open(...given);
+  });
+  expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
+});
+
+test("a listing continues after later listings have closed its folder", async () => {
+  const keys = [..."abcdefghijkl"];
+  await Promise.all(
+    keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),
+  );
+  const first = await store.list?.("list", { prefix: "", limit: 1 });
+  const cursors = [first?.next];
+  for (let limit = 2; limit <= 9; limit += 1)
+    cursors.push((await store.list?.("list", { prefix: "", limit }))?.next);
+  const [rest] = await Promise.all(
+    cursors.map((after) => store.list?.("list", { prefix: "", limit: 20, after })),
+  );
+  expect([...(first?.keys ?? []), ...(rest?.keys ?? [])].sort()).toEqual(keys);
+});
+
+describe("damage", () => {
+  test.each<[string, (files: Files) => Promise<unknown>, string]>([
+    ["a missing state", ({ state }) => fs.rm(state), "state-1-1-0 is missing"],
+    ["an empty state", ({ state }) => fs.truncate(state), "not a file that Rollcall wrote"],
+    ["a truncated first line", ({ state }) => fs.truncate(state, 20), "not a file that Rollcall wrote"],
+    [
+      "garbage as the state",
+      ({ state }) => fs.writeFile(state, "\0\0\n\0"),
+      "not a file that Rollcall wrote",
+    ],
+    [
+      "other JSON as the state",
+      ({ state }) => fs.writeFile(state, "null\n"),
+      "not a file that Rollcall wrote",
+    ],
+    ["a huge state", ({ state }) => fs.truncate(state, 2 ** 30), "not a file that Rollcall wrote"],
+    ["another object's state", ({ state }) => fs.writeFile(state, '{"key":"1","version":1}\n'), "belongs to"],
+    ["a folder as the state", ({ state }) => swap(state, fs.mkdir), "not a file that Rollcall wrote"],
+    ["a pipe as the state", ({ state }) => swap(state, () => execFileSync("mkfifo", [state])), "not a file"],
+    ["a link to itself as the state", ({ state }) => swap(state, () => fs.symlink(state, state)), "ELOOP"],
+    ["a missing mark", ({ mark }) => fs.rm(mark), "and has 0"],
+    ["a changed mark", ({ mark }) => fs.rename(mark, mark.replace("mark,1", "mark,01")), "and has 0"],
+    ["two marks", ({ mark }) => fs.copyFile(mark, mark.replace("mark,1", "mark,2")), "and has 2"],
+    ["a file as the folder", ({ object }) => swap(object, () => fs.writeFile(object, "")), "ENOTDIR"],
+  ])("%s fails that object only, and the error names its folder", async (_what, damage, fault) => {
+    const files = await saveBoth();
+    await damage(files);
+    const message = new RegExp(`^The folder ${files.object} .*${fault}`);
+    await expect(store.claim(HOME, undefined)).rejects.toThrow(message);
+    expect(await read(store, OTHER)).toBe("other");
+    expect(await store.due("list", 7, 10, 1)).toEqual([{ key: "other", atMs: 6 }]);
+    await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+      keys: ["other"],
+      unreadable: [expect.stringContaining(files.object)],
+    });
+    // As the message advises.
+    await fs.rm(files.object, { recursive: true });
+    expect(await store.due("list", 7, 6, 10)).toEqual([]);
+    expect(await read(store, HOME)).toBeUndefined();
+  });
+
+  test("foreign files disturb nothing", async () => {
+    const { object } = await saveBoth();
+    const [alarms = ""] = await filesNamed("alarms");
+    for (const name of [".DS_Store", "mark,x,y", `${basename(object)},x,y`])
+      for (const place of [object, alarms]) await fs.writeFile(join(place, name), "");
+    expect(await store.due("list", 7, 10, 10)).toHaveLength(2);
+    expect(await read(store, HOME)).toBe("home");
+  });
+
+  test("a missing alarm entry is written again when its object starts", async () => {
+    await saveBoth();
+    for (const alarms of await filesNamed("alarms")) await fs.rm(alarms, { recursive: true });
+    await take(store, HOME);
+    expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
+  });
+
+  test("dueShards names a shard that cannot be read, and its objects still start", async () => {
+    await saveBoth();
+    for (const alarms of await filesNamed("alarms")) await swap(alarms, () => fs.writeFile(alarms, ""));
+    expect(await store.dueShards?.("list", 10)).toEqual([7]);
+    expect(await read(store, HOME)).toBe("home");
+  });
+
+  test("a copy made while nothing is saved opens in another place, with its alarms", async () => {
+    await saveBoth();
+    const copy = `${folder}-copy`;
+    await fs.cp(folder, copy, { recursive: true });
+    await swap(folder, () => undefined);
+    folder = copy;
+    expect(await fileObjects(copy).due("list", 7, 10, 10)).toHaveLength(2);
+    expect(await read(fileObjects(copy), HOME)).toBe("home");
+  });
+});
+
+describe("a failed save", () => {
+  const full = failWith("ENOSPC");
+  test.each<[string, () => void]>([
+    ["writing the state", () => changeHandles("wx", (handle) => Object.assign(handle, { writeFile: full }))],
+    ["syncing the state", () => changeHandles("wx", (handle) => Object.assign(handle, { sync: full }))],
+    ["writing the alarm entry", () => replace("writeFile", full)],
+    ["renaming the mark", () => replace("rename", full)],
+  ])("removes its state if %s fails", async (_what, fillDisk) => {
+    const { turn } = await take(store, HOME);
+    await store.save(HOME, turn, 1, recordOf("first"));
+    const before = await filesNamed("state");
+    fillDisk();
+    await expect(store.save(HOME, turn, 2, recordOf("second", 5))).rejects.toThrow("ENOSPC");
+    expect(await filesNamed("state")).toEqual(before);
+    restore();
+    expect(await read(store, HOME)).toBe("first");
+  });
+
+  test("keeps its state if the mark was renamed in spite of an error", async () => {
+    const { turn } = await take(store, HOME);
+    replace("rename", (from, to) => real.rename(from, to).then(failWith("EIO")));
+    await expect(store.save(HOME, turn, 1, recordOf("first"))).rejects.toThrow("EIO");
+    restore();
+    expect(await read(store, HOME)).toBe("first");
+  });
+});
+
+test("a failed first claim leaves no folder", async () => {
+  replace("writeFile", failWith("ENOSPC"));
+  await expect(store.claim(HOME, undefined)).rejects.toThrow("ENOSPC");
+  expect(await filesNamed("new-")).toEqual([]);
+});
+
+test("a request whose deadline has passed changes nothing", async () => {
+  const request = { timeoutMs: 1, signal: AbortSignal.abort(new Error("too late")) };
+  await expect(store.claim(HOME, undefined, request)).rejects.toThrow("too late");
+  expect(await fs.readdir(folder)).toEqual([]);
+});
+
+test("the store works with the errors that Windows gives", async () => {
+  const refuse = failWith("EPERM");
+  changeHandles("r", (handle) => Object.assign(handle, { sync: refuse }));
+  replace("rename", (from, to) =>
+    real.rename(from, to).catch((error) => (error.code === "ENOTEMPTY" ? refuse() : Promise.reject(error))),
+  );
+  // Another program has the file open.
+  replace("rm", failWith("EBUSY"));
+  await Promise.all([take(store, HOME), take(store, HOME), take(store, HOME)]);
+  const { turn } = await take(store, HOME);
+  for (const seq of [1, 2]) expect(await store.save(HOME, turn, seq, recordOf(`${seq}`, 5))).toBe("saved");
+  expect(await read(store, HOME)).toBe("2");
+});

@@ -1,0 +1,29 @@
+import { mkdir, mkdtemp, rm, symlink } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { expect, onTestFinished, test, vi } from "vitest";
+import { defineObject, embeddedBus, fileObjects, startNode } from "../../../../src/index.ts";
+import { freePort } from "../../../support/free-port.ts";
+
+const Counter = defineObject("counter", {
+  state: () => ({ count: 0 }),
+  calls: { add: (self) => (self.state.count += 1) },
+});
+
+test("a host that can search its folder but not write to it takes no shards until it can", async () => {
+  const folder = await mkdtemp(join(tmpdir(), "rollcall-new-host-"));
+  onTestFinished(() => rm(folder, { recursive: true, force: true }));
+  const port = await freePort();
+  const logger = { debug() {}, info() {}, warn: vi.fn(), error: vi.fn() };
+  await using old = await startNode({ cluster: "test", name: "old", bus: embeddedBus({ port }), logger });
+  await using added = await startNode({ cluster: "test", name: "added", bus: embeddedBus({ port }), logger });
+  old.host(Counter, { store: fileObjects(join(folder, "states")) });
+  await added.object(Counter, "a").add();
+  // A dangling link reads as an empty folder, and refuses writes even from root.
+  await symlink(join(folder, "volume"), join(folder, "link"));
+  added.host(Counter, { store: fileObjects(join(folder, "link")), deployment: 1 });
+  await vi.waitFor(() => expect(logger.warn.mock.lastCall?.[1]).toContain("never answered"), 10_000);
+  expect([await added.object(Counter, "b").add(), added.stats().objects.shards]).toEqual([1, 0]);
+  await mkdir(join(folder, "volume"));
+  for (let key = 0; added.stats().objects.active === 0; key += 1) await added.object(Counter, `${key}`).add();
+});

@@ -1,0 +1,73 @@
+import { expect, test } from "vitest";
+import { natsBus, startNode } from "../../../../src/index.ts";
+import { programOf } from "../../../programs/program.ts";
+import { eventually, pause } from "../../../support/eventually.ts";
+import { Ledger } from "../../../support/ledger.ts";
+import { NatsServer } from "../../../support/nats-server.ts";
+import { OsProcess } from "../../../support/os-process.ts";
+import { PostgresServer } from "../../../support/postgres-server.ts";
+
+const PROGRAM = new URL("../../../support/ledger-host.ts", import.meta.url);
+const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 200);
+const CALLERS = 32;
+/** Between two calls of one caller. A run that is asked for its figures has none. */
+const PAUSE_MS = process.env["ROLLING_OBJECTS"] === undefined ? 50 : 0;
+
+test("O6: all nodes are restarted one by one under load, and no call to an object fails", async () => {
+  await using nats = await NatsServer.start();
+  await using postgres = await PostgresServer.start();
+  const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, postgres.url]);
+  const processes = ["one", "two", "three"].map((name) => ({ name, process: run(name) }));
+  await using caller = await startNode({
+    cluster: "ledgers",
+    name: "caller",
+    bus: natsBus({ servers: nats.url }),
+  });
+  try {
+    for (const { process } of processes) await process.says("hosts");
+    const told = new Map<string, string[]>();
+    const failures: unknown[] = [];
+    const pauses: number[] = [];
+    let isOver = false;
+    let made = 0;
+    const load = Array.from({ length: CALLERS }, async () => {
+      while (!isOver) {
+        made += 1;
+        const key = `ledger ${made % OBJECTS}`;
+        const entry = String(made);
+        const beganMs = performance.now();
+        try {
+          const place = await caller.object(Ledger, key).add(entry);
+          const entries = told.get(key) ?? [];
+          told.set(key, entries);
+          entries[place] = entry;
+        } catch (error) {
+          failures.push(error);
+        }
+        pauses.push(performance.now() - beganMs);
+        if (PAUSE_MS > 0) await pause(PAUSE_MS);
+      }
+    });
+    await eventually(() => made >= 2 * OBJECTS);
+    for (const each of processes) {
+      const beganMs = performance.now();
+      each.process.signal("SIGTERM");
+      expect(await each.process.ended()).toBe(0);
+      if (process.env["ROLLING_OBJECTS"] !== undefined)
+        console.log(`${each.name} left after ${Math.round(performance.now() - beganMs)} ms`);
+      each.process = run(each.name);
+      await each.process.says("hosts");
+    }
+    isOver = true;
+    await Promise.all(load);
+    expect(failures).toEqual([]);
+    for (const [key, entries] of told) expect(await caller.object(Ledger, key).entries()).toEqual(entries);
+    if (process.env["ROLLING_OBJECTS"] !== undefined) {
+      pauses.sort((one, other) => one - other);
+      const at = (share: number): number => Math.round(pauses[Math.floor(pauses.length * share)] ?? 0);
+      console.log(`${made} calls: p50 ${at(0.5)} ms, p99 ${at(0.99)} ms, longest ${at(0.99999)} ms`);
+    }
+  } finally {
+    for (const each of processes) await each.process[Symbol.asyncDispose]();
+  }
+});

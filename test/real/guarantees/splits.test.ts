@@ -1,0 +1,246 @@
+import { afterAll, beforeAll, test, vi } from "vitest";
+import { type ClusterNode, defineObject, type Role } from "../../../src/index.ts";
+import { redisObjects } from "../../../src/redis.ts";
+import { eventually, pause } from "../../support/eventually.ts";
+import { RedisServer } from "../../support/redis-server.ts";
+import { SplitCluster } from "../../support/split-cluster.ts";
+
+// The tests mostly wait for failure detection, so they run at once, each on NATS servers of its own.
+vi.setConfig({ maxConcurrency: 10 });
+
+const KEYS = Array.from({ length: 8 }, (_, index) => `key ${index}`);
+const PATIENT = { timeoutMs: 60_000 } as const;
+
+/** Keeps states and leases. Both sides of a split reach the states. */
+let redis: RedisServer;
+beforeAll(async () => {
+  redis = await RedisServer.start({ config: "appendonly yes" });
+});
+afterAll(() => redis[Symbol.asyncDispose]());
+
+function defineLedger(name: string, strict: boolean) {
+  return defineObject(name, {
+    strict,
+    state: () => ({ entries: [] as string[] }),
+    calls: { add: (self, entry: string) => self.state.entries.push(entry) - 1 },
+    reads: { entries: ({ entries }) => entries },
+  });
+}
+type Ledger = ReturnType<typeof defineLedger>;
+
+interface Attempt {
+  readonly node: ClusterNode;
+  readonly key: string;
+  readonly entry: string;
+  /** The index that was acknowledged, or the `outcome` of the error. */
+  readonly result: number | string;
+}
+
+/** Adds entries to each ledger from each node until it is stopped. Every second call has an `id`. */
+class Writers {
+  readonly attempts: Attempt[] = [];
+  readonly #loops: Promise<unknown>;
+  #isStopped = false;
+
+  constructor(type: Ledger, nodes: readonly ClusterNode[]) {
+    this.#loops = Promise.all(nodes.flatMap((node) => KEYS.map((key) => this.#write(type, node, key))));
+  }
+
+  /** Waits until a further entry is acknowledged for each key on each of these nodes. */
+  async progressOn(...nodes: readonly ClusterNode[]): Promise<void> {
+    const from = this.attempts.length;
+    const hasProgress = (node: ClusterNode, key: string): boolean =>
+      this.attempts
+        .slice(from)
+        .some((attempt) => attempt.node === node && attempt.key === key && isAcknowledged(attempt));
+    await eventually(() => nodes.every((node) => KEYS.every((key) => hasProgress(node, key))));
+  }
+
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#loops;
+  }
+
+  async #write(type: Ledger, node: ClusterNode, key: string): Promise<void> {
+    for (let serial = 0; !this.#isStopped; serial += 1) {
+      const entry = `${node.name} ${serial}`;
+      const result = await node
+        .object(type, key, { timeoutMs: 1_500, ...(serial % 2 === 0 && { id: entry }) })
+        .add(entry)
+        .catch((error: { outcome?: string }) => String(error.outcome));
+      this.attempts.push({ node, key, entry, result });
+      // Paces the load: the tests share this event loop.
+      await pause(50);
+    }
+  }
+}
+
+function isAcknowledged({ result }: Attempt): boolean {
+  return typeof result === "number";
+}
+
+/** What the stored entries of a key contradict. */
+function violationsIn(entries: readonly string[], attempts: readonly Attempt[]): readonly string[] {
+  return attempts.flatMap(({ entry, result }) => {
+    const index = entries.indexOf(entry);
+    if (index !== entries.lastIndexOf(entry)) return `${entry} was applied twice`;
+    if (typeof result === "number") return index === result ? [] : `${entry} is at ${index}, not ${result}`;
+    return index === -1 || result === "unknown" ? [] : `${entry} was applied, but its outcome is ${result}`;
+  });
+}
+
+test.concurrent.for(["plain", "strict"])(
+  "O1, O2, O3: %s objects lose and repeat no acknowledged change across a split",
+  async (kind, { expect }) => {
+    await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
+    const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
+    const [a, b] = nodes;
+    const type = defineLedger(`ledger-${kind}`, kind === "strict");
+    for (const node of nodes) node.host(type, { store: redisObjects(redis.url) });
+    await b.settled();
+    const writers = new Writers(type, nodes);
+    try {
+      await writers.progressOn(a, b);
+      await eventually(() => nodes.every((node) => node.stats().objects.active > 0));
+      await cluster.split({ withoutLeases: "right" });
+      await writers.progressOn(...(kind === "strict" ? [a] : [a, b]));
+      if (kind === "strict") {
+        // Node a has changed every object by now, so any answer of b would be out of date.
+        const reads = KEYS.map((key) => b.object(type, key, { timeoutMs: 300 }).entries());
+        expect((await Promise.allSettled(reads)).filter(({ status }) => status !== "rejected")).toEqual([]);
+      }
+      await cluster.heal();
+      await writers.progressOn(a, b);
+    } finally {
+      await writers.stop();
+    }
+
+    // A read may be old until the sides have settled. A change cannot be.
+    for (const key of KEYS) {
+      await a.object(type, key, { ...PATIENT, id: "last" }).add("last");
+      const entries = await a.object(type, key, PATIENT).entries();
+      const attempts = writers.attempts.filter((attempt) => attempt.key === key);
+      expect(violationsIn(entries, attempts)).toEqual([]);
+    }
+  },
+);
+
+test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
+  "O4: after a split, reads show what the other side's owner changed, also if it %s",
+  async (ending, { expect }) => {
+    const name = ending.replaceAll(" ", "-");
+    await using cluster = await SplitCluster.start(name, redis);
+    const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
+    const type = defineLedger(name, false);
+    a.host(type, { store: redisObjects(redis.url) });
+    const host = b.host(type, { store: redisObjects(redis.url) });
+    const add = (node: ClusterNode, entry: string) =>
+      Promise.all(KEYS.map((key) => node.object(type, key, { ...PATIENT, id: entry }).add(entry)));
+    const read = () => Promise.all(KEYS.map((key) => a.object(type, key, PATIENT).entries()));
+    await b.settled();
+    await cluster.split();
+    await add(a, "left");
+    await add(b, "right");
+    expect(await read()).toEqual(KEYS.map(() => ["left"]));
+
+    if (ending === "drains") {
+      // The network heals in the middle of the drain.
+      b.spawn(undefined, { onNotice: () => cluster.heal() });
+      await b.drain({ deadlineMs: PATIENT.timeoutMs });
+    } else if (ending === "closes its host") {
+      await host.close();
+      await cluster.heal();
+    } else {
+      await b.stop();
+      await cluster.heal();
+      await cluster.startNode("b", "right");
+    }
+
+    // Sooner than `idleMs`, after which any object is loaded again.
+    await expect.poll(read, { timeout: 30_000 }).toEqual(KEYS.map(() => ["left", "right"]));
+  },
+);
+
+test.concurrent.for(["plain", "strict"])(
+  "O5: alarms of %s objects ring although the side that set them has gone",
+  async (kind, { expect }) => {
+    await using cluster = await SplitCluster.start(`alarms-${kind}`, redis);
+    const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
+    const rung = new Set<unknown>();
+    const type = defineObject(`bell-${kind}`, {
+      strict: kind === "strict",
+      state: () => ({}),
+      calls: { set: (self, afterMs: number) => self.alarm(afterMs) },
+      onAlarm: (self) => void rung.add(self.key),
+    });
+    for (const node of [a, b]) node.host(type, { store: redisObjects(redis.url) });
+    await b.settled();
+    await cluster.split();
+    // Node a searches the shards of b within a second of losing it. The alarms are set after that.
+    await pause(1_200);
+    await Promise.all(KEYS.map((key) => b.object(type, key, PATIENT).set(1_000)));
+    await b.drain();
+    await cluster.heal();
+    await cluster.startNode("b", "right");
+
+    // Sooner than the regular search, every 30 s.
+    await expect.poll(() => [...rung].sort(), { timeout: 20_000 }).toEqual(KEYS);
+  },
+);
+
+/** Runs a singleton on the nodes, and records each run. */
+function runSingleton(nodes: readonly ClusterNode[], strict: boolean) {
+  const runs: { readonly node: ClusterNode; readonly role: Role<unknown> }[] = [];
+  const running = () => runs.filter(({ role }) => !role.signal.aborted).map(({ node }) => node.name);
+  /** At each start, the nodes on which it was running already. */
+  const overlaps: string[] = [];
+  for (const node of nodes)
+    node.singleton(
+      "job",
+      (role) => {
+        overlaps.push(...running());
+        runs.push({ node, role });
+        return { handle: () => node.name };
+      },
+      { strict },
+    );
+  return { runs, running, overlaps };
+}
+
+test.concurrent("S1: a plain singleton runs on both sides of a split, and on one after it", async ({
+  expect,
+}) => {
+  await using cluster = await SplitCluster.start("plain-singleton", redis);
+  const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
+  const { running } = runSingleton(nodes, false);
+  await eventually(() => running().length === 1);
+
+  await cluster.split();
+  await eventually(() => running().length === 2);
+  expect(running().sort()).toEqual(["a", "b"]);
+
+  await cluster.heal();
+  const answers = () => Promise.all(nodes.map((node) => node.call({ name: "job" }, "who").catch(String)));
+  await eventually(async () => (await answers()).every((answer) => answer === running().join()), {
+    what: () => `it runs on ${running().join()}`,
+  });
+});
+
+test.concurrent("S2: a strict singleton never runs twice during a split", async ({ expect }) => {
+  await using cluster = await SplitCluster.start("strict-singleton", redis);
+  const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
+  const { overlaps, running, runs } = runSingleton(nodes, true);
+  await eventually(() => running().length === 1);
+  const [first] = running();
+
+  await cluster.split({ withoutLeases: first === "a" ? "left" : "right" });
+  await eventually(() => running().some((name) => name !== first));
+  await cluster.heal();
+  await eventually(() => nodes.every((node) => node.stats().leases.reached === 1));
+
+  const answers = await Promise.all(nodes.map((node) => node.call({ strictName: "job" }, "who", PATIENT)));
+  expect(overlaps).toEqual([]);
+  expect(answers).toEqual([...running(), ...running()]);
+  const tokens = runs.map(({ role }) => role.token ?? 0n);
+  expect(tokens.filter((token, index) => token <= (tokens[index - 1] ?? 0n))).toEqual([]);
+});

@@ -1,0 +1,79 @@
+import { afterAll, beforeAll, expect, test } from "vitest";
+import { eventually } from "../../support/eventually.ts";
+import { StrictCluster } from "../../support/strict-cluster.ts";
+import type { Holding } from "../../support/worker/strict-commands.ts";
+import type { Worker } from "../../support/worker-client.ts";
+
+/** A waiter that is killed as its turn comes may have the name for so long. */
+const TTL_MS = 5_000;
+const HOLD_MS = 20;
+const WAIT_MS = 60_000;
+
+// How long anybody waits, and that nobody overtakes others again and again, is told in virtual time, on three and on five servers:
+// `test/unit/lease/contention.test.ts`.
+let strict: StrictCluster<4>;
+
+beforeAll(async () => {
+  strict = await StrictCluster.start(4, TTL_MS);
+});
+afterAll(() => strict[Symbol.asyncDispose]());
+
+/** On every server so many stand in line: whoever comes now is behind them everywhere. */
+async function standInLine(name: string, count: number): Promise<void> {
+  let last: readonly number[] = [];
+  const areThere = async (): Promise<boolean> => {
+    last = await strict.inLine(name);
+    return last.every((waiters) => waiters === count);
+  };
+  await eventually(areThere, { what: () => `in line: ${last.join()}` });
+}
+
+function contend(worker: Worker, name: string): Promise<Holding> {
+  return worker.node.strictContend(name, HOLD_MS, WAIT_MS);
+}
+
+/** @returns their places in `holdings`, in the order of their tokens */
+function servedOneAtATime(holdings: readonly Holding[]): readonly number[] {
+  const inOrder = [...holdings.entries()].sort(([, left], [, right]) => (left.token < right.token ? -1 : 1));
+  for (const [index, [, next]] of inOrder.entries()) {
+    const before = inOrder[index - 1]?.[1];
+    if (before === undefined) continue;
+    expect(before.token).toBeLessThan(next.token);
+    expect(before.toMs).toBeLessThanOrEqual(next.fromMs);
+  }
+  return inOrder.map(([place]) => place);
+}
+
+test("C1, C5: 16 contenders in 4 processes are all served, one at a time, and whoever stands in line before those who come later", async () => {
+  const { workers } = strict.cluster;
+  const first = await workers[0].node.strictRegister("x", undefined);
+  const contending: Promise<Holding>[] = [];
+  // Four at once, one of each process, in whatever order; and the next four when these stand in line.
+  for (let burst = 0; burst < 4; burst += 1) {
+    for (const worker of workers) contending.push(contend(worker, "x"));
+    await standInLine("x", contending.length);
+  }
+  await workers[0].node.strictRelease("x");
+  const holdings = await Promise.all(contending);
+  expect(holdings.every(({ token }) => token > first.token)).toBe(true);
+  const bursts = servedOneAtATime(holdings).map((place) => Math.floor(place / 4));
+  expect(bursts).toEqual([0, 0, 0, 0, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3]);
+  await strict.cluster.checkBugs();
+});
+
+test("C5: a waiter that is killed as its turn comes is passed over, and the others keep their order", async () => {
+  const [holder, next, last, doomed] = strict.cluster.workers;
+  await holder.node.strictRegister("y", undefined);
+  // It holds the name for as long as it lives, should it get it.
+  void doomed.node.strictContend("y", WAIT_MS, WAIT_MS).catch(() => {});
+  await standInLine("y", 1);
+  const waiting = contend(next, "y");
+  await standInLine("y", 2);
+  const behind = contend(last, "y");
+  await standInLine("y", 3);
+  const released = holder.node.strictRelease("y");
+  await strict.cluster.kill(doomed);
+  await released;
+  expect(servedOneAtATime(await Promise.all([waiting, behind]))).toEqual([0, 1]);
+  await strict.cluster.checkBugs();
+});

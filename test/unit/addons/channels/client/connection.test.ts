@@ -1,0 +1,140 @@
+import { gzipSync } from "node:zlib";
+import { build, type Rollup } from "vite";
+import { expect, test, vi } from "vitest";
+import { connect } from "../../../../../src/channels-client.ts";
+import { advance, failure, scripted } from "./scripted-server.ts";
+
+const ignore = () => {};
+
+test("the bundle is at most 13 kB gzipped and imports nothing", async () => {
+  const input = new URL("../../../../../src/channels-client.ts", import.meta.url).pathname;
+  const { output } = (await build({
+    configFile: false,
+    logLevel: "silent",
+    build: { write: false, rollupOptions: { input, preserveEntrySignatures: "strict", external: /^node:/ } },
+  })) as Rollup.RollupOutput;
+  expect(output[0].exports).toContain("connect");
+  expect(output[0].imports).toEqual([]);
+  expect(gzipSync(output[0].code).length).toBeLessThanOrEqual(13_000);
+});
+
+test.each([
+  ["/socket", "wss://localhost/socket/websocket?team=a&vsn=2.0.0"],
+  ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.0.0"],
+  ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.0.0"],
+  ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.0.0"],
+])("the URL %s is resolved", async (url, endpoint) => {
+  const { client, attempt } = scripted({ params: { team: "a" } }, url);
+  vi.stubGlobal("location", { href: "https://localhost/app/" });
+  client.live("a").subscribe(ignore);
+  expect((await attempt()).url).toBe(endpoint);
+});
+
+test("invalid URLs throw", () => {
+  for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
+});
+
+test("server-side rendering opens no socket and sets no timer", () => {
+  const { client, sockets } = scripted({}, "/socket");
+  expect(client.live("a").get()).toEqual({ status: "stale" });
+  client.channel("b").on("said", ignore);
+  expect([sockets.length, vi.getTimerCount()]).toEqual([0, 0]);
+});
+
+test("each attempt gets a fresh token, also after one throws or hangs", async () => {
+  const token = vi
+    .fn<() => string | Promise<string>>()
+    .mockRejectedValueOnce(new Error("offline"))
+    .mockReturnValueOnce(new Promise(ignore))
+    .mockResolvedValueOnce("ann")
+    .mockReturnValueOnce("zoë?");
+  const { client, accept } = scripted({ token });
+  client.live("a").subscribe(ignore);
+  const first = await accept();
+  expect(first.protocols).toEqual(["phoenix", `base64url.bearer.phx.${btoa("ann")}`]);
+  first.close();
+  const second = await accept();
+  expect([second.protocols, new URL(second.url).searchParams.get("token")]).toEqual([undefined, "zoë?"]);
+});
+
+test("close() during token() leaves no socket and no timer", async () => {
+  let give = (_token: string) => {};
+  const { client, sockets } = scripted({ token: () => new Promise((resolve) => (give = resolve)) });
+  const pushed = failure(client.channel("a").push("say", {}));
+  client.close();
+  give("late");
+  await advance(0);
+  expect([sockets.length, vi.getTimerCount()]).toEqual([0, 0]);
+  expect(await pushed).toMatchObject({ outcome: "none", code: "CLOSED" });
+  expect(await failure(client.channel("a").push("say", {}))).toMatchObject({ code: "CLOSED" });
+});
+
+test("reconnects are spread over half a second, and over two in an outage", async () => {
+  const { client, accept, attempt } = scripted();
+  client.live("a").subscribe(ignore);
+  const delays = async (before: () => Promise<{ close(): void }>) => {
+    const found: number[] = [];
+    for (let count = 0; count < 40; count++) {
+      (await before()).close();
+      const closedMs = Date.now();
+      await attempt();
+      found.push(Date.now() - closedMs);
+    }
+    return { max: Math.max(...found), distinct: new Set(found).size };
+  };
+  const afterKill = await delays(async () => (await Promise.all([accept(), advance(1_100)]))[0]);
+  expect(afterKill.max).toBeLessThanOrEqual(500);
+  expect(afterKill.distinct).toBeGreaterThan(20);
+  const inOutage = await delays(attempt);
+  expect(inOutage.max).toBeGreaterThan(1_000);
+  expect(inOutage.max).toBeLessThanOrEqual(2_010);
+});
+
+test("URLs are tried in turn, also when one never answers", async () => {
+  const { client, sockets, attempt, accept } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
+  client.live("a").subscribe(ignore);
+  await attempt();
+  await advance(4_001);
+  (await accept()).close();
+  await attempt();
+  expect(sockets.map(({ url }) => new URL(url).port)).toEqual(["1", "2", "1"]);
+});
+
+test("an error without a close event ends an attempt", async () => {
+  const { client, sockets, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
+  client.live("a").subscribe(ignore);
+  (await attempt()).onerror();
+  await advance(1);
+  expect(sockets).toHaveLength(2);
+});
+
+test("a silent connection turns stale and is replaced", async () => {
+  const { client, sockets, accept } = scripted();
+  const room = client.channel("a");
+  room.subscribe(ignore);
+  await accept();
+  await advance(30_600);
+  expect([room.get().status, sockets.length]).toEqual(["stale", 2]);
+});
+
+test("long polling is used only while WebSockets fail", async () => {
+  const { client, fetch, attempt } = scripted();
+  const serve = async (url: string) =>
+    url.includes("token=t") ? new Promise<never>(ignore) : { text: () => '{"status":410,"token":"t"}' };
+  const posts = () => fetch.mock.calls.filter((call) => JSON.stringify(call).includes("phx_join")).length;
+  client.live("a").subscribe(ignore);
+  (await attempt()).close();
+  await advance(1);
+  const duringOutage = await attempt();
+  fetch.mockImplementation(serve);
+  duringOutage.close();
+  const afterOutage = await attempt();
+  expect(posts()).toBe(0);
+  afterOutage.close();
+  await advance(10);
+  expect(posts()).toBe(1);
+  // The poll is never answered, so the session ends.
+  const afterRestart = await attempt();
+  afterRestart.open();
+  expect(afterRestart.sent("phx_join")).toHaveLength(1);
+});

@@ -1,0 +1,105 @@
+import { onTestFinished, vi } from "vitest";
+import { type ConnectOptions, connect } from "../../../../../src/channels-client.ts";
+
+type Payload = Record<string, unknown>;
+export interface Sent {
+  readonly joinRef: string;
+  readonly ref: string;
+  readonly topic: string;
+  readonly event: string;
+  readonly payload: Payload;
+}
+
+/** A WebSocket whose server side the test plays. */
+export class ScriptedSocket {
+  readyState = 0;
+  readonly frames: Sent[] = [];
+  onopen = () => {};
+  onerror = () => {};
+  onclose = (_event: { code: number }) => {};
+  onmessage = (_event: { data: string }) => {};
+
+  constructor(
+    readonly url: string,
+    readonly protocols?: string[],
+  ) {}
+
+  send(text: string): void {
+    const [joinRef, ref, topic, event, payload] = JSON.parse(text);
+    this.frames.push({ joinRef, ref, topic, event, payload });
+  }
+
+  close(code = 1006): void {
+    this.readyState = 3;
+    this.onclose({ code });
+  }
+
+  open(): void {
+    this.readyState = 1;
+    this.onopen();
+  }
+
+  sent(event: string): Sent[] {
+    return this.frames.filter((frame) => frame.event === event);
+  }
+
+  reply(to: Sent | undefined, response: Payload = {}, status = "ok"): void {
+    this.onmessage({
+      data: JSON.stringify([to?.joinRef, to?.ref, to?.topic, "phx_reply", { status, response }]),
+    });
+  }
+
+  /** Replies to the last join. */
+  admit(response: Payload = {}, status = "ok"): void {
+    this.reply(this.sent("phx_join").at(-1), response, status);
+  }
+
+  push(event: string, payload: Payload = {}, join = this.sent("phx_join").at(-1)): void {
+    this.onmessage({ data: JSON.stringify([join?.joinRef, null, join?.topic, event, payload]) });
+  }
+}
+
+export const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
+
+/** Resolves with the error, so that a rejection is handled before the test advances the clock. */
+export const failure = (request: Promise<unknown> | undefined) => request?.catch((error: unknown) => error);
+
+/** A client on a virtual clock. Its long polls fail unless the test gives `fetch` an implementation. */
+export function scripted(options: ConnectOptions = {}, url: string | string[] = "http://127.0.0.1/socket") {
+  vi.useFakeTimers();
+  const fetch = vi.fn<(url: string) => Promise<{ text(): string }>>(() => Promise.reject(new Error("down")));
+  vi.stubGlobal("fetch", fetch);
+  const logged = vi.spyOn(console, "error").mockImplementation(() => {});
+  const sockets: ScriptedSocket[] = [];
+  class Transport extends ScriptedSocket {
+    constructor(endpoint: string, protocols?: string[]) {
+      super(endpoint, protocols);
+      sockets.push(this);
+    }
+  }
+  const client = connect(url, { transport: Transport, ...options });
+  onTestFinished(() => {
+    client.close();
+    vi.useRealTimers();
+    vi.unstubAllGlobals();
+    logged.mockRestore();
+  });
+  /** Advances the clock to the next WebSocket attempt. */
+  const attempt = async () => {
+    await advance(0);
+    for (let steps = 0; steps < 100; steps++) {
+      const socket = sockets.at(-1);
+      if (socket?.readyState === 0) return socket;
+      await vi.advanceTimersToNextTimerAsync();
+    }
+    throw new Error("The client does not connect.");
+  };
+  /** Accepts the next connection and its last join. */
+  const accept = async () => {
+    const socket = await attempt();
+    socket.open();
+    socket.admit();
+    return socket;
+  };
+  return { client, sockets, fetch, logged, attempt, accept };
+}

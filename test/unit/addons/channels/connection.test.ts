@@ -1,0 +1,394 @@
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import { z } from "zod";
+import type { Context, User } from "../../../../src/channels.ts";
+import { type ClusterNode, checked, defineObject } from "../../../../src/index.ts";
+import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
+import { allowLeftovers } from "../../../support/leaks.ts";
+import { addSlow } from "../../../support/rooms.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const Any = z.looseObject({});
+const OK = { status: "ok", response: {} };
+const FAILED = { status: "error", response: { outcome: "unknown" } };
+const SILENT = { accepts: {}, emits: {}, on: {} };
+
+let shells: Shells;
+let a: ClusterNode;
+let b: ClusterNode;
+let here: Served;
+
+beforeEach(async () => {
+  shells = new Shells("channels");
+  [a, b] = await shells.startAll("a", "b");
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  here = serveWithoutSockets(a, { limits: { outboundBytes: 8_192 } });
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+/** Returns a client whose join has been answered, with the frames that it has got so far. */
+async function join(topic: string, { params = {}, served = here, user = { id: "ann" } as User } = {}) {
+  const client = served.connect(user);
+  client.send("1", "1", topic, "phx_join", params);
+  await shells.run(200);
+  const push = async (event: string, input: unknown = {}): Promise<unknown> => {
+    client.send("1", "2", topic, event, input);
+    await shells.run(200);
+    return client.transport.take().at(-1)?.[4];
+  };
+  return { ...client, push, first: client.transport.take() };
+}
+
+describe("joins", () => {
+  test("a join is answered once all nodes know of the subscription", async () => {
+    const { send, transport } = here.connect();
+    send("1", "1", "room:1", "phx_join", {});
+    expect(transport.sent).toEqual([]);
+    await shells.eventually(() => transport.sent.length > 0);
+    await serveWithoutSockets(b).app.to("room:1").broadcast("said", { n: 1 });
+    await shells.run(100);
+    expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
+  });
+
+  test("joins of many new topics share their wait for the other nodes", async () => {
+    const settled = vi.spyOn(a, "settled");
+    for (let index = 0; index < 20; index += 1) {
+      here.connect().send("1", "1", `room:${index}`, "phx_join", {});
+      await Promise.resolve();
+    }
+    await shells.run(200);
+    expect([settled.mock.calls.length, here.app.stats().topics]).toEqual([2, 20]);
+  });
+
+  test("clients of a topic share one subscription and one encoded frame", async () => {
+    const before = a.stats();
+    const clients = [await join("room:1"), await join("room:1")];
+    expect(a.stats()).toMatchObject({
+      subscriptions: before.subscriptions + 1,
+      processes: before.processes + 1,
+    });
+    await here.app.to("room:1").broadcast("said", {});
+    expect(clients[0]?.transport.sent[0]).toBeInstanceOf(Buffer);
+    expect(clients[0]?.transport.sent[0]).toBe(clients[1]?.transport.sent[0]);
+    for (const { connection } of clients) connection.closed();
+    await shells.run(10);
+    expect(a.stats()).toMatchObject({ subscriptions: before.subscriptions, processes: before.processes });
+    expect(here.app.stats()).toMatchObject({ channels: 0, topics: 0 });
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  test.each([
+    [true, ["phx_reply", "hello", "presence_state", "phx_reply"]],
+    [false, ["phx_reply"]],
+    ["yes", ["phx_reply"]],
+  ])("nothing is sent, tracked or run before join returns %j", async (verdict, events) => {
+    let decide = (): void => {};
+    const handler = vi.fn();
+    here.app.channel("gate", {
+      presence: true,
+      accepts: { early: Any },
+      emits: { hello: Any },
+      on: { early: handler },
+      async join({ push, track }) {
+        await push("hello", {});
+        track({ n: 1 });
+        return new Promise((resolve) => {
+          decide = () => resolve(verdict as boolean);
+        });
+      },
+    });
+    const { first, push, transport } = await join("gate");
+    expect([first, await push("early"), here.services.presence.list("gate")]).toEqual([[], undefined, {}]);
+    decide();
+    await shells.run(200);
+    expect(transport.takeEvents()).toEqual(events);
+    expect(handler).toHaveBeenCalledTimes(verdict === true ? 1 : 0);
+    expect(here.services.presence.getByKey("gate", "ann")).toMatchObject(verdict === true ? [{ n: 1 }] : []);
+    expect(here.app.stats().refused.join).toBe(verdict === true ? 0 : 1);
+  });
+
+  test("a join that hangs fails after connectMs, and its signal aborts", async () => {
+    const aborted = vi.fn();
+    here.app.channel("hang", {
+      ...SILENT,
+      join: ({ signal }) => new Promise(() => signal.addEventListener("abort", aborted)),
+    });
+    const { transport } = await join("hang");
+    await vi.advanceTimersByTimeAsync(10_000);
+    expect(transport.take()[0]?.[4]).toEqual({ status: "error", response: { reason: "join crashed" } });
+    expect(aborted).toHaveBeenCalledOnce();
+  });
+
+  test("a connection that closes during a rejoin starts no channel", async () => {
+    const { connection, send, transport } = await join("room:1");
+    transport.send = () => connection.close("slow");
+    send("2", "2", "room:1", "phx_join", {});
+    await shells.run(100);
+    expect(here.app.stats()).toMatchObject({ channels: 0, topics: 0 });
+  });
+});
+
+describe("events", () => {
+  test("handlers run one at a time, and finish before a leave is answered", async () => {
+    const running: (() => void)[] = [];
+    addSlow(here.app, running);
+    const { send, transport } = await join("slow");
+    for (const [ref, event] of ["do", "do", "phx_leave"].entries()) send("1", `${ref}`, "slow", event, {});
+    for (const _ of [1, 2]) {
+      expect(running).toHaveLength(1);
+      running.shift()?.();
+      await shells.run(10);
+    }
+    expect(transport.take().map((frame) => frame[1])).toEqual(["0", "1", "2", "1"]);
+  });
+
+  test("a rejoin waits at most closeMs for a handler, and gets no broadcasts meanwhile", async () => {
+    addSlow(here.app, []);
+    const { push, send, transport } = await join("slow");
+    await push("do");
+    send("3", "3", "slow", "phx_join", {});
+    here.services.topics.broadcast("slow", "said", "{}");
+    expect(transport.takeEvents()).toEqual(["phx_close"]);
+    vi.advanceTimersByTime(5_000);
+    await shells.run(100);
+    expect(transport.take()).toEqual([["3", "3", "slow", "phx_reply", OK]]);
+  });
+
+  test("handlers get the output of an asynchronous schema, and never invalid input", async () => {
+    const text = z.string().refine(async (text) => text !== "bad", "not allowed");
+    here.app.channel("checked", {
+      accepts: { say: z.object({ text }) },
+      emits: {},
+      join: () => true,
+      on: { say: (input) => input },
+    });
+    const { push } = await join("checked");
+    expect(await push("say", { text: "hi", admin: true })).toEqual({
+      ...OK,
+      response: { value: { text: "hi" } },
+    });
+    const invalid = { outcome: "none", code: "INVALID_ARGUMENT" };
+    expect(await push("say", { text: "bad" })).toMatchObject({
+      response: { ...invalid, message: "input.text is invalid: not allowed" },
+    });
+    for (const event of ["__proto__", "toString", "phx_reply"])
+      expect(await push(event)).toMatchObject({ response: invalid });
+    expect(here.app.stats().refused.event).toBe(4);
+  });
+
+  type Sender = Context<User, { said: Record<string, unknown> }>;
+  test.each<[string, (context: Sender) => unknown]>([
+    ["a result that is not plain JSON", () => new Date(0)],
+    ["a result over outboundBytes", () => "x".repeat(8_192)],
+    ["a broadcast that is not plain JSON", ({ broadcast }) => broadcast("said", { at: new Date(0) })],
+    ["a broadcast that its schema rejects", ({ broadcast }) => broadcast("said", 7 as never)],
+    ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
+    ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
+    ["track without presence", ({ track }) => track({})],
+  ])("%s is logged once, and hidden from the client", async (_what, run) => {
+    here.app.channel("own", {
+      accepts: { run: Any },
+      emits: { said: Any },
+      join: () => true,
+      on: { run: (_input, context) => run(context) },
+    });
+    const { push } = await join("own");
+    expect(await push("run")).toEqual(FAILED);
+    expect(here.complaints).toHaveLength(1);
+    expect(here.app.stats()).toMatchObject({ channels: 1, errors: 1 });
+  });
+
+  test("a failed broadcast that nobody awaits is only logged", async () => {
+    void here.app.to("room:1").broadcast("said", { n: 1n });
+    await shells.run(10);
+    expect(here.complaints).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
+  });
+
+  test("broadcasts keep their order behind an asynchronous schema", async () => {
+    const app = here.app.channel("ordered", {
+      ...SILENT,
+      emits: { slow: z.object({ n: z.number() }).refine(async ({ n }) => n > 0), fast: z.object({}) },
+      join: () => true,
+    });
+    const { transport } = await join("ordered");
+    const { broadcast } = app.to("ordered");
+    await Promise.allSettled([
+      broadcast("slow", { n: 1 }),
+      broadcast("slow", { n: 0 }),
+      broadcast("fast", { secret: 1 } as never),
+    ]);
+    expect(transport.take().map((frame) => frame.slice(3))).toEqual([
+      ["slow", { n: 1 }],
+      ["fast", {}],
+    ]);
+  });
+
+  test("another node's broadcast over outboundBytes is dropped and logged", async () => {
+    const { transport } = await join("room:1");
+    await serveWithoutSockets(b)
+      .app.to("room:1")
+      .broadcast("said", { text: "x".repeat(8_192) });
+    await shells.run(100);
+    expect([transport.sent, here.complaints]).toEqual([[], [expect.stringContaining("too large")]]);
+  });
+
+  test("applications on different paths share no topics", async () => {
+    const { transport } = await join("room:1");
+    await serveWithoutSockets(b, { path: "/other" }).app.to("room:1").broadcast("said", {});
+    await shells.run(100);
+    expect(transport.sent).toEqual([]);
+  });
+
+  test("a fast writer is paused at eventsPerSecond, and loses nothing", async () => {
+    const { send, transport } = await join("room:1");
+    vi.advanceTimersByTime(1_000);
+    for (let ref = 0; ref < 250; ref += 1) send("1", `${ref}`, "room:1", "echo", {});
+    expect([transport.sent.length, transport.isPaused]).toEqual([100, true]);
+    vi.advanceTimersByTime(1_000);
+    expect(transport.sent).toHaveLength(200);
+    vi.advanceTimersByTime(500);
+    expect(transport.take().map((frame) => Number(frame[1]))).toEqual([...Array(250).keys()]);
+    expect([transport.isPaused, here.app.stats().pauses]).toEqual([false, 1]);
+  });
+});
+
+describe("revoked access", () => {
+  test("a connection closes at expiresMs, even beyond the range of a timer", async () => {
+    const lifetimeMs = 2 ** 31 + 1_000;
+    const { transport } = here.connect({ id: "ann", expiresMs: Date.now() + lifetimeMs });
+    vi.advanceTimersByTime(lifetimeMs - 1);
+    expect(transport.closes).toEqual([]);
+    vi.advanceTimersByTime(1);
+    expect(transport.closes).toEqual(["expired"]);
+  });
+
+  test("nothing passes after expiresMs, although the timer is late", async () => {
+    const user = { id: "ann", expiresMs: Date.now() + 1_000 };
+    const [reader, writer, witness] = [
+      await join("room:1", { user }),
+      await join("room:2", { user }),
+      await join("room:2"),
+    ];
+    vi.setSystemTime(user.expiresMs);
+    await here.app.to("room:1").broadcast("said", {});
+    await writer.push("shout");
+    expect([reader.transport.sent, witness.transport.sent]).toEqual([[], []]);
+    expect(here.app.stats().closed.expired).toBe(2);
+  });
+
+  test("queued events do not start after a disconnect", async () => {
+    const running: (() => void)[] = [];
+    addSlow(here.app, running);
+    const { connection, push } = await join("slow");
+    await push("do");
+    await push("do");
+    connection.close("disconnected");
+    running.shift()?.();
+    await shells.run(10);
+    expect([running, here.app.stats().channels]).toEqual([[], 0]);
+  });
+});
+
+describe("feeds", () => {
+  test("a history channel replays from a cursor, with the join's ref", async () => {
+    const app = here.app.channel("log", { ...SILENT, emits: { said: Any }, history: true, join: () => true });
+    const { first, transport } = await join("log");
+    await shells.eventually(() => first.length + transport.sent.length === 2);
+    const [, reset] = [...first, ...transport.take()];
+    expect(reset).toEqual(["1", null, "log", "reset", { _cursor: expect.any(String) }]);
+    await shells.until(app.to("log").broadcast("said", { n: 1 }));
+    await expect(app.to("log").broadcast("said", { _cursor: "mine" })).rejects.toThrow("without _cursor");
+    const second = await join("log", { params: { since: Object(reset?.[4])._cursor } });
+    expect(second.first.slice(1)).toEqual([
+      ["1", null, "log", "said", { n: 1, _cursor: expect.any(String) }],
+    ]);
+  });
+
+  test("a live channel passes the user to calls, and ends when its read refuses", async () => {
+    const Door = defineObject("door", {
+      state: () => ({ banned: "" }),
+      calls: {
+        leave: checked(z.null(), (self, _input, user: User) => {
+          self.state.banned = user.id;
+        }),
+      },
+      reads: {
+        view(state, id: string) {
+          if (state.banned === id) throw Object.assign(new Error("banned"), { code: "REFUSED" });
+          return `hello ${id}`;
+        },
+      },
+    });
+    a.host(Door);
+    here.app.live("door:*", Door, {
+      join: () => true,
+      read: "view",
+      args: ({ user }) => [user.id],
+      calls: ["leave"],
+    });
+    const { first, push, send, transport } = await join("door:1");
+    await shells.eventually(() => first.length + transport.sent.length === 2);
+    expect([...first, ...transport.take()][1]).toMatchObject([
+      "1",
+      null,
+      "door:1",
+      "value",
+      { value: "hello ann" },
+    ]);
+    expect(await push("other")).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
+    send("1", "3", "door:1", "call", { name: "leave", input: null, id: "1" });
+    await shells.run(200);
+    expect(transport.takeEvents()).toEqual(["stale", "phx_reply", "refused", "phx_close"]);
+    expect(here.app.stats()).toMatchObject({ channels: 0, liveValues: 0 });
+  });
+});
+
+describe("what a client can make the server hold", () => {
+  test("a join over joinBytes is refused", async () => {
+    const { first } = await join("room:1", { params: { text: "x".repeat(9_000) } });
+    expect(first).toMatchObject([{ 4: { status: "error", response: { reason: "refused" } } }]);
+  });
+
+  test("a REFUSED error in join refuses the client", async () => {
+    here.app.channel("club", {
+      ...SILENT,
+      join: () => Promise.reject(Object.assign(new Error("no"), { code: "REFUSED" })),
+    });
+    expect((await join("club")).first).toMatchObject([{ 4: { response: { reason: "refused" } } }]);
+    expect(here.complaints).toEqual([]);
+  });
+
+  test("large events pause reading sooner, and handlers that hang count as silence", async () => {
+    // Its handlers hang, so the channel would end only after `closeMs`.
+    allowLeftovers("channels", "joins", "unanswered", "topics");
+    here.app.channel("stuck", {
+      ...SILENT,
+      accepts: { wait: Any },
+      join: () => true,
+      on: { wait: () => new Promise(() => {}) },
+    });
+    const { connection, send, transport } = await join("stuck");
+    for (let sent = 0; sent < 6; sent += 1) send("1", "2", "stuck", "wait", { text: "x".repeat(250_000) });
+    vi.advanceTimersByTime(5_000);
+    expect([transport.isPaused, connection.stalledMs]).toEqual([true, 5_000]);
+  });
+
+  test("an empty key is refused, and errors about the state stay hidden", async () => {
+    const Club = defineObject("club", {
+      state: () => ({ members: 1 }),
+      schema: z.object({ members: z.number().min(0) }),
+      calls: { leave: checked(z.number(), (self, count) => (self.state.members -= count)) },
+      reads: { members: ({ members }) => members },
+    });
+    b.host(Club);
+    here.app.live("club:*", Club, { join: () => true, read: "members", calls: ["leave"] });
+    expect((await join("club:")).first).toMatchObject([{ 4: { response: { reason: "refused" } } }]);
+    const { push } = await join("club:1");
+    expect(await push("call", { name: "leave", input: 2 })).toEqual({
+      status: "error",
+      response: { outcome: "unsaved" },
+    });
+  });
+});

@@ -1,0 +1,96 @@
+import { immutableJSONPatch } from "immutable-json-patch";
+import { expect, test } from "vitest";
+import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.ts";
+import { patchBetween } from "../../../../src/addons/channels/live/patch.ts";
+import { defineObject } from "../../../../src/features/objects/define.ts";
+import { startStage } from "../../features/objects/stage.ts";
+
+const logger = { debug() {}, info() {}, warn() {}, error() {} };
+const TODOS = Array.from({ length: 1_000 }, (_, id) => ({ id, text: `todo ${id}`, done: false }));
+
+const Box = defineObject("box", {
+  state: () => ({ value: 0 as unknown }),
+  calls: {
+    set(self, value: unknown) {
+      self.state.value = value;
+    },
+  },
+  reads: {
+    value({ value }) {
+      if (value === "secret") throw Object.assign(new Error("no"), { code: "REFUSED" });
+      return value;
+    },
+  },
+});
+
+/** Returns a function that sets a live value, and returns the frames that a client gets for it. */
+async function start(seed: string) {
+  const { nodes, shells } = await startStage(seed, "a");
+  const [node] = nodes;
+  node.host(Box);
+  const frames: [event: string, json?: string][] = [];
+  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  live
+    .subscribe(
+      { type: Box, key: "x", read: "value", args: [], calls: [] },
+      { push: (event, json) => frames.push([event, json]), refuse: () => frames.push(["refused"]) },
+    )
+    .start();
+  await shells.run(1_000);
+  return async (value: unknown) => {
+    frames.length = 0;
+    await shells.until(node.object(Box, "x").set(value));
+    await shells.run(50);
+    return frames;
+  };
+}
+
+test("ticking one of 1,000 todos takes at most 200 bytes", async () => {
+  const set = await start("tick");
+  await set(TODOS);
+  const frames = await set(TODOS.map((todo) => ({ ...todo, done: todo.id === 500 })));
+  expect(frames).toEqual([["patch", expect.stringMatching(/^.{1,120}$/)]]);
+});
+
+test("removing the first todo sends the value, not a longer patch", async () => {
+  const set = await start("shift");
+  await set(TODOS);
+  expect(await set(TODOS.slice(1))).toEqual([["value", expect.any(String)]]);
+});
+
+test.each([
+  ["a date", { at: new Date(0) }],
+  ["a map", new Map()],
+  ["a value beyond outboundBytes", "x".repeat(100_000)],
+])("%s is stale until the next value", async (_, value) => {
+  const set = await start("stale");
+  expect(await set(value)).toEqual([["stale", "{}"]]);
+  expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
+});
+
+test("a read that refuses ends the channel without a value", async () => {
+  const set = await start("refused");
+  expect(await set("secret")).toEqual([["refused"]]);
+});
+
+test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
+  "a patch with the key %j gives the new value, or is not used",
+  (key) => {
+    const texts = ["", `,"${key}":1`, `,"${key}":{"a":1}`, `,"${key}":{"a":[2]}`].map((rest) =>
+      JSON.stringify(JSON.parse(`{"long":"${"x".repeat(200)}"${rest}}`)),
+    );
+    for (const before of texts)
+      for (const after of texts) {
+        const ops = patchBetween(JSON.parse(before), JSON.parse(after), after);
+        const patched = ops && JSON.stringify(immutableJSONPatch(JSON.parse(before), JSON.parse(ops)));
+        expect(patched ?? after).toBe(after);
+      }
+    expect(Object.prototype).not.toHaveProperty("a");
+  },
+);
+
+test("a change of many entries sends the whole value", () => {
+  const ticked = (count: number) => TODOS.map((todo) => ({ ...todo, done: todo.id < count }));
+  const patches = [50, 51].map((count) => patchBetween(TODOS, ticked(count), JSON.stringify(ticked(count))));
+  expect(patches).toEqual([expect.any(String), undefined]);
+});

@@ -1,0 +1,84 @@
+import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
+import type { Connection } from "../../../../src/addons/channels/connection.ts";
+import { checkLimits } from "../../../../src/addons/channels/limits.ts";
+import { LongPollTransport } from "../../../../src/addons/channels/longpoll.ts";
+
+describe("a session of long polling", () => {
+  const ended: string[] = [];
+
+  beforeEach(() => {
+    ended.length = 0;
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
+  });
+
+  afterEach(() => {
+    vi.useRealTimers();
+  });
+
+  function open(connection: Partial<Connection>): LongPollTransport {
+    const transport = new LongPollTransport(checkLimits({ pollMs: 1_000 }), () => ended.push("ended"));
+    transport.serve(
+      Object.assign(connection, { isRevoked: () => false, closeIfDrained() {} }) as unknown as Connection,
+    );
+    return transport;
+  }
+
+  const never = (): AbortSignal => new AbortController().signal;
+  const idle = { isPaused: false, receive: () => true, closed: () => void ended.push("closed") };
+
+  test("a session of long polling ends when nothing is heard of its client for one and a half polls; a batch is something", async () => {
+    const transport = open(idle);
+    vi.advanceTimersByTime(1_499);
+    expect(await transport.receive([])).toBe(200);
+    vi.advanceTimersByTime(1_499);
+    expect(ended).toEqual([]);
+    vi.advanceTimersByTime(1);
+    expect(ended).toEqual(["ended", "closed"]);
+    expect(await transport.poll(never())).toEqual({ status: 410, messages: [] });
+    expect(await transport.receive(["[]"])).toBe(410);
+  });
+
+  test("a session of long polling lasts while its client polls, however long nothing happens", async () => {
+    const transport = open(idle);
+    for (let polls = 0; polls < 5; polls += 1) {
+      const poll = transport.poll(never());
+      vi.advanceTimersByTime(1_000);
+      expect(await poll).toEqual({ status: 204, messages: [] });
+    }
+    expect(ended).toEqual([]);
+  });
+
+  test("a session of long polling takes the rest of a batch as soon as there is room", async () => {
+    const received: unknown[] = [];
+    const connection = {
+      isPaused: true,
+      receive: (frame: unknown) => received.push(frame) > 0,
+      closed: () => {},
+    };
+    const transport = open(connection);
+    const taken = transport.receive(["a", "b"]);
+    vi.advanceTimersByTime(900);
+    expect(received).toEqual([]);
+    connection.isPaused = false;
+    transport.resume();
+    expect(await taken).toBe(200);
+    expect(received).toEqual(["a", "b"]);
+  });
+
+  test("a session of long polling that is over does not let a batch wait for room", async () => {
+    const received: unknown[] = [];
+    const connection = {
+      isPaused: true,
+      receive: (frame: unknown) => received.push(frame) > 0,
+      closed: () => {},
+    };
+    const transport = open(connection);
+    const taken = transport.receive(["a"]);
+    transport.close();
+    // No time has passed.
+    expect(await taken).toBe(410);
+    expect(received).toEqual([]);
+    expect(vi.getTimerCount()).toBe(0);
+    expect(transport.ended.aborted).toBe(true);
+  });
+});

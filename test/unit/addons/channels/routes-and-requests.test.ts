@@ -1,0 +1,160 @@
+import { describe, expect, test } from "vitest";
+import { checkLimits } from "../../../../src/addons/channels/limits.ts";
+import { originCheck } from "../../../../src/addons/channels/origin.ts";
+import {
+  connectRequest,
+  speaksVersion,
+  splitTarget,
+  tokenOfProtocols,
+} from "../../../../src/addons/channels/request.ts";
+import { Routes } from "../../../../src/addons/channels/routes.ts";
+import { InvalidArgumentError } from "../../../../src/index.ts";
+
+function routesOf(byPattern: Record<string, number>): Routes<number> {
+  const routes = new Routes<number>();
+  for (const [pattern, route] of Object.entries(byPattern)) routes.add(pattern, route);
+  return routes;
+}
+
+describe("routes", () => {
+  test("routes of several that match the one that says most counts", () => {
+    const routes = routesOf({ "*": 1, "room:*": 2, "room:staff:*": 3, "room:lobby": 4 });
+    expect(
+      ["x", "room:1", "room:staff:1", "room:lobby", "room:lobby2"]
+        .map((topic) => routes.find(topic))
+        .map((match) => [match?.route, match?.key]),
+    ).toEqual([
+      [1, "x"],
+      [2, "1"],
+      [3, "1"],
+      [4, ""],
+      [2, "lobby2"],
+    ]);
+  });
+
+  test("routes match no topic that is too long, empty, not well formed, or that of heartbeats", () => {
+    const routes = routesOf({ "*": 1 });
+    expect(routes.find("ä".repeat(127))?.route).toBe(1);
+    expect(routes.find("__proto__")?.route).toBe(1);
+    for (const topic of ["ä".repeat(128), "", "\udc00", "phoenix"])
+      expect(routes.find(topic)).toBeUndefined();
+    expect(routesOf({ room: 1 }).find("__proto__")).toBeUndefined();
+  });
+
+  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])("routes may not be %j", (pattern) => {
+    expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
+  });
+});
+
+describe("origins", () => {
+  const HOST = "shop.example:8080";
+
+  test.each<[string[] | undefined, string | undefined, boolean]>([
+    [undefined, undefined, true],
+    [undefined, "http://shop.example:8080", true],
+    [undefined, "https://SHOP.example:8080", true],
+    [undefined, "http://shop.example", false],
+    [undefined, "http://shop.example:8080.evil.example", false],
+    [undefined, "null", false],
+    [undefined, "", false],
+    [["*"], "https://evil.example", true],
+    [["https://a.example"], "https://a.example", true],
+    [["https://a.example"], "http://a.example", false],
+    [["https://a.example"], "https://a.example:444", false],
+    [["https://a.example"], "https://b.a.example", false],
+    [["//a.example"], "http://a.example", true],
+    [["//a.example"], "no origin", false],
+    [["//a.example:81"], "http://a.example:81", true],
+    [["//*.a.example"], "https://b.c.a.example", true],
+    [["//*.a.example"], "https://a.example", false],
+    [["//*.a.example"], "https://evila.example", false],
+    [["https://b.example", "//a.example"], "http://a.example", true],
+  ])("checked by %j: %s is let in: %s", (check, origin, isAllowed) => {
+    expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
+  });
+
+  test.each(["null", "", "file:///page", "http://shop.example"])(
+    "origins are not those of a request that names no host: %j",
+    (origin) => {
+      for (const host of [undefined, ""]) expect(originCheck()(origin, host)).toBe(false);
+    },
+  );
+
+  test.each(["", "a.example", "https://", "https://a.example/path", "https://*", "https://a.*.b"])(
+    "origins may not be %j",
+    (origin) => {
+      expect(() => originCheck([origin])).toThrow(InvalidArgumentError);
+    },
+  );
+});
+
+describe("requests", () => {
+  const request = (query: string, authToken?: string) =>
+    connectRequest({}, new URLSearchParams(query), authToken);
+
+  test("parameters are flat strings, without vsn and without a prototype", () => {
+    const { params } = request("a=1&b%5Bc%5D=2&vsn=2.0.0&a=4&empty=&__proto__=x");
+    expect(Object.entries(params)).toEqual([
+      ["a", "4"],
+      ["b[c]", "2"],
+      ["empty", ""],
+      ["__proto__", "x"],
+    ]);
+    expect(params["toString"]).toBeUndefined();
+  });
+
+  test("the token is authToken, or else the parameter", () => {
+    expect([request("token=a", "b").token, request("token=a").token, request("").token]).toEqual([
+      "b",
+      "a",
+      undefined,
+    ]);
+  });
+
+  test("requests are for a path, whatever else is in their first line", () => {
+    const paths = ["/a/b", "/\\a:99999/?x", "//a:99999/b?", "*", "?", "http://[", "/%", "/a?b?c=1"];
+    expect(paths.map((url) => splitTarget(url)[0])).toEqual([
+      "/a/b",
+      "/\\a:99999/",
+      "//a:99999/b",
+      "*",
+      "",
+      "http://[",
+      "/%",
+      "/a",
+    ]);
+    expect(splitTarget()).toEqual(["/", ""]);
+  });
+
+  test("name the version that they speak", () => {
+    const speaks = (query: string) => speaksVersion(new URLSearchParams(query));
+    expect(["?vsn=2.0.0", "?vsn=2.1.3"].map(speaks)).toEqual([true, true]);
+    for (const query of ["", "?vsn=", "?vsn=1.0.0", "?vsn=3.0.0", "?vsn=2", "?vsn=2.0.0x", "?vsn=12.0.0"])
+      expect(speaks(query)).toBe(false);
+  });
+
+  test("requests may have a token among their protocols", () => {
+    const offer = (token: string) => `phoenix, base64url.bearer.phx.${btoa(token).replaceAll("=", "")}`;
+    for (const token of ["a", "ab", "abc", "x?>~é", ""]) expect(tokenOfProtocols(offer(token))).toBe(token);
+    expect(tokenOfProtocols("phoenix")).toBeUndefined();
+    expect(tokenOfProtocols(undefined)).toBeUndefined();
+  });
+});
+
+describe("limits", () => {
+  test("limits are as they are by default, but for those that are given", () => {
+    expect(checkLimits({ channels: 7, sockets: undefined })).toEqual({ ...checkLimits(), channels: 7 });
+    expect(checkLimits()).toMatchObject({ eventsPerSecond: 100, historyBytes: 262_144, historyMs: 300_000 });
+  });
+
+  test.each([
+    { chanels: 1 },
+    { channels: 0 },
+    { outboundBytes: 8_191 },
+    { channels: 1.5 },
+    { idleMs: 2 ** 31 },
+    { idleMs: Number.NaN },
+  ])("limits may not be %j", (limits) => {
+    expect(() => checkLimits(limits)).toThrow(InvalidArgumentError);
+  });
+});

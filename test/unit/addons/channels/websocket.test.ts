@@ -1,0 +1,105 @@
+import { EventEmitter } from "node:events";
+import { Duplex } from "node:stream";
+import { afterEach, beforeEach, expect, test, vi } from "vitest";
+import type { WebSocket } from "ws";
+import type { Connection } from "../../../../src/addons/channels/connection.ts";
+import { checkLimits } from "../../../../src/addons/channels/limits.ts";
+import { WebSocketGroup, WebSocketTransport } from "../../../../src/addons/channels/websocket.ts";
+
+/** The client answers a close frame, but the server sees that only while it reads. */
+class FakeWebSocket extends EventEmitter {
+  /** The number of frames in each write. */
+  readonly writes: number[] = [];
+  readonly socket = new Duplex({
+    writev: (chunks, done) => {
+      this.writes.push(chunks.length);
+      done();
+    },
+  });
+  bufferedAmount = 0;
+  isPaused = false;
+  isTerminated = false;
+  code: number | undefined;
+
+  send(frame: string): void {
+    this.socket.write(frame);
+  }
+
+  pause(): void {
+    this.isPaused = true;
+  }
+
+  resume(): void {
+    this.isPaused = false;
+  }
+
+  close(code: number): void {
+    this.code = code;
+    queueMicrotask(() => this.isPaused || this.emit("close"));
+  }
+
+  terminate(): void {
+    this.isTerminated = true;
+    this.emit("close");
+  }
+}
+
+let webSocket: FakeWebSocket;
+let transport: WebSocketTransport;
+let connection: { isPaused: boolean; close(cause: string): void; closed(): void };
+let closes: string[];
+
+beforeEach(() => {
+  vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "performance"] });
+  closes = [];
+  webSocket = new FakeWebSocket();
+  const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));
+  transport = new WebSocketTransport(webSocket as unknown as WebSocket, webSocket.socket, group);
+  connection = { isPaused: false, close: (cause) => closes.push(cause), closed() {} };
+  transport.serve(connection as Connection);
+});
+
+afterEach(() => {
+  vi.useRealTimers();
+});
+
+test("the frames of one turn take one write", () => {
+  for (const frame of ["a", "b", "c"]) transport.send(frame);
+  expect(webSocket.writes).toEqual([]);
+  vi.advanceTimersByTime(1);
+  expect(webSocket.writes).toEqual([3]);
+});
+
+test("a client that pings without reading is closed as slow", () => {
+  webSocket.bufferedAmount = 8_193;
+  webSocket.emit("ping");
+  expect(closes).toEqual(["slow"]);
+});
+
+test("idle time does not count while reading is paused", () => {
+  connection.isPaused = true;
+  vi.advanceTimersByTime(10_500);
+  connection.isPaused = false;
+  transport.resume();
+  vi.advanceTimersByTime(999);
+  expect(closes).toEqual([]);
+  vi.advanceTimersByTime(1);
+  expect(closes).toEqual(["idle"]);
+});
+
+test("closing resumes reading, to see the client's close frame", async () => {
+  transport.pause();
+  transport.close("expired");
+  await Promise.resolve();
+  expect(webSocket).toMatchObject({ code: 1001, isTerminated: false });
+  expect(vi.getTimerCount()).toBe(0);
+});
+
+test("a client that does not answer a close is cut off after closeMs", () => {
+  webSocket.close = () => {};
+  transport.close("restart");
+  vi.advanceTimersByTime(99);
+  expect(webSocket.isTerminated).toBe(false);
+  vi.advanceTimersByTime(1);
+  expect(webSocket.isTerminated).toBe(true);
+});

@@ -1,0 +1,220 @@
+import { beforeEach, describe, expect, test } from "vitest";
+import { topMatches } from "../../../../../src/addons/http/page/directory.js";
+import { toPlainText } from "../../../../../src/addons/http/page/format.js";
+import { missingNodes, summarizeHealth } from "../../../../../src/addons/http/page/health.js";
+import { Model } from "../../../../../src/addons/http/page/model.js";
+import { nodeOf, pidOf, START_MS, Stories, silent } from "./stories.ts";
+
+const HELLO = {
+  self: nodeOf("oslo"),
+  name: "oslo",
+  cluster: "harbour",
+  version: "1.0.0",
+  scope: "default",
+  scopes: ["default"],
+  at: new Date(START_MS).toISOString(),
+  timeline: "one",
+};
+
+describe("what the page knows", () => {
+  let model: Model;
+
+  beforeEach(() => {
+    model = new Model();
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS - 5_000);
+  });
+
+  const applyEvent = (table: string, event: string, data: unknown) =>
+    model.applyEvent(event, JSON.stringify({ table, data }), START_MS);
+  const state = (table: string, items: readonly unknown[], event = "state", last = true) =>
+    applyEvent(table, event, { items, last });
+  const name = (name: string, city: string) => ({ name, pid: pidOf(city), node: nodeOf(city), meta: null });
+  const member = (group: string, city: string, serial = 1) => ({
+    group,
+    pid: pidOf(city, serial),
+    node: nodeOf(city),
+    meta: null,
+    joins: 1,
+  });
+  const node = (city: string, state = "up") => ({ id: nodeOf(city), name: city, state, scopes: ["default"] });
+  const lost = (city: string, more: object = {}) => ({
+    id: nodeOf(city),
+    name: city,
+    reason: silent(city),
+    at: new Date(START_MS).toISOString(),
+    names: 2,
+    members: 3,
+    ...more,
+  });
+  const now = (afterMs: number) => {
+    const { details, headline, tone } = summarizeHealth(model, START_MS + afterMs);
+    return { tone, headline, details: toPlainText(details) };
+  };
+
+  test("a strict singleton counts once, on the node that runs it", () => {
+    const candidate = (city: string, runs: boolean) => ({
+      ...member("singleton:job", city),
+      meta: { strict: true, runs },
+    });
+    state("groups", [candidate("oslo", true), candidate("lima", false)]);
+    state("strict-names", [{ ...name("job", "oslo"), token: "7" }]);
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", token: "7" }]);
+    applyEvent("groups", "left", candidate("oslo", true));
+    applyEvent("groups", "updated", candidate("lima", true));
+    expect([...model.strictRows()]).toMatchObject([{ name: "job", node: nodeOf("lima") }]);
+    expect(model.strictCount).toBe(1);
+    expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
+  });
+
+  test("hidden groups and nodes are not counted, and raise no alarm", () => {
+    state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
+    state("lost-nodes", [lost("rollcall-cli-b")]);
+    state(
+      "groups",
+      ["objects:cart", "pubsub:app:news", "presence:lobby"].map((group) => member(group, "lima")),
+    );
+    expect(model.hidden).toEqual({ nodes: 1, groups: 2, members: 2 });
+    expect(model.holdings(nodeOf("lima")).members).toBe(1);
+    expect(summarizeHealth(model, START_MS).headline).toBe("Both nodes are reachable");
+    model.showsInternal = true;
+    expect(model.holdings(nodeOf("lima")).members).toBe(3);
+    expect(summarizeHealth(model, START_MS).headline).toBe("3 of 4 nodes are reachable");
+  });
+
+  test("the model of the page reads the clock of the node off its own", () => {
+    expect(model.skewMs).toBe(5_000);
+  });
+
+  test("the model of the page shows a table when it was told to its end, and the former until then", () => {
+    state("names", [name("a", "oslo")]);
+    state("names", [name("b", "oslo")], "resync", false);
+    expect([...model.names.keys()]).toEqual(["a"]);
+    state("names", [name("c", "oslo")], "resync");
+    expect([...model.names.keys()]).toEqual(["b", "c"]);
+    expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 2, strict: 0, members: 0 });
+  });
+
+  test("the model of the page forgets what was half told when it is told anew", () => {
+    state("names", [name("a", "oslo")], "state", false);
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
+    state("names", [name("b", "oslo")]);
+    expect([...model.names.keys()]).toEqual(["b"]);
+  });
+
+  test("the model of the page says that it was resynced, and not for its first words, nor for the timeline", () => {
+    state("names", []);
+    state("events", [], "resync");
+    expect(model.resyncedAtMs).toBe(Number.NEGATIVE_INFINITY);
+    state("groups", [], "resync");
+    expect(model.resyncedAtMs).toBe(START_MS);
+  });
+
+  test("the model of the page counts what each node holds, through every change", () => {
+    applyEvent("names", "registered", name("a", "oslo"));
+    applyEvent("names", "registered", name("a", "lima"));
+    applyEvent("names", "updated", name("a", "lima"));
+    applyEvent("groups", "joined", member("g", "lima", 1));
+    applyEvent("groups", "joined", member("g", "lima", 2));
+    applyEvent("groups", "updated", member("g", "lima", 2));
+    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
+    expect(model.holdings(nodeOf("lima"))).toEqual({ names: 1, strict: 1, members: 2 });
+    expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 0, strict: 0, members: 0 });
+    applyEvent("names", "unregistered", name("a", "lima"));
+    applyEvent("groups", "left", member("g", "lima", 1));
+    applyEvent("groups", "left", member("g", "lima", 1));
+    applyEvent("groups", "left", member("g", "lima", 2));
+    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
+    expect(model.holdings(nodeOf("lima"))).toEqual({ names: 0, strict: 0, members: 0 });
+    expect([model.members, model.groups.size]).toEqual([0, 0]);
+  });
+
+  test("the model of the page keeps a lease that was granted anew when the end of the former is told late", () => {
+    applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
+    applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
+    applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
+    expect(model.strict.get("s")?.token).toBe("2");
+    expect(model.holdings(nodeOf("lima")).strict).toBe(0);
+  });
+
+  test("the model of the page takes the timeline of another service from its beginning, and of the same from where it was", () => {
+    const timelineEvent = new Stories().registered("a", "oslo");
+    applyEvent("events", "registered", timelineEvent);
+    model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
+    applyEvent("events", "registered", timelineEvent);
+    expect(model.timeline.entries[0]?.count).toBe(1);
+    model.applyEvent("hello", JSON.stringify({ ...HELLO, timeline: "two" }), START_MS);
+    applyEvent("events", "registered", timelineEvent);
+    expect(model.timeline.entries[0]?.count).toBe(2);
+  });
+
+  test("the model of the page waits for the first word", () => {
+    expect(summarizeHealth(new Model(), START_MS).tone).toBe("unknown");
+  });
+
+  test("the model of the page says who is heard", () => {
+    state("nodes", [node("oslo")]);
+    expect(now(0)).toMatchObject({ tone: "alone", headline: "This node is alone" });
+    state("nodes", [node("oslo"), node("lima")]);
+    expect(now(0)).toMatchObject({ tone: "good", headline: "Both nodes are reachable" });
+    applyEvent("nodes", "suspect", node("lima", "suspect"));
+    expect(now(0)).toEqual({
+      tone: "warn",
+      headline: "1 of 2 nodes is reachable",
+      details: "lima does not answer, and may be down.",
+    });
+  });
+
+  test("the model of the page says who was lost, since when, with what; and that it is back, after how long, with which clashes", () => {
+    state("nodes", [node("oslo"), node("lima"), node("cairo")]);
+    state("lost-nodes", [
+      lost("perth"),
+      lost("delhi", { reason: { ...silent("delhi"), cause: "disconnected" } }),
+    ]);
+    expect(now(12_000)).toEqual({
+      tone: "bad",
+      headline: "3 of 5 nodes are reachable",
+      details:
+        "delhi lost its connection 12 s ago. perth stopped answering 12 s ago. 4 names and 6 memberships removed.",
+    });
+    const backAt = new Date(START_MS + 20_000).toISOString();
+    applyEvent("nodes", "up", node("perth"));
+    applyEvent("nodes", "up", node("delhi"));
+    for (const city of ["perth", "delhi"]) applyEvent("lost-nodes", "lost", lost(city, { backAt }));
+    const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
+    const verdict = { keep: pidOf("delhi"), losers: "exit" };
+    applyEvent("events", "clash", new Stories().tell("names", "clash", { name: "a", contenders, verdict }));
+    expect(now(25_000)).toEqual({
+      tone: "healed",
+      headline: "All 5 nodes are reachable again",
+      details: "delhi and perth were away for 20 s. 1 name clash settled.",
+    });
+    expect(now(200_000).headline).toBe("All 5 nodes are reachable");
+  });
+
+  test("the model of the page is not alarmed by a goodbye, nor by a restart, nor for ever", () => {
+    state("nodes", [node("oslo"), node("lima")]);
+    state("lost-nodes", [lost("perth", { reason: { ...silent("perth"), cause: "left" } })]);
+    expect(now(1_000).tone).toBe("good");
+    expect(missingNodes(model, START_MS + 29_000)).toHaveLength(1);
+    expect(missingNodes(model, START_MS + 31_000)).toEqual([]);
+    const backAt = new Date(START_MS).toISOString();
+    state("lost-nodes", [lost("perth", { backAt })]);
+    expect(missingNodes(model, START_MS)).toEqual([]);
+    state("lost-nodes", [lost("lima", { reason: { ...silent("lima"), cause: "replaced" }, backAt })]);
+    expect(now(1_000).headline).toBe("Both nodes are reachable");
+    state("lost-nodes", [lost("perth")]);
+    expect(now(599_000).tone).toBe("bad");
+    expect(now(601_000).tone).toBe("good");
+  });
+});
+
+describe("the first of many", () => {
+  test("the first of many are those that would stand first if all were sorted, and all are counted", () => {
+    const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
+    const isEven = (number: number) => number % 2 === 0;
+    const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);
+    const sorted = numbers.filter(isEven).sort((a, b) => a - b);
+    expect(count).toBe(sorted.length);
+    expect(first).toEqual(sorted.slice(0, 50));
+  });
+});

@@ -1,0 +1,117 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { decode, encode } from "../../../../src/addons/socket-io/codec.ts";
+import { type Frame, Link } from "../../../../src/addons/socket-io/link.ts";
+
+/** Two links over an ordered channel that loses the frames for which `lose` is true. */
+function pair(lose: () => boolean = () => false, skewMs = 0) {
+  let nowMs = 0;
+  const side = (offsetMs: number) => {
+    const state = {
+      outbox: [] as Frame[],
+      lines: [] as string[],
+      broken: [] as string[],
+      now: () => nowMs + offsetMs,
+    };
+    const open = () =>
+      new Link(
+        {
+          transmit: (frame) => lose() || state.outbox.push(frame) > 0,
+          onLine: (line) => state.lines.push(line),
+          onBroken: (direction) => state.broken.push(direction),
+        },
+        0,
+      );
+    const link = open();
+    link.restart(1);
+    return Object.assign(state, { link, open });
+  };
+  const [a, b] = [side(0), side(skewMs)];
+  /** One tick, in which each frame takes 50 ms. */
+  const step = (count = 1) => {
+    for (let left = count; left > 0; left -= 1)
+      for (const [from, to] of [
+        [a, b],
+        [b, a],
+      ] as const) {
+        from.link.tick(from.now());
+        nowMs += 50;
+        for (const frame of from.outbox.splice(0)) to.link.receive(frame, to.now());
+      }
+  };
+  return { a, b, step };
+}
+
+test("lines arrive once and in order, whichever frames are lost", () => {
+  const line = fc.tuple(fc.constantFrom("x", "é", "😀", "y😀"), fc.constantFrom(1, 7, 20_000, 70_000));
+  fc.assert(
+    fc.property(
+      fc.array(line, { maxLength: 12 }),
+      fc.array(fc.boolean(), { maxLength: 60 }),
+      (parts, losses) => {
+        const left = [...losses];
+        const { a, b, step } = pair(() => left.shift() === true);
+        const lines = parts.map(([text, count], index) => `${index}${text.repeat(count)}`);
+        for (const text of lines) {
+          a.link.write(text);
+          a.link.flush(a.now());
+          expect(a.outbox.every((frame) => frame[8]?.isWellFormed() ?? true)).toBe(true);
+          step();
+        }
+        step(300);
+        expect(b.lines.join("|") === lines.join("|")).toBe(true);
+        expect([a.link.bytes, a.broken, b.broken]).toEqual([0, [], []]);
+      },
+    ),
+    { numRuns: 40, seed: 1 },
+  );
+});
+
+test("no more than the window is in flight", () => {
+  const { a, b, step } = pair();
+  for (let count = 0; count < 100; count += 1) a.link.write("x".repeat(100_000));
+  a.link.flush(0);
+  expect(a.outbox.length).toBe(128);
+  step(10);
+  expect(b.lines.length).toBe(100);
+});
+
+test("each side learns when the other has discarded its state", () => {
+  const { a, b, step } = pair();
+  a.link.write("one");
+  step(2);
+  a.link.restart(2);
+  a.link.write("two");
+  step(2);
+  expect([b.lines, b.broken]).toEqual([["one", "two"], ["incoming"]]);
+  b.link = b.open();
+  a.link.write("three");
+  step();
+  expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
+});
+
+test("a peer's time converts to a lower bound despite clock skew", () => {
+  const { a, step } = pair(undefined, 3_600_000);
+  step(50);
+  expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);
+  expect(a.link.peerToLocalMs).toBeGreaterThan(-3_600_060);
+});
+
+test("values are encoded as JSON, with binary kept", () => {
+  class Point {
+    x = 1;
+    toJSON = () => ({ bytes: new Uint8Array([1, 2, 3]).subarray(1) });
+  }
+  const own = JSON.parse('{"__proto__":0,"binaries":[]}');
+  Object.defineProperty(own, "__proto__", { value: Buffer.from("p") });
+  const [point, date, buffer, object] = decode(encode([new Point(), new Date(0), new ArrayBuffer(1), own]));
+  expect([point, date, buffer]).toEqual([
+    { bytes: Buffer.from([2, 3]) },
+    "1970-01-01T00:00:00.000Z",
+    Buffer.from([0]),
+  ]);
+  expect(Object.entries(object as object)).toEqual([
+    ["__proto__", Buffer.from("p")],
+    ["binaries", []],
+  ]);
+});

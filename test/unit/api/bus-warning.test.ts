@@ -1,0 +1,36 @@
+import { expect, test } from "vitest";
+import { busWarning } from "../../../src/api/launch.ts";
+import { busFromEnvironment, isDefaultBus } from "../../../src/bus/from-environment.ts";
+import { InvalidArgumentError } from "../../../src/kernel/errors.ts";
+
+const nowhere = (): boolean => false;
+
+test.each([
+  [{}, false, undefined],
+  [{ NODE_ENV: "development", NATS_URL: " " }, false, undefined],
+  [{ NATS_URL: "nats://a" }, false, /NATS_URL is set, but startNode was given no bus\. Pass bus: busFromEnv/],
+  [{ NODE_ENV: "production" }, false, /startNode was given no bus\. Set NATS_URL and pass/],
+  [{ NODE_ENV: "production" }, true, /: NATS_URL is not set\. If all nodes/],
+  [{ KUBERNETES_SERVICE_HOST: "10.0.0.1" }, false, /Nodes on other machines cannot find this node/],
+])("with %j, and a bus from the environment: %s, the warning is %s", (environment, isGiven, expected) => {
+  const warning = busWarning(environment, isGiven, nowhere);
+  if (expected === undefined) expect(warning).toBeUndefined();
+  else expect(warning).toMatch(expected);
+});
+
+test("a container is known by the file that its maker puts there", () => {
+  expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);
+});
+
+test("the environment names NATS servers; without any it is the embedded bus, and that counts as no choice", () => {
+  const named = busFromEnvironment({ NATS_URL: " nats://127.0.0.1:4222, nats://127.0.0.1:4223,\n" });
+  expect(named.kind).toBe("nats");
+  expect(isDefaultBus(named)).toBe(false);
+  const none = busFromEnvironment({ NATS_URL: "" });
+  expect(none.kind).toBe("embedded");
+  expect(isDefaultBus(none)).toBe(true);
+  expect(busFromEnvironment({ ROLLCALL_BUS_PORT: "4300" })).toMatchObject({ kind: "embedded", port: 4300 });
+  expect(() => busFromEnvironment({ ROLLCALL_BUS_PORT: "soon" })).toThrow(InvalidArgumentError);
+  expect(() => busFromEnvironment({ NATS_URL: "nats://a:0" })).toThrow(InvalidArgumentError);
+  expect(() => busFromEnvironment({ NATS_URL: "nats://a", NATS_CREDS: "/nowhere.creds" })).toThrow(/creds/);
+});

@@ -1,0 +1,120 @@
+import { expect, test } from "vitest";
+import { objectTypesOf, singletonsOf } from "../../../src/api/overview.ts";
+import { defineObject, type Key, memoryObjects } from "../../../src/index.ts";
+import { Shells } from "../../support/shells.ts";
+import { setUp } from "../node/strict/stage.ts";
+
+const Counter = defineObject("counter", {
+  state: (key: Key) => {
+    if (key === "broken") throw new Error("no such counter");
+    return { sum: 0 };
+  },
+  calls: {
+    add(self, by: number) {
+      self.state.sum += by;
+      return self.state.sum;
+    },
+  },
+});
+
+test("the overview tells from any node who hosts a type, what runs there, and what fails", async () => {
+  const shells = new Shells("overview");
+  const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
+  const look = () => shells.until(objectTypesOf(visitor));
+  expect(await look()).toEqual([]);
+  const store = memoryObjects();
+  a.host(Counter, { store, deployment: 1 });
+  b.host(Counter, { store, deployment: 1 });
+  await shells.run(1_000);
+  const quiet = { shards: 0, active: 0, ready: true, deployment: 1, awaited: { shards: 0, forMs: 0 } };
+  expect(await look()).toEqual([
+    {
+      ...{ type: "counter", strict: false, stored: true, free: 1_024, missedBy: [] },
+      hosts: [a.id, b.id].map((node) => ({ ...quiet, node, failing: [] })),
+    },
+  ]);
+  for (let key = 0; key < 50; key += 1) await shells.until(visitor.object(Counter, String(key)).add(1));
+  for (let times = 0; times < 3; times += 1) {
+    await expect(shells.until(visitor.object(Counter, "broken").add(1))).rejects.toThrow("no such counter");
+    await shells.run(1_000);
+  }
+  const [type] = await look();
+  const hosts = type?.hosts ?? [];
+  expect(hosts.map(({ active }) => active)).toEqual([a, b].map((node) => node.stats().objects.active));
+  expect(hosts.map(({ shards }) => shards)).toEqual([a, b].map((node) => node.stats().objects.shards));
+  expect(type?.free).toBe(1_024 - a.stats().objects.shards - b.stats().objects.shards);
+  expect(hosts.flatMap(({ failing }) => failing)).toEqual([
+    { key: "broken", times: 3, reason: "no such counter" },
+  ]);
+  // A failure of long ago is no news.
+  await shells.run(400_000);
+  expect((await look())[0]?.hosts.flatMap(({ failing }) => failing)).toEqual([]);
+});
+
+test("a host that does not answer is shown without its objects", async () => {
+  const shells = new Shells("overview of a silent host");
+  const [a, visitor] = await shells.startAll("a", "visitor");
+  a.host(Counter);
+  await shells.run(1_000);
+  shells.network.kill("a");
+  const [type] = await shells.until(objectTypesOf(visitor));
+  expect(type?.hosts).toMatchObject([{ node: a.id, active: null }]);
+});
+
+test("types that are called and that nobody hosts are told, until they are hosted or forgotten", async () => {
+  const shells = new Shells("overview of missed types");
+  const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
+  const miss = async (type: string) => {
+    const call = b.call({ object: type, key: "x" }, { call: "add", args: [1] }, { timeoutMs: 100 });
+    await expect(shells.until(call)).rejects.toThrow("No node runs objects of type");
+  };
+  for (const type of ["counter", "countr"]) await miss(type);
+  await shells.run(2_000);
+  const types = async () =>
+    (await shells.until(objectTypesOf(visitor))).map(({ hosts, missedBy, type }) => [
+      type,
+      hosts.length,
+      missedBy,
+    ]);
+  expect(await types()).toEqual([
+    ["counter", 0, [b.id]],
+    ["countr", 0, [b.id]],
+  ]);
+  a.host(Counter);
+  await shells.run(1_000);
+  expect(await types()).toEqual([
+    ["counter", 1, []],
+    ["countr", 0, [b.id]],
+  ]);
+  // However many names somebody makes up, few are told.
+  for (let number = 0; number < 30; number += 1) await miss(`made up ${number}`);
+  await shells.run(2_000);
+  expect(await types()).toHaveLength(17);
+  await shells.run(400_000);
+  expect(await types()).toEqual([["counter", 1, []]]);
+  expect(b.groups.list()).toEqual(["objects:counter"]);
+});
+
+test("the overview tells who runs a singleton, who stands by, and why its start failed", async () => {
+  const { shells, start } = setUp("overview of singletons");
+  const [a, b, c] = [await start("a"), await start("b"), await start("c")];
+  const names = () => singletonsOf(c).map(({ name }) => name);
+  expect(names()).toEqual([]);
+  const idle = () => ({});
+  const broken = () => {
+    throw new Error("no printer");
+  };
+  for (const node of [a, b]) node.singleton("billing", idle, { strict: true });
+  a.singleton("printing", broken);
+  b.singleton("printing", broken);
+  await shells.run(10_000);
+  expect(names()).toEqual(["billing", "printing"]);
+  const [billing, printing] = singletonsOf(c);
+  expect(billing).toMatchObject({ strict: true, failures: [] });
+  expect(billing?.running).toHaveLength(1);
+  expect([...(billing?.running ?? []), ...(billing?.standingBy ?? [])].sort()).toEqual([a.id, b.id]);
+  expect(printing).toEqual({
+    ...{ name: "printing", strict: false, running: [], standingBy: [a.id, b.id] },
+    failures: [a, b].map(({ id }) => ({ node: id, reason: "no printer" })),
+  });
+});

@@ -1,0 +1,146 @@
+import { describe, expect, test } from "vitest";
+import type { Link } from "../../../src/bus/nats/link.ts";
+import { MIN_OVERLAP_MS, ServerMove } from "../../../src/bus/nats/server-move.ts";
+import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
+import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+
+const MARKER = "inbox.move-1";
+const MIB = 1024 * 1024;
+const EMPTY = new Uint8Array(0);
+/** Leaves room for the overhead of a message, so that a limit of n MiB holds n of these. */
+const LARGE = new Uint8Array(MIB - 1_024);
+
+/** A connection that carries only what the test passes on. */
+class ScriptedLink {
+  handlers: Parameters<Link["attach"]>[0] | undefined;
+  hasEnded = false;
+  markers = 0;
+
+  attach(handlers: Parameters<Link["attach"]>[0]): void {
+    this.handlers = handlers;
+  }
+
+  command(line: string): void {
+    if (line.startsWith(`PUB ${MARKER} `)) this.markers += 1;
+  }
+
+  async ping(): Promise<void> {}
+
+  destroy(): void {
+    this.hasEnded = true;
+    this.handlers?.onEnd();
+  }
+}
+
+/** Begins an overlap in virtual time. Each ping of the servers waits for `reply`. */
+function beginMove() {
+  const clock = new VirtualClock();
+  const [from, to] = [new ScriptedLink(), new ScriptedLink()];
+  const pings: ((subjects: readonly string[] | undefined) => void)[] = [];
+  const move = new ServerMove(from as never, to as never, {
+    clock,
+    markerSubject: MARKER,
+    pingServers: () => new Promise((resolve) => pings.push(resolve)),
+    onRefusal() {},
+  });
+  let isOver = false;
+  void move.overlap().then(() => {
+    isOver = true;
+  });
+  const run = async (ms: number) => {
+    const endMs = clock.now().monotonicMs + ms;
+    do await new Promise(setImmediate);
+    while ((clock.nextAtMs ?? Number.POSITIVE_INFINITY) <= endMs && clock.runNext());
+    clock.runUntil(endMs);
+  };
+  const received = (subject: string, data = EMPTY) => to.handlers?.onMessage("1", { subject, data });
+  const published = (subject: string, data = EMPTY) => move.published(subject, data);
+  const reply = (subjects: readonly string[] | undefined) => {
+    expect(pings).toHaveLength(1);
+    pings.pop()?.(subjects);
+    return run(MIN_RETRY_MS);
+  };
+  return { isOver: () => isOver, move, published, received, reply, run, to };
+}
+
+/** Runs a move up to the ping that can confirm the overlap. */
+async function untilConfirming() {
+  const moving = beginMove();
+  moving.move.receivedOnOld(MARKER);
+  moving.received(MARKER);
+  await moving.run(MIN_OVERLAP_MS);
+  await moving.reply([]);
+  return moving;
+}
+
+describe("markers", () => {
+  test("a server from which no marker arrives is given up after 4.5 s", async () => {
+    const { isOver, move, run, to } = beginMove();
+    await run(4_499);
+    expect(isOver()).toBe(false);
+    await run(1);
+    expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
+  });
+
+  test("a marker that has arrived gets more time to return", async () => {
+    const { isOver, move, received, run } = beginMove();
+    move.receivedOnOld(MARKER);
+    await run(8_000);
+    expect([isOver(), move.canSwitch]).toEqual([false, false]);
+    received(MARKER);
+    expect(move.canSwitch).toBe(true);
+  });
+
+  test("a marker that arrives but never returns ends the move", async () => {
+    const { isOver, move, run } = beginMove();
+    move.receivedOnOld(MARKER);
+    await run(10_000);
+    expect([isOver(), move.canSwitch]).toEqual([true, false]);
+  });
+
+  test("a connection that ends after its marker has returned cannot take over", async () => {
+    const { isOver, move, reply, to } = await untilConfirming();
+    to.destroy();
+    await reply(undefined);
+    expect([isOver(), move.canSwitch]).toEqual([true, false]);
+  });
+});
+
+test("the overlap lasts until a hung peer replies", async () => {
+  const { isOver, reply } = await untilConfirming();
+  for (let pings = 0; pings < 10; pings += 1) await reply(undefined);
+  expect(isOver()).toBe(false);
+  await reply([]);
+  expect(isOver()).toBe(true);
+});
+
+describe.each([
+  { direction: "published", limitMib: 8 },
+  { direction: "received", limitMib: 32 },
+] as const)("$direction messages", ({ direction, limitMib }) => {
+  const numbers = (from: number, count: number) => Array.from({ length: count }, (_, at) => `${from + at}`);
+
+  test(`the latest ${limitMib} MiB are kept, oldest first`, async () => {
+    const moving = await untilConfirming();
+    for (const subject of numbers(0, limitMib + 5)) moving[direction](subject, LARGE);
+    expect(moving.move.finish()[direction].map(({ subject }) => subject)).toEqual(numbers(5, limitMib));
+  });
+
+  test("empty messages count towards the limit", async () => {
+    const moving = await untilConfirming();
+    for (const subject of numbers(0, limitMib)) moving[direction](subject, LARGE);
+    for (let count = 0; count < 1_000; count += 1) moving[direction]("empty");
+    expect(moving.move.finish()[direction][0]?.subject).toBe("1");
+  });
+
+  test("a ping does not count if messages that passed during it were dropped", async () => {
+    const moving = await untilConfirming();
+    for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
+    await moving.reply([]);
+    expect(moving.isOver()).toBe(false);
+    // These push out only messages from before the next ping.
+    for (const subject of numbers(0, limitMib)) moving[direction](subject, LARGE);
+    await moving.reply([]);
+    expect(moving.isOver()).toBe(true);
+  });
+});

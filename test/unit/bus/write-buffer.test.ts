@@ -1,0 +1,14 @@
+import { expect, test } from "vitest";
+import { WriteBuffer } from "../../../src/bus/write-buffer.ts";
+
+test("what a socket was given stays as it is, whatever is written later", () => {
+  const buffer = new WriteBuffer();
+  const bodies = [0, 10, 9_000, 9_000, 10, 300_000, 10].map((size, index) => String(index).repeat(size));
+  const taken = bodies.map((body) => {
+    buffer.line("PUB\r\n");
+    buffer.body(Buffer.from(body));
+    return buffer.take();
+  });
+  expect(taken.map(String)).toEqual(bodies.map((body) => `PUB\r\n${body}\r\n`));
+  expect(buffer.length).toBe(0);
+});

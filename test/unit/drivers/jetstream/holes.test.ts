@@ -1,0 +1,192 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import {
+  GapHandler,
+  type GapResult,
+  type StreamContents,
+} from "../../../../src/drivers/jetstream/gap-handler.ts";
+import {
+  ENTRIES_PER_SNAPSHOT,
+  ENTRIES_PER_URGENT_SNAPSHOT,
+} from "../../../../src/drivers/jetstream/limits.ts";
+import type { LogMessage } from "../../../../src/drivers/jetstream/log-reader.ts";
+import { RequestOutcomes } from "../../../../src/drivers/jetstream/outcomes.ts";
+import { makeSessionId } from "../../../../src/lease/requests.ts";
+import { ForkedLog, LogNode } from "./forked-log.ts";
+
+const message = (at: number): LogMessage => ({ kind: "entry", data: new Uint8Array(0), at, writtenMs: at });
+
+/** What is read, as `at` or `follows-at`. */
+function told({ next, ready }: GapResult): readonly string[] {
+  const read = ready.map(({ at, follows }) => (follows === undefined ? `${at}` : `${follows}-${at}`));
+  return next === "read" ? read : [...read, next];
+}
+
+const standing = (first: number, ...deleted: number[]): StreamContents => ({
+  first,
+  deleted: new Set(deleted),
+});
+
+test("a hole is passed over when the stream says that what is missing was deleted, and nothing before it", () => {
+  const holes = new GapHandler();
+  expect(told(holes.take(message(7)))).toEqual(["7"]);
+  expect(told(holes.take(message(10)))).toEqual(["ask"]);
+  expect(told(holes.take(message(11)))).toEqual([]);
+  expect(told(holes.onStreamState(standing(3, 8, 9)))).toEqual(["7-10", "11"]);
+  expect(told(holes.take(message(12)))).toEqual(["12"]);
+});
+
+test("what came after the stream was asked needs another answer", () => {
+  const holes = new GapHandler();
+  holes.take(message(1));
+  expect(told(holes.take(message(3)))).toEqual(["ask"]);
+  holes.take(message(5));
+  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["1-3", "ask"]);
+  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["3-5"]);
+});
+
+test("a log that was shortened meanwhile is no hole, and neither is a message that only this copy lacks", () => {
+  const [shortened, lacking] = [new GapHandler(), new GapHandler()];
+  for (const holes of [shortened, lacking]) {
+    holes.take(message(1));
+    holes.take(message(4));
+  }
+  // The reader sees for itself that 2 and 3 are missing.
+  expect(told(shortened.onStreamState(standing(4)))).toEqual(["4"]);
+  expect(told(lacking.onStreamState(standing(1, 2)))).toEqual(["lacking"]);
+});
+
+/** What happens to a stream: it takes a message, or takes it back, or is shortened; and the reader comes to the next. */
+const event = fc.oneof(
+  { weight: 5, arbitrary: fc.constant("append" as const) },
+  { weight: 2, arbitrary: fc.constant("hole" as const) },
+  { weight: 1, arbitrary: fc.constant("shorten" as const) },
+  { weight: 5, arbitrary: fc.constant("deliver" as const) },
+  { weight: 3, arbitrary: fc.constant("answer" as const) },
+);
+
+test("whatever is deleted when, nothing is passed over that others have read", () => {
+  fc.assert(
+    fc.property(fc.array(event, { maxLength: 120 }), (events) => {
+      const holes = new GapHandler();
+      const stream: number[] = [];
+      const deleted = new Set<number>();
+      let [last, delivered, read] = [0, 0, 0];
+      let answer: StreamContents | undefined;
+      const pass = (passed: GapResult): void => {
+        for (const { at, follows = at - 1 } of passed.ready) {
+          for (let between = follows + 1; between < at; between += 1) expect(deleted).toContain(between);
+          expect(follows).toBeGreaterThanOrEqual(read);
+          read = at;
+        }
+        // There is one copy.
+        expect(passed.next).not.toBe("lacking");
+        if (passed.next === "ask") answer = { first: stream[0] ?? last + 1, deleted: new Set(deleted) };
+      };
+      for (const each of events) {
+        if (each === "append") stream.push(++last);
+        else if (each === "hole") deleted.add(++last);
+        else if (each === "shorten") stream.splice(0, Math.floor(stream.length / 2));
+        else if (each === "deliver") {
+          const at = stream.find((one) => one > delivered);
+          if (at === undefined) continue;
+          delivered = at;
+          pass(holes.take(message(at)));
+        } else if (answer !== undefined) {
+          const said = answer;
+          answer = undefined;
+          pass(holes.onStreamState(said));
+        }
+      }
+    }),
+  );
+});
+
+test("readers that pass over the same hole are in the same state, also one that begins behind it", () => {
+  const log = new ForkedLog(1);
+  const [a, b] = [new LogNode(log, "a", 0), new LogNode(log, "b", 0)];
+  const session = makeSessionId("a", 1);
+  a.open(session);
+  const [messages = []] = log.copies;
+  // Two that were taken back.
+  a.write({ kind: "status" });
+  a.write({ kind: "status" });
+  messages.splice(-2);
+  const follows = messages.at(-1)?.at ?? 0;
+  a.write({ kind: "renew", session, connection: 1 });
+  const behind = messages.pop();
+  if (behind === undefined) throw new Error("nothing was written");
+  messages.push({ ...behind, at: follows + 3, follows });
+  expect(a.acquire(session)).toBe(1);
+  b.read();
+  expect(b.reader.mark).toEqual(a.reader.mark);
+  expect(b.ask({ kind: "read", names: ["x"] })).toMatchObject({ items: [{ kind: "vote" }] });
+  a.read();
+  expect([a.isTrusting, b.isTrusting, log.losses]).toEqual([true, true, 0]);
+});
+
+test("a hole has two snapshots written soon, by which it can be deleted: earlier versions do not pass over it", () => {
+  const log = new ForkedLog(1);
+  const node = new LogNode(log, "a", 0);
+  const [messages = []] = log.copies;
+  const until = (isOver: () => boolean): number => {
+    for (let entries = 0; entries < 2 * ENTRIES_PER_SNAPSHOT; entries += 1) {
+      if (isOver()) return entries;
+      node.ask({ kind: "status" });
+      if (node.reader.isSnapshotDue) node.writeSnapshot();
+      node.read();
+    }
+    throw new Error("there was no snapshot");
+  };
+  until(() => node.reader.snapshotAt > 0);
+  const hole = (messages.at(-1)?.at ?? 0) + 1;
+  node.write({ kind: "status" });
+  const behind = messages.pop();
+  if (behind === undefined) throw new Error("nothing was written");
+  messages.push({ ...behind, at: hole + 1, follows: hole - 1 });
+  expect(until(() => log.firstOf(0) > hole)).toBeLessThanOrEqual(2 * ENTRIES_PER_URGENT_SNAPSHOT + 2);
+});
+
+test("a log without a beginning counts as lost: whoever comes says so, and everybody begins anew", () => {
+  const log = new ForkedLog(1);
+  const old = new LogNode(log, "old", 0);
+  const session = makeSessionId("old", 1);
+  old.open(session);
+  expect(old.acquire(session)).toBe(1);
+  log.purgeBefore(2);
+  const young = new LogNode(log, "young", 0);
+  young.read();
+  expect(young.reader.hasFullState).toBe(false);
+  expect(young.reader.startWithoutHistory()).toBe(true);
+  expect(young.isTrusting).toBe(false);
+  young.read();
+  for (let round = 0; round < 5; round += 1) {
+    log.nowMs += 1_000;
+    for (const node of [old, young]) node.ask({ kind: "status" });
+  }
+  for (const node of [old, young]) {
+    node.read();
+    expect(node.isTrusting).toBe(true);
+    expect(node.reader.mark).toEqual(young.reader.mark);
+    expect(node.ask({ kind: "status" })).toMatchObject({ kind: "guarded" });
+  }
+  expect(young.replica.maxToken).toBe(1);
+});
+
+test("a log that was shortened while it was read has a beginning, for who reads it anew", () => {
+  const log = new ForkedLog(1);
+  const old = new LogNode(log, "old", 0);
+  for (let each = 0; each < 4; each += 1) old.ask({ kind: "status" });
+  log.purgeBefore(2);
+  const young = new LogNode(log, "young", 0);
+  young.read(1);
+  log.purgeBefore(4);
+  young.read();
+  expect(young.reader.startWithoutHistory()).toBe(false);
+});
+
+test("a request that was both read and refused contradicts itself, in either order", () => {
+  const outcomes = new RequestOutcomes();
+  expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
+  expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);
+});

@@ -1,0 +1,258 @@
+import { describe, expect, test } from "vitest";
+import { NO_RESPONDERS } from "../../../../src/drivers/jetstream/errors.ts";
+import {
+  CATCH_UP_TIMEOUT_MS,
+  ENTRIES_PER_SNAPSHOT,
+  REDIAL_MS,
+  REFUSAL_BACKOFF_MS,
+} from "../../../../src/drivers/jetstream/limits.ts";
+import { ScriptedStream, SILENCE_MS, StreamNode, TTL_MS } from "./scripted-stream.ts";
+
+const RECONNECTED = ["connected", "disconnected", "connected"];
+const STATUS = { kind: "status" } as const;
+const READ = { kind: "read", names: ["x"] } as const;
+const TOKEN = 500;
+
+async function holder(stream: ScriptedStream): Promise<StreamNode> {
+  const node = await stream.connect("a");
+  await node.hold("x", TOKEN);
+  return node;
+}
+
+async function reconnect(stream: ScriptedStream, node: StreamNode): Promise<void> {
+  await node.client.close();
+  await stream.run(REDIAL_MS.last / 2);
+}
+
+describe("a connection that fails", () => {
+  test.each<[string, (stream: ScriptedStream, node: StreamNode) => Promise<unknown>]>([
+    ["is closed", (_stream, node) => node.client.close()],
+    [
+      "loses a delivery",
+      (stream, node) => {
+        node.client.losses = 1;
+        for (let count = 0; count < 2; count += 1) node.send(STATUS);
+        return stream.flow();
+      },
+    ],
+    [
+      "loses the last delivery",
+      (_stream, node) => {
+        node.client.losses = 1;
+        return node.ask(STATUS);
+      },
+    ],
+    [
+      "falls silent",
+      (stream, node) => {
+        node.client.isStalled = true;
+        return stream.run(SILENCE_MS);
+      },
+    ],
+  ])("is replaced if it %s, and the session goes on", async (_how, fail) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await fail(stream, node);
+    await stream.run(3 * REDIAL_MS.first);
+    expect([node.calls, node.replies.size, node.warnings]).toEqual([RECONNECTED, 2, []]);
+    expect(await node.renew()).toBe("kept");
+  });
+
+  test("drops requests until it is replaced", async () => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await node.client.close();
+    await stream.flow();
+    node.send(STATUS);
+    await stream.run(REDIAL_MS.first);
+    expect(stream.entries.map(({ request }) => request.kind)).toEqual(["open", "acquire"]);
+  });
+
+  test("is given up if the log is never read to its end", async () => {
+    await using stream = new ScriptedStream();
+    await (await holder(stream)).links.close();
+    stream.last += 1;
+    const node = await stream.connect("b");
+    await stream.run(1.5 * CATCH_UP_TIMEOUT_MS);
+    expect([node.calls, node.warnings]).toEqual([[], [expect.stringContaining("took too long")]]);
+  });
+});
+
+describe("a log that is not the one that was read", () => {
+  test.each<[string, (stream: ScriptedStream, node: StreamNode) => Promise<unknown>]>([
+    [
+      "is shorter",
+      (stream, node) => {
+        stream.messages.pop();
+        stream.last -= 1;
+        return reconnect(stream, node);
+      },
+    ],
+    [
+      "was written again",
+      (stream, node) => {
+        for (const message of stream.messages) message.writtenMs += 1;
+        return reconnect(stream, node);
+      },
+    ],
+    ["refuses an entry that it has delivered", async (_stream, node) => node.client.refuse(2)],
+    ["delivers an entry that it has refused", async (_stream, node) => node.client.refuse(node.send(STATUS))],
+  ])("%s: the session ends, a guard follows, and tokens go on", async (_how, change) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await change(stream, node);
+    await stream.flow();
+    expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
+    expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
+    expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
+    await stream.run(1.1 * TTL_MS);
+    expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
+    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+  });
+
+  test("lacks the last entry that was read: the session ends, and is closed for the others", async () => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await node.renew();
+    await node.client.close();
+    stream.deleted.push(stream.messages.pop()?.at ?? 0);
+    stream.store("rollcall-lease.default.entry", Buffer.from("from another program"));
+    await stream.run(REDIAL_MS.last);
+    expect(await node.renew()).toBe("noSession");
+    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+  });
+
+  test("lacks an entry that was not deleted: nothing behind it is applied", async () => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    stream.last += 1;
+    expect(await node.renew()).toBeUndefined();
+    expect(node.calls).toEqual(["connected", "disconnected"]);
+  });
+});
+
+test("a reader that falls behind the compaction starts over from a snapshot, without its session", async () => {
+  await using stream = new ScriptedStream();
+  const slow = await holder(stream);
+  const busy = await stream.connect("b");
+  slow.client.isStalled = true;
+  for (let count = 0; count < 1.5 * ENTRIES_PER_SNAPSHOT; count += 1) {
+    busy.send(STATUS);
+    if (count % 32 === 0) await stream.flow();
+  }
+  expect(stream.messages[0]?.at).toBeGreaterThan(10);
+  slow.client.isStalled = false;
+  await stream.run(3 * REDIAL_MS.first);
+  expect(slow.calls).toEqual(RECONNECTED);
+  expect(await slow.ask(READ)).toMatchObject({ items: [{ vote: { token: TOKEN } }] });
+  expect(await slow.renew()).toBe("noSession");
+});
+
+test("another node ends a session that is not renewed, and no earlier than its ttl", async () => {
+  await using stream = new ScriptedStream();
+  await (await holder(stream)).links.close();
+  const other = await stream.connect("b");
+  await stream.run(TTL_MS - 1);
+  expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "vote", leftMs: 1 }] });
+  await stream.run(TTL_MS / 10);
+  expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "none" }] });
+});
+
+test("an entry that comes back after the silence timeout is not trusted", async () => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  const id = node.send(STATUS);
+  const held = stream.messages.splice(-1);
+  await stream.run(SILENCE_MS + 1);
+  stream.messages.push(...held);
+  await stream.flow();
+  expect(node.replies.get(id)).toMatchObject({ kind: "failed" });
+  expect(await node.renew()).toBe("kept");
+});
+
+test.each([true, false])(
+  "a refused request fails after a backoff, unless its connection ends (%s)",
+  async (ends) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    node.client.refuse(99);
+    expect(node.replies.has(99)).toBe(false);
+    if (ends) await node.client.close();
+    await stream.flow();
+    await stream.run(REFUSAL_BACKOFF_MS.first);
+    expect(node.replies.get(99)).toEqual(ends ? undefined : { kind: "failed", message: "account is full" });
+  },
+);
+
+test("deliveries of a server with a JetStream domain are read", async () => {
+  await using stream = new ScriptedStream();
+  stream.replyPrefix = "domain.account.stream.consumer.1";
+  expect(await (await holder(stream)).renew()).toBe("kept");
+});
+
+test("a heartbeat of a stalled consumer is answered", async () => {
+  await using stream = new ScriptedStream();
+  const { client } = await stream.connect("a");
+  client.heartbeat({ "Nats-Consumer-Stalled": "$JS.FC.resume" });
+  expect(client.published).toEqual(["$JS.FC.resume"]);
+});
+
+test("a server that is too old is reported once, and used after its upgrade", async () => {
+  await using stream = new ScriptedStream();
+  stream.version = "2.8.4";
+  const node = await stream.connect("a");
+  await stream.run(REDIAL_MS.last);
+  expect([node.calls, node.warnings]).toEqual([[], [expect.stringContaining("2.8.4")]]);
+  stream.version = "2.11.0";
+  await stream.run(REDIAL_MS.last);
+  expect(node.calls).toEqual(["connected"]);
+});
+
+test.each([0, 1, 2, 4, 6, 9, 12, 16])(
+  "closing %d microtasks into connecting reports nothing and leaves nothing",
+  async (ticks) => {
+    await using stream = new ScriptedStream();
+    stream.store("rollcall-lease.default.entry", Buffer.from("unread"));
+    const node = new StreamNode(stream, "a");
+    for (let tick = 0; tick < ticks; tick += 1) await Promise.resolve();
+    await node.links.close();
+    await stream.run(REDIAL_MS.last);
+    expect([node.calls, node.warnings]).toEqual([[], []]);
+  },
+);
+
+test("a copy that is found to differ gives no answer from its state", async () => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  const before = node.send(READ);
+  node.client.refuse(2);
+  const lostNote = stream.messages.splice(-1);
+  stream.last -= lostNote.length;
+  expect(await node.ask(READ)).toEqual({
+    kind: "failed",
+    message: expect.stringContaining("different copies"),
+  });
+  expect([node.calls, node.replies.has(before)]).toEqual([RECONNECTED, false]);
+  await stream.run(TTL_MS / 4);
+  expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
+});
+
+test("a stream without a leader does not contradict an entry that it has delivered", async () => {
+  await using stream = new ScriptedStream();
+  const node = await holder(stream);
+  node.client.refuse(2, NO_RESPONDERS);
+  expect([await node.renew(), node.calls]).toEqual(["kept", ["connected"]]);
+});
+
+test("a session that is renewed does not keep a younger one from expiring", async () => {
+  await using stream = new ScriptedStream();
+  const older = await holder(stream);
+  const younger = await stream.connect("b");
+  await younger.hold("y", TOKEN);
+  await younger.links.close();
+  for (let round = 0; round < 4; round += 1) {
+    await stream.run(0.3 * TTL_MS);
+    expect(await older.renew()).toBe("kept");
+  }
+  expect(await older.ask({ kind: "read", names: ["y"] })).toMatchObject({ items: [{ kind: "none" }] });
+});

@@ -1,0 +1,132 @@
+import { describe, expect, test } from "vitest";
+import { jetstreamLeases } from "../../../../src/drivers/jetstream/leases.ts";
+import {
+  checkStreamConfig,
+  checkVersion,
+  planFor,
+  planOf,
+  warnOfVersion,
+} from "../../../../src/drivers/jetstream/stream.ts";
+import { InvalidArgumentError } from "../../../../src/kernel/errors.ts";
+
+test("without options it is a stream of three replicas, with a ttl that outlasts an election", () => {
+  const store = jetstreamLeases();
+  expect(store).toMatchObject({ kind: "jetstream", servers: ["JetStream default"] });
+  expect(store.settings).toEqual({ ttlMs: 30_000, clockRateBound: 0.01, serverStepMs: 0 });
+});
+
+test.each<[object, string]>([
+  [{ replicas: 2 }, "jetstreamLeases.replicas"],
+  [{ replicas: "3" }, "jetstreamLeases.replicas"],
+  [{ ttlMs: 10.5 }, "jetstreamLeases.ttlMs"],
+  [{ ttlMs: 49 }, "leases.ttlMs"],
+  [{ ttlMs: 600_001 }, "leases.ttlMs"],
+  [{ clockRateBound: 0.3 }, "leases.clockRateBound"],
+  [{ bucket: "" }, "jetstreamLeases.bucket"],
+  [{ bucket: "a.b" }, "jetstreamLeases.bucket"],
+  [{ bucket: ">" }, "jetstreamLeases.bucket"],
+  [{ bucket: "x".repeat(65) }, "jetstreamLeases.bucket"],
+  [{ servers: "nats://a:0" }, "jetstreamLeases.servers"],
+  [{ servers: [] }, "jetstreamLeases.servers"],
+  [{ user: "a", token: "b" }, "jetstreamLeases"],
+  [{ pass: "a" }, "jetstreamLeases.pass"],
+  [{ nkeySeed: "XX" }, "jetstreamLeases.nkeySeed"],
+  [{ connection: {} }, "jetstreamLeases.connection"],
+  [{ advisories: "a" }, "jetstreamLeases.advisories"],
+  [{ ttl: 5 }, "jetstreamLeases.ttl"],
+])("%j is refused, by name", (options, path) => {
+  const act = (): unknown => jetstreamLeases(options as never);
+  expect(act).toThrow(InvalidArgumentError);
+  expect(act).toThrow(expect.objectContaining({ path }));
+});
+
+test("no password is shown", () => {
+  const options = [
+    { servers: "nats://u:hush@a:99999" },
+    { pass: "hush" },
+    { nkeySeed: "hush" },
+    { passwd: "hush" },
+  ];
+  for (const each of options) {
+    let message = "";
+    try {
+      jetstreamLeases(each as never);
+    } catch (error) {
+      message = String(error);
+    }
+    expect(message).toMatch(/jetstreamLeases/);
+    expect(message).not.toContain("hush");
+  }
+});
+
+test.each([
+  ["2.8.4", false],
+  ["1.9.9", false],
+  ["", false],
+  ["2.9.0", true],
+  ["2.12.1", true],
+  ["3.0.0-beta", true],
+])("nats-server %s: %s", (version, fits) => {
+  const fault = checkVersion(version);
+  expect(fault === undefined).toBe(fits);
+  if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
+});
+
+test.each([
+  [
+    "2.9.10",
+    /two processes may hold a strict name for a while\. Upgrade it to 2\.10\.23 or later with sync_interval: always/,
+  ],
+  ["2.10.4", /lose all strict names/],
+  ["2.10.22", /lose all strict names/],
+  ["2.10.23", undefined],
+  ["2.11.0", undefined],
+  ["2.15.1", undefined],
+])("whoever replicates a stream on nats-server %s is told of its faults", (version, expected) => {
+  const warning = warnOfVersion(version, 3);
+  if (expected === undefined) expect(warning).toBeUndefined();
+  else expect(warning).toMatch(expected);
+  expect(warnOfVersion(version, 1)).toBeUndefined();
+});
+
+test.each([
+  [undefined, "c1", 3],
+  [undefined, undefined, 1],
+  [5, undefined, 5],
+  [1, "c1", 1],
+])("asked for %s replicas, on a server of cluster %s, there are %d", (asked, cluster, replicas) => {
+  expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
+});
+
+describe("a stream that is there already", () => {
+  const plan = planOf("b", 3);
+  const fit = {
+    subjects: [plan.subjects],
+    num_replicas: 3,
+    retention: "limits",
+    discard: "new",
+    max_age: 0,
+    max_msgs_per_subject: -1,
+    storage: "file",
+  };
+
+  test("a stream that is there already is taken if it keeps all that it is given", () => {
+    expect(checkStreamConfig(fit as never, plan)).toBeUndefined();
+  });
+
+  test.each([
+    [{ subjects: ["other"] }, /other/],
+    [{ num_replicas: 1 }, /1 replicas, but this node is configured for 3/],
+    [{ retention: "workqueue" }, /workqueue/],
+    [{ discard: "old" }, /discard: new/],
+    [{ max_age: 1 }, /max_age: 0/],
+    [{ max_msgs_per_subject: 1 }, /1 messages/],
+  ])("a stream that is there already is refused with %j, and what to do is said", (change, expected) => {
+    expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
+  });
+
+  test("a stream that is there already is refused in the memory of one server", () => {
+    const alone = { ...fit, num_replicas: 1, storage: "memory" };
+    expect(checkStreamConfig(alone as never, planOf("b", 1))).toMatch(/memory/);
+  });
+});

@@ -1,0 +1,78 @@
+import { once } from "node:events";
+import { type AddressInfo, createServer } from "node:net";
+import { expect, onTestFinished, test } from "vitest";
+import { checkJetstreamLeases } from "../../../../src/drivers/jetstream/options.ts";
+import { ServerFinder } from "../../../../src/drivers/jetstream/server-finder.ts";
+import { SeededRandom } from "../../../../src/kernel/random.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+
+const INFO = 'INFO {"server_id":"a","version":"2.11.0","max_payload":1024}\r\n';
+
+/** A finder of three servers, numbered from 1, that stay silent until the test makes them answer. */
+async function setUp(settings = {}) {
+  const servers = [1, 2, 3].map(() => createServer((socket) => socket.resume()).listen(0, "127.0.0.1"));
+  await Promise.all(servers.map((server) => once(server, "listening")));
+  const ports = servers.map((server) => (server.address() as AddressInfo).port);
+  const { nats } = checkJetstreamLeases({ servers: ports.map((port) => `nats://127.0.0.1:${port}`) });
+  const clock = new VirtualClock();
+  const finder = new ServerFinder({ ...nats, ...settings }, clock, new SeededRandom("a"));
+  onTestFinished(() => {
+    finder.stop();
+    for (const server of servers) server.close();
+  });
+  /** Returns the chosen server, or the error, when the servers greet in this order. A negative one hangs up. */
+  const choose = async (...order: number[]) => {
+    const finding = finder.find().then(({ address }) => ports.indexOf(address.port) + 1, String);
+    const sockets = await Promise.all(servers.map((server) => once(server, "connection")));
+    for (const number of order) {
+      const socket = sockets[Math.abs(number) - 1]?.[0];
+      if (number > 0) socket.write(INFO);
+      else socket.end();
+      // The finder closes a socket once it has read the answer.
+      await once(socket, "close");
+    }
+    return finding;
+  };
+  return { addresses: nats.servers, choose, clock, finder };
+}
+
+test("the first server to greet is chosen, and the other dials end", async () => {
+  const { choose, clock } = await setUp();
+  expect([await choose(-1, 3), clock.pending]).toEqual([3, 0]);
+});
+
+test("failed servers come last, the oldest failure first", async () => {
+  const { addresses, choose, finder } = await setUp();
+  for (const index of [0, 1, 0]) finder.failed(addresses[index], false);
+  expect([await choose(1, 2, 3), await choose(1, 2, -3), await choose(-3, -2, 1)]).toEqual([3, 2, 1]);
+});
+
+test("failures are forgotten after a login, or when no server was found", async () => {
+  const { addresses, choose, finder } = await setUp();
+  finder.failed(addresses[0], false);
+  finder.failed(addresses[2], true);
+  expect(await choose(3, 1)).toBe(1);
+  finder.failed(undefined, false);
+  expect(await choose(3)).toBe(3);
+});
+
+test("if no server greets, the error names each", async () => {
+  const { addresses, choose } = await setUp();
+  const error = await choose(-1, -2, -3);
+  for (const { label } of addresses) expect(error).toContain(`${label} (`);
+});
+
+test("a search ends with the next search, and with stop", async () => {
+  const { clock, finder } = await setUp();
+  const searches = Promise.allSettled([finder.find(), finder.find()]);
+  expect(clock.pending).toBe(3);
+  finder.stop();
+  expect(clock.pending).toBe(0);
+  await searches;
+});
+
+test("servers that expect TLS first send no greeting, so any of them is tried", async () => {
+  const { addresses, finder } = await setUp({ tls: { handshakeFirst: true } });
+  const found = await Promise.all(Array.from({ length: 30 }, () => finder.find()));
+  expect(new Set(found.map(({ address }) => address))).toEqual(new Set(addresses));
+});

@@ -1,0 +1,125 @@
+import { expect, test } from "vitest";
+import { maxNextEpoch, maxNextToken } from "../../../../src/drivers/jetstream/jump-limits.ts";
+import {
+  EPOCH_STEP,
+  MAX_EPOCH_JUMP,
+  MAX_PLAUSIBLE_TOKEN,
+  MAX_TOKEN_JUMP,
+  MAX_TRACKED_SESSIONS,
+} from "../../../../src/drivers/jetstream/limits.ts";
+import { LogLossTracker } from "../../../../src/drivers/jetstream/log-loss-tracker.ts";
+import type { LogReader } from "../../../../src/drivers/jetstream/log-reader.ts";
+import { LogResetTracker } from "../../../../src/drivers/jetstream/log-reset-tracker.ts";
+import { SeededRandom } from "../../../../src/kernel/random.ts";
+import { bytes, counter, finite, flag, integer, list, text } from "../../../../src/lease/codec/fields.ts";
+import { MARK_HISTORY_SIZE, MAX_MARK } from "../../../../src/lease/codec/limits.ts";
+import { LOG_START, MarkHistory } from "../../../../src/lease/codec/log-mark.ts";
+import { makeSessionId } from "../../../../src/lease/requests.ts";
+
+const DATA = Uint8Array.of(1);
+const readerAt = (epoch: number, fields: Partial<LogReader> = {}) =>
+  ({
+    mark: { ...LOG_START, epoch },
+    highestEpoch: epoch,
+    highestToken: 0,
+    maxReportableToken: 100,
+    isForked: false,
+    ...fields,
+  }) as LogReader;
+
+test("marks differ if an entry, its time or an earlier entry differs", () => {
+  const digestOf = (...entries: [number, number][]) => {
+    const history = new MarkHistory();
+    for (const [byte, writtenMs] of entries) history.extend(Uint8Array.of(byte), writtenMs);
+    return history.mark.digest;
+  };
+  expect(new Set([digestOf([1, 1]), digestOf([2, 1]), digestOf([1, 2]), digestOf([2, 1], [1, 1])]).size).toBe(
+    4,
+  );
+});
+
+test("a mark is compared for as long as its digest is kept", () => {
+  const history = new MarkHistory();
+  for (let count = 1; count < MARK_HISTORY_SIZE; count += 1) history.extend(DATA, count);
+  expect([history.compare(LOG_START), history.compare({ ...LOG_START, digest: 1 })]).toEqual([
+    "same",
+    "different",
+  ]);
+  expect(history.compare({ ...LOG_START, count: MARK_HISTORY_SIZE })).toBe("different");
+  history.extend(DATA, 0);
+  expect(history.compare(LOG_START)).toBe("unknown");
+});
+
+test("after a snapshot, earlier marks are unknown, and a new epoch starts from its note alone", () => {
+  const [history, fresh] = [new MarkHistory(), new MarkHistory()];
+  const mark = { epoch: 1, count: 5, digest: 9 };
+  history.load(mark);
+  const others = [{}, { count: 4 }, { epoch: 0 }, { epoch: 2 }].map((change) => ({ ...mark, ...change }));
+  expect(others.map((other) => history.compare(other))).toEqual(["same", "unknown", "older", "different"]);
+  for (const each of [history, fresh]) each.restart(2, DATA, 1);
+  expect(history.mark).toEqual({ epoch: 2, count: 0, digest: fresh.mark.digest });
+});
+
+test("a log reset ends the sessions opened before it, and only recent sessions are tracked", () => {
+  const resets = new LogResetTracker();
+  const ended = () => [0, 1, 999].map((number) => resets.hasEnded(makeSessionId("a", number)));
+  resets.opened(makeSessionId("a", 0));
+  resets.recordReset();
+  for (let number = 1; number < MAX_TRACKED_SESSIONS; number += 1) resets.opened(makeSessionId("a", number));
+  expect(ended()).toEqual([true, false, false]);
+  resets.opened(makeSessionId("b", 0));
+  resets.recordReset();
+  expect(ended()).toEqual([false, true, false]);
+});
+
+test("after a loss, a log is trusted only with a later epoch and all known tokens", () => {
+  const losses = new LogLossTracker(new SeededRandom("a"), 100);
+  expect(losses.trusts(readerAt(0), 0)).toBe(true);
+  losses.markLost(readerAt(5, { highestToken: 50 }));
+  losses.markLost(readerAt(2));
+  expect([
+    losses.trusts(readerAt(5), 50),
+    losses.trusts(readerAt(6), 49),
+    losses.trusts(readerAt(6), 50),
+  ]).toEqual([false, false, true]);
+  expect(losses.trusts(readerAt(6, { isForked: true }), 50)).toBe(false);
+  expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
+});
+
+test("loss notes are spaced out, exceed all known epochs, and stay within what readers accept", () => {
+  const losses = new LogLossTracker(new SeededRandom("a"), 100);
+  const note = (reader: LogReader, nowMs: number) => {
+    const lost = losses.lostNote(reader, nowMs);
+    return lost?.kind === "lost" ? [Math.floor(lost.epoch / EPOCH_STEP), lost.maxToken] : undefined;
+  };
+  losses.rememberHighest(readerAt(3 * EPOCH_STEP, { highestToken: 50 }));
+  expect([0, 99, 100].map((nowMs) => note(readerAt(0), nowMs))).toEqual([[4, 50], undefined, [4, 50]]);
+  const farAhead = readerAt(0, { highestEpoch: 2 * MAX_EPOCH_JUMP, highestToken: 500 });
+  expect(note(farAhead, 200)).toEqual([MAX_EPOCH_JUMP / EPOCH_STEP - 1, 100]);
+  expect(note(readerAt(MAX_MARK), 300)).toBeUndefined();
+});
+
+test("one entry can raise the epoch and the token floor only so far", () => {
+  expect([1, MAX_MARK - 1].map(maxNextEpoch)).toEqual([1 + MAX_EPOCH_JUMP, MAX_MARK]);
+  expect([0, MAX_PLAUSIBLE_TOKEN].map(maxNextToken)).toEqual([
+    MAX_PLAUSIBLE_TOKEN,
+    MAX_PLAUSIBLE_TOKEN + MAX_TOKEN_JUMP,
+  ]);
+});
+
+test("log fields are checked for type and range, and bytes are copied", () => {
+  expect([counter(0), counter(MAX_MARK), integer(-5n)]).toEqual([0, MAX_MARK, -5]);
+  expect(bytes(DATA).buffer).not.toBe(DATA.buffer);
+  const invalid = [
+    [counter, -1],
+    [counter, MAX_MARK + 1],
+    [integer, 2 ** 53],
+    [integer, 0.5],
+    [finite, Number.NaN],
+    [flag, 1],
+    [text, 1],
+    [list, "a"],
+    [bytes, [1]],
+  ] as const;
+  for (const [read, value] of invalid) expect(() => read(value)).toThrow("in the lease log");
+});

@@ -1,0 +1,42 @@
+import { expect, test } from "vitest";
+import { argumentsOf, decodeReply } from "../../../../src/drivers/redis/leases/wire.ts";
+import { makeSessionId } from "../../../../src/lease/requests.ts";
+
+const from = { session: makeSessionId("a", 1), connection: 2 };
+const item = { name: "é", claim: 12, value: Uint8Array.of(255) };
+const NAME_AND_CLAIM = "02000000c3a9023132";
+const double = (value: number) => Buffer.from(Float64Array.of(value).buffer).toString("hex");
+const packed = (request: Parameters<typeof argumentsOf>[0]) =>
+  Buffer.from(argumentsOf(request, "")[2] as Uint8Array).toString("hex");
+
+test("requests without items become plain arguments", () => {
+  const recover = { kind: "recover", guard: "g", floor: 7 } as const;
+  expect(argumentsOf({ ...recover, first: true }, "c")).toEqual(["g", 7, 1, "c"]);
+  expect(argumentsOf({ ...recover, first: false }, "c")).toEqual(["g", 7, 0, "c"]);
+  expect(argumentsOf({ kind: "renew", ...from }, "c")).toEqual(["a#1", 2]);
+  expect(argumentsOf({ kind: "read", names: ["x", "y"] }, "c")).toEqual(["x", "y"]);
+});
+
+test("items are packed as the script reads them", () => {
+  const valued = `${NAME_AND_CLAIM}${double(5)}01000000ff`;
+  const acquire = [undefined, 0].map((ticket) => ({ ...item, proposal: 5, ticket }));
+  const release = [true, false].map((leave) => ({ name: "é", claim: 12, leave }));
+  expect(packed({ kind: "confirm", ...from, items: [{ ...item, token: 5 }] })).toBe(valued);
+  expect(packed({ kind: "acquire", ...from, items: acquire })).toBe(valued + double(-1) + valued + double(0));
+  expect(packed({ kind: "release", ...from, items: release })).toBe(`${NAME_AND_CLAIM}01${NAME_AND_CLAIM}00`);
+});
+
+test("a long name of three-byte characters is packed whole", () => {
+  const items = [{ name: "€".repeat(100), claim: 1, leave: true }];
+  expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
+});
+
+test("a count in place of results means that every item had the usual result", () => {
+  const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
+  const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
+  const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;
+  expect(decodeReply(["acquired", 1], acquire)).toMatchObject({ items: [{ kind: "granted", token: 5 }] });
+  expect(decodeReply(["confirmed", 1], confirm)).toMatchObject({ items: [{ kind: "stored" }] });
+  expect(decodeReply(["released", 1], release)).toMatchObject({ items: [{ next: undefined }] });
+  expect(() => decodeReply(["confirmed", 2], confirm)).toThrow("instead of a list");
+});

@@ -1,0 +1,128 @@
+import { expect, onTestFinished, test, vi } from "vitest";
+import { KEY_PREFIX } from "../../../../src/drivers/redis/objects/script.ts";
+import { Watchdog } from "../../../../src/drivers/redis/objects/watchdog.ts";
+import { realClock } from "../../../../src/kernel/real-clock.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+
+const TIMEOUT_MS = 1_000;
+/** A silence is counted from the first check that sees it. */
+const FIRST_CHECK_MS = 250;
+const OUR_KEY = `${KEY_PREFIX}k`;
+
+/** Runs the watchdog's timers in virtual time until the test ends. */
+function useVirtualTime(): VirtualClock {
+  const clock = new VirtualClock();
+  const spies = [
+    vi.spyOn(realClock, "after").mockImplementation((delayMs, run) => clock.after(delayMs, run)),
+    vi.spyOn(realClock, "endOfTurn").mockImplementation((run) => run()),
+    vi
+      .spyOn(realClock as Required<typeof realClock>, "monotonicMs")
+      .mockImplementation(() => clock.now().monotonicMs),
+  ];
+  onTestFinished(() => {
+    for (const spy of spies) spy.mockRestore();
+  });
+  return clock;
+}
+
+function fakeConnection(retryStrategy: (() => unknown) | null = () => 50) {
+  const queue: { command: { name: string; args: readonly unknown[] } }[] = [];
+  const stream = {
+    bytesRead: 0,
+    destroyed: false,
+    destroy() {
+      stream.destroyed = true;
+      queue.length = 0;
+    },
+  };
+  const commandQueue = { peekFront: () => queue[0], toArray: () => queue };
+  return { commandQueue, options: { retryStrategy }, queue, stream };
+}
+
+function watch(isShared: boolean, connection = fakeConnection(), client: object = connection) {
+  const clock = useVirtualTime();
+  const watchdog = new Watchdog(client, isShared);
+  const send = (args: readonly (string | Buffer)[] = [OUR_KEY], timeoutMs = TIMEOUT_MS) => {
+    connection.queue.push({ command: { name: "evalsha", args } });
+    watchdog.onSent(args, timeoutMs);
+  };
+  const isClosedAfter = (ms: number) => {
+    clock.advanceBy(ms);
+    return connection.stream.destroyed;
+  };
+  return { ...connection, clock, isClosedAfter, send };
+}
+
+test.each([
+  ["the store's own connection is closed after one timeout", false, TIMEOUT_MS],
+  ["a user's connection is closed after two timeouts", true, 2 * TIMEOUT_MS],
+])("%s of silence", (_, isShared, limitMs) => {
+  const { isClosedAfter, send } = watch(isShared);
+  send();
+  expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
+});
+
+test("a steady flow of new requests does not hide a silent connection", () => {
+  const { clock, isClosedAfter, send } = watch(false);
+  for (let index = 0; index < 12; index += 1) {
+    send();
+    clock.advanceBy(100);
+  }
+  expect([clock.pending, isClosedAfter(0), isClosedAfter(50)]).toEqual([1, false, true]);
+});
+
+test("a connection stays open while the bytes of a long reply arrive", () => {
+  const { isClosedAfter, send, stream } = watch(false);
+  send();
+  for (let index = 0; index < 10; index += 1) {
+    expect(isClosedAfter(TIMEOUT_MS)).toBe(false);
+    stream.bytesRead += 1;
+  }
+  expect(isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS)).toBe(true);
+});
+
+test("an idle connection has no timer, and is watched again from its next request", () => {
+  const { clock, isClosedAfter, queue, send } = watch(false);
+  send();
+  clock.advanceBy(500);
+  queue.shift();
+  expect([isClosedAfter(60_000), clock.pending]).toEqual([false, 0]);
+  send();
+  expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS - 1), isClosedAfter(1)]).toEqual([false, true]);
+});
+
+test("a large save gets its own timeout once the request before it has left the queue", () => {
+  const { clock, isClosedAfter, queue, send } = watch(false);
+  send();
+  send([OUR_KEY, Buffer.alloc(65_536)], 5_000);
+  send();
+  clock.advanceBy(500);
+  queue.shift();
+  expect([isClosedAfter(FIRST_CHECK_MS + 4_999), isClosedAfter(1)]).toEqual([false, true]);
+});
+
+test("a user's connection stays open while one of the user's commands is pending", () => {
+  const { isClosedAfter, queue, send } = watch(true);
+  send();
+  queue.push({ command: { name: "incr", args: ["visits"] } });
+  expect(isClosedAfter(60_000)).toBe(false);
+  queue.pop();
+  expect(isClosedAfter(FIRST_CHECK_MS)).toBe(true);
+});
+
+test.each([
+  ["is missing", null],
+  ["gives up", () => null],
+  ["throws", () => expect.unreachable("no retries")],
+])("a user's connection stays open if its retryStrategy %s", (_, retryStrategy) => {
+  const { isClosedAfter, send } = watch(true, fakeConnection(retryStrategy));
+  send();
+  expect(isClosedAfter(60_000)).toBe(false);
+});
+
+test("in a user's cluster, only the connection to the silent server is closed", () => {
+  const [idle, silent] = [fakeConnection(null), fakeConnection(null)];
+  const { isClosedAfter, send } = watch(true, silent, { isCluster: true, nodes: () => [idle, silent] });
+  send();
+  expect([isClosedAfter(FIRST_CHECK_MS + 2 * TIMEOUT_MS), idle.stream.destroyed]).toEqual([true, false]);
+});

@@ -1,0 +1,114 @@
+import { expect, test } from "vitest";
+import { z } from "zod";
+import { checked, defineObject } from "../../../../src/features/objects/define.ts";
+import { checkKey, keyOfInput, keyOfText, textOfKey } from "../../../../src/features/objects/shards.ts";
+import { CHECKED } from "../../../../src/kernel/checked.ts";
+import { failureOf, startStage } from "./stage.ts";
+
+const run = () => undefined;
+const valid = { state: () => 0, calls: { run }, reads: { look: run } };
+const Box = defineObject("box", valid);
+const refusing = (path: string) => expect.objectContaining({ code: "INVALID_ARGUMENT", path });
+
+test.each<[string, object]>([
+  ["state", { state: undefined }],
+  ["calls", { calls: null }],
+  ["strict", { strict: 1 }],
+  ["onstart", { onstart: run }],
+  ["version", { version: 0 }],
+  ["version", { version: 1.5 }],
+  ["idleMs", { idleMs: 0 }],
+  ["idleMs", { idleMs: Number.NaN }],
+  ["calls.run", { calls: { run: 1 } }],
+  ["reads.look", { reads: { look: 1 } }],
+  ["reads.run", { reads: { run } }],
+  // biome-ignore lint/suspicious/noThenProperty: this is the mistake under test
+  ["calls.then", { calls: { then: run } }],
+])("a bad definition.%s is refused (%#)", (path, parts) => {
+  expect(() => defineObject("box", { ...valid, ...parts })).toThrow(refusing(`definition.${path}`));
+});
+
+test("a definition must be an object, and may leave parts undefined", () => {
+  expect(() => defineObject("box", null as never)).toThrow(refusing("definition"));
+  expect(defineObject("box", { ...valid, version: 1, onStart: undefined }).name).toBe("box");
+});
+
+test("a key has at most 512 bytes and 512 parts", () => {
+  for (const key of ["é".repeat(256), ["x".repeat(511), "x"], Array(512).fill("")])
+    expect(checkKey(key)).toBe(key);
+  for (const key of [
+    `${"é".repeat(256)}x`,
+    ["x".repeat(512), "x"],
+    Array(513).fill(""),
+    "",
+    [],
+    [1],
+    "\ud800",
+  ])
+    expect(() => checkKey(key)).toThrow(refusing("key"));
+});
+
+test("keys that look like JSON stay apart from what they look like", () => {
+  const keys = ["a", '"a"', ["a"], '["a"]', "[", '"'];
+  expect(keys.map((key) => keyOfText(textOfKey(key)))).toEqual(keys);
+  expect(["a", '"a"', '["a"]', "[1]", "["].map(keyOfInput)).toEqual(["a", "a", ["a"], "[1]", "["]);
+});
+
+test("host(), object() and watch() name a bad argument", async () => {
+  const { nodes, shells, store } = await startStage("arguments", "a");
+  const [a] = nodes;
+  const cases: [string, () => unknown][] = [
+    ["type", () => a.host({ name: "box", definition: { calls: {} } })],
+    ["type", () => a.object("box" as never, "x")],
+    ["type", () => a.object({ name: "box", definition: null } as never, "x")],
+    ["maxObjects", () => a.host(Box, { maxObjects: 0 })],
+    ["maxObjects", () => a.host(Box, { maxObjects: 1.5 })],
+    ["maxObjects", () => a.host(Box, { maxObjects: 10_000_001 })],
+    ["deployment", () => a.host(Box, { deployment: Number.NaN })],
+    ["store", () => a.host(Box, { store: null as never })],
+    ["store", () => a.host(Box, { store: { claim: run, save: run } as never })],
+    ["ageMs", () => a.object(Box, "x", { ageMs: 1 })],
+    ["ageMs", () => a.object(Box, "x", { id: "1", ageMs: -1 })],
+    ["read", () => a.watch(Box, "x", "run" as never)],
+    ["args", () => a.watch(Box, "x", "look", { args: 1 as never })],
+  ];
+  for (const [path, use] of cases) expect(use).toThrow(refusing(path));
+  const host = a.host(Box, { maxObjects: 10_000_000 });
+  expect(() => a.host(Box)).toThrow(refusing("type"));
+  await shells.until(host.close());
+  a.host(Box, { maxObjects: 1, store });
+  await shells.until(a.object(Box, "x", { id: "1", ageMs: 0 }).run());
+});
+
+test("a handle keeps its key, though the caller changes the array", async () => {
+  const { nodes, shells } = await startStage("key", "a");
+  const Named = defineObject("named", { state: () => 0, calls: { key: (self) => self.key } });
+  nodes[0].host(Named);
+  const key = ["a"];
+  const handle = nodes[0].object(Named, key);
+  key.push("b");
+  expect(await shells.until(handle.key())).toEqual(["a"]);
+});
+
+test("an error names the part of an argument that is wrong", async () => {
+  const { nodes, shells } = await startStage("parts", "a");
+  const Form = defineObject("form", {
+    state: () => 0,
+    calls: { send: checked(z.object({ age: z.number() }), (_self, _input, _more?: unknown) => undefined) },
+  });
+  nodes[0].host(Form);
+  const form = nodes[0].object(Form, "x");
+  expect(await failureOf(form.send({ age: 1 }, { run }))).toMatchObject({
+    path: 'argument 2 of form("x").send(): .run',
+    outcome: "none",
+  });
+  expect(await shells.until(failureOf(form.send({ age: "old" as never })))).toMatchObject({
+    cause: { path: "input.age" },
+    outcome: "unsaved",
+  });
+});
+
+test("only a call with a schema is marked as safe for browsers", () => {
+  const calls = [checked(z.string(), run), checked(undefined as never, run)];
+  expect(calls.map((call) => Reflect.get(call, CHECKED))).toEqual([true, undefined]);
+});

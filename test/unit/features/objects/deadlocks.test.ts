@@ -1,0 +1,77 @@
+import { expect, test } from "vitest";
+import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
+import type { ObjectType, Self } from "../../../../src/features/objects/types.ts";
+import { pause } from "../../../../src/kernel/clock.ts";
+import { failureOf, startStage } from "./stage.ts";
+
+type Calls = {
+  visit(self: Self<number>, afterMs: number, keys: readonly string[], thenMs?: number): unknown;
+};
+const Named = objectNamed<ObjectType<number, Calls, Record<never, never>>>("room");
+
+/** A visit keeps its room busy for `afterMs`, then visits the other keys one by one, and stays for `thenMs`. */
+async function setUp(seed: string, together?: () => string) {
+  const { nodes, shells } = await startStage(seed, "a", "b");
+  const visits: unknown[] = [];
+  const Room = defineObject<number, Calls, Record<never, never>>("room", {
+    state: () => 0,
+    together,
+    calls: {
+      async visit(self, afterMs, keys, thenMs = 0) {
+        visits.push(self.key);
+        await pause(shells.clock, afterMs);
+        for (const key of keys) await self.object(Named, key).visit(0, []);
+        await pause(shells.clock, thenMs);
+      },
+    },
+  });
+  for (const node of nodes) node.host(Room);
+  await shells.run(1_000);
+  const visit = (key: string, afterMs: number, keys: readonly string[], thenMs?: number) =>
+    failureOf(nodes[0].object(Room, key, { timeoutMs: 20_000 }).visit(afterMs, keys, thenMs));
+  const failuresOf = async (...calls: Promise<unknown>[]) =>
+    (await shells.until(Promise.all(calls))).flatMap((end) => (end instanceof Error ? [end.cause] : []));
+  return { failuresOf, nodes, visit, visits };
+}
+
+test.each([
+  [2, undefined],
+  [3, () => "all"],
+  [16, undefined],
+])("of %i calls that wait for each other, one is refused and never runs", async (size, together) => {
+  const { failuresOf, nodes, visit, visits } = await setUp("ring", together);
+  const ring = Array.from({ length: size }, (_, index) => visit(`${index}`, 100, [`${(index + 1) % size}`]));
+  expect(await failuresOf(...ring)).toMatchObject([{ code: "CALL_CIRCLE" }]);
+  expect(visits).toHaveLength(2 * size - 1);
+  const counted = nodes.map((node) => node.stats().objects.byType["room"]?.methods["visit"]?.failures);
+  expect(counted.reduce((sum, failures) => sum + (failures?.["CALL_CIRCLE"] ?? 0), 0)).toBeGreaterThan(0);
+});
+
+test.each([
+  ["x", "y"],
+  ["y", "x"],
+])("a deadlock is found though %s closes it long after the first search", async (late, early) => {
+  const { failuresOf, visit } = await setUp("late");
+  const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));
+  expect(failures).toMatchObject([{ code: "CALL_CIRCLE" }]);
+});
+
+test("a call that has returned is no part of a deadlock", async () => {
+  const { failuresOf, visit } = await setUp("returned");
+  // x has visited y and is merely slow when y calls it.
+  const first = visit("x", 0, ["y"], 2_000);
+  await failuresOf(visit("clock", 100, []));
+  expect(await failuresOf(first, visit("y", 0, ["x"]))).toEqual([]);
+});
+
+test("a chain of calls behind a slow object is no deadlock", async () => {
+  const { failuresOf, visit } = await setUp("chain");
+  expect(await failuresOf(visit("z", 2_000, []), visit("y", 100, ["z"]), visit("x", 200, ["y"]))).toEqual([]);
+});
+
+test("a call that waits behind a deadlock is served", async () => {
+  const { failuresOf, visit } = await setUp("bystander");
+  const ring = [visit("x", 1_000, ["y"]), visit("y", 1_000, ["x"])];
+  expect(await failuresOf(visit("z", 100, ["x"]))).toEqual([]);
+  expect(await failuresOf(...ring)).toMatchObject([{ code: "CALL_CIRCLE" }]);
+});

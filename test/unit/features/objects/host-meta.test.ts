@@ -1,0 +1,31 @@
+import { expect, test } from "vitest";
+import { displayHostMeta, hostMetaOf } from "../../../../src/features/objects/host-meta.ts";
+import { readReport, reasonOf } from "../../../../src/features/objects/host-report.ts";
+import { bitsOf } from "../../../../src/features/objects/shards.ts";
+
+const base = { shards: bitsOf([0, 1_023]), deployment: 0 };
+
+test("missing or unknown fields of a host's metadata count as not set", () => {
+  const meta = { ...base, leaving: "later", onStop: "later", awaitsStore: false };
+  expect(hostMetaOf({ meta })).toStrictEqual({ ...base, strict: false, isStored: false, isAble: false });
+  const full = { ...base, strict: true, isStored: true, isAble: true, hasServed: false, hasTogether: false };
+  expect(hostMetaOf({ meta: full })).toStrictEqual(full);
+  for (const other of [null, { ...base, deployment: "1" }, { ...base, shards: [...base.shards] }])
+    expect(hostMetaOf({ meta: other })).toBeUndefined();
+});
+
+test("a host is displayed with its number of shards, and other members as they are", () => {
+  expect(displayHostMeta("objects:t", base)).toMatchObject({ shards: 2 });
+  expect(displayHostMeta("objects-missed", base)).toBeUndefined();
+});
+
+test("a reply without all parts of a report is no report", () => {
+  const report = { active: 0, awaited: { shards: 0, forMs: 0 }, failing: [] };
+  expect(readReport([0, report])).toEqual(report);
+  for (const other of [null, ...Object.keys(report).map((field) => ({ ...report, [field]: undefined }))])
+    expect(readReport([0, other])).toBeUndefined();
+});
+
+test("a reason that is cut within a character can still be sent", () => {
+  expect(reasonOf(new Error(`${"x".repeat(499)}😀`))).toBe(`${"x".repeat(499)}\ufffd`);
+});

@@ -1,0 +1,41 @@
+import { expect, test } from "vitest";
+import { IdleSweeper } from "../../../../src/features/objects/host/idle-sweeper.ts";
+import { SHARDS } from "../../../../src/features/objects/shards.ts";
+import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
+
+const alarm = (isNear: boolean) => ({ hasOnAlarm: true, alarm: { atMs: 1, isNear } });
+
+test.each<[string, object, boolean, boolean]>([
+  ["that is unused", {}, false, true],
+  ["that is busy", { isIdle: false }, true, false],
+  ["with a near alarm", alarm(true), true, false],
+  ["with a far alarm and a store", alarm(false), true, true],
+  ["with a far alarm and no store", alarm(false), false, false],
+  ["with an alarm but no onAlarm", { ...alarm(true), hasOnAlarm: false }, true, true],
+])("an object %s is stopped for idleness only if nothing needs it", (_, parts, isStored, isStopped) => {
+  const clock = new VirtualClock();
+  const usedAtMs = clock.now().monotonicMs;
+  const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);
+  const host = {
+    cluster: { clock },
+    definition: {},
+    store: isStored ? {} : undefined,
+    deactivate: () => objects.clear(),
+  };
+  const table = {
+    get size() {
+      return objects.size;
+    },
+    handed: { isEmpty: true, expire: () => 0 },
+    activationsIn: (shard: number) => (shard === SHARDS - 1 ? [...objects] : []),
+  };
+  const sweeper = new IdleSweeper(host as never, table as never);
+  sweeper.start();
+  sweeper.start();
+  clock.advanceBy(59_999);
+  expect(objects.size).toBe(1);
+  clock.advanceBy(1);
+  expect([objects.size, clock.pending]).toEqual(isStopped ? [0, 0] : [1, 1]);
+  sweeper.stop();
+  expect(clock.pending).toBe(0);
+});

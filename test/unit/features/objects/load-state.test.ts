@@ -1,0 +1,57 @@
+import { expect, test } from "vitest";
+import { z } from "zod";
+import { checkReturned, loadState } from "../../../../src/features/objects/host/activation/load-state.ts";
+import {
+  encodeState,
+  packState,
+  unpackState,
+} from "../../../../src/features/objects/host/activation/record.ts";
+import type { AnyDefinition } from "../../../../src/features/objects/types.ts";
+import { Value } from "../../../../src/kernel/value.ts";
+
+async function load(definition: object, stored: unknown, version = 1) {
+  const record = { version, state: packState(encodeState(stored).bytes, undefined).bytes };
+  const loaded = await loadState(definition as AnyDefinition, "k", record, (_, hook) => hook());
+  return [Value.fromBytes(loaded.state).get(), loaded.isUnsaved, loaded.schemaError?.message];
+}
+
+const counter = z.object({ n: z.number().default(0) });
+const inMap = (value: object) => new Map([["a", value]]);
+
+test.each<[string, unknown, unknown, unknown, boolean]>([
+  ["a default", counter, {}, { n: 0 }, true],
+  ["a default in a Map", z.map(z.string(), counter), inMap({}), inMap({ n: 0 }), true],
+  ["a default in a later element", z.array(counter), [{ n: 1 }, {}], [{ n: 1 }, { n: 0 }], true],
+  ["a dropped field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
+  ["a transform that would repeat", z.string().transform((text) => `${text}!`), "a", "a", false],
+  ["a transform to another type", z.string().transform(Number), "1", "1", false],
+])("a loaded state needs a save only for new values: %s", async (_, schema, stored, state, isUnsaved) => {
+  expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
+});
+
+test("an upgraded state needs a save, unless its schema refuses it", async () => {
+  const definition = { version: 3, upgrade: (n: unknown, from: number) => ({ n, from }) };
+  expect(await load(definition, 5, 2)).toEqual([{ n: 5, from: 2 }, true, undefined]);
+  expect(await load({ ...definition, schema: counter }, "x", 2)).toEqual([
+    { n: "x", from: 2 },
+    false,
+    expect.stringContaining("state.n"),
+  ]);
+  await expect(load(definition, 5, 4)).rejects.toThrow("only knows version 3");
+  await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
+});
+
+test("a hook may return undefined only for a state that was undefined", () => {
+  expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
+    undefined,
+    null,
+  ]);
+  expect(() => checkReturned("merge", undefined, null)).toThrow("merge() returned undefined");
+});
+
+test.each(["01", "9101", "92c40001", "92c400919201c400", "92c4009192a16101"])(
+  "the record %s is damaged",
+  (hex) => {
+    expect(() => unpackState(Buffer.from(hex, "hex"))).toThrow("is damaged");
+  },
+);

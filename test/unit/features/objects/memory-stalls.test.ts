@@ -1,0 +1,109 @@
+import { describe, expect, test } from "vitest";
+import { defineObject, memoryObjects, type Self } from "../../../../src/index.ts";
+import { pause } from "../../../../src/kernel/clock.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const LIMIT = 400_000;
+const PAGE = "x".repeat(10_000);
+/** The memory of one object with a page, as a share of the limit. */
+const ONE_OBJECT = 12_000 / LIMIT;
+const BURST = 150;
+
+async function start() {
+  const shells = new Shells("memory stalls");
+  const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
+  const seen = { peak: 0 };
+  const measure = (): void => {
+    seen.peak = Math.max(seen.peak, node.stats().objects.bytes / LIMIT);
+  };
+  return { measure, node, seen, shells, sleep: (ms: number) => pause(shells.clock, ms) };
+}
+
+describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy in their %s", (busyIn) => {
+  test.each([
+    { via: "self", type: "other", child: "shared", depth: 1 },
+    { via: "self", type: "other", child: "shared", depth: 2 },
+    { via: "node", type: "other", child: "own", depth: 2 },
+    { via: "self", type: "same", child: "own", depth: 2 },
+    { via: "node", type: "same", child: "shared", depth: 1 },
+    { via: "node", type: "same", child: "own", depth: 1 },
+    { via: "node", type: "same", child: "own", depth: 2 },
+  ])("reaches the objects that it calls: %o", async ({ child, depth, type, via }) => {
+    const { measure, node, seen, shells, sleep } = await start();
+    const finished = new Set<unknown>();
+    /** The first character of a key is the object's level. */
+    const callNext = async (self: Self<unknown>): Promise<void> => {
+      const level = Number(`${self.key}`[0]);
+      measure();
+      if (level === depth) return;
+      await sleep(10);
+      const key = `${level + 1}${child === "own" ? self.key : ""}`;
+      const Next = type === "same" ? Parent : Other;
+      await (via === "self" ? self.object(Next, key) : node.object(Next, key)).work();
+      if (level === 0) finished.add(self.key);
+    };
+    const define = (name: string) =>
+      defineObject(name, {
+        state: () => PAGE,
+        onStart: (self): Promise<void> | undefined => (busyIn === "onStart" ? callNext(self) : undefined),
+        onAlarm: (self): Promise<void> => callNext(self),
+        calls: {
+          work: (self): Promise<void> | undefined => (busyIn === "onStart" ? undefined : callNext(self)),
+          arm: (self) => self.alarm(0),
+        },
+      });
+    const [Parent, Other] = [define("parent"), define("other")];
+    const store = memoryObjects();
+    for (const hosted of [Parent, Other]) node.host(hosted, { store });
+    await shells.run(100);
+    const parents = Array.from({ length: BURST }, (_, index) => node.object(Parent, `0 ${index}`));
+    await shells.until(Promise.all(parents.map((one) => (busyIn === "onAlarm" ? one.arm() : one.work()))));
+    await shells.run(3_000);
+    expect(finished.size).toBe(BURST);
+    expect(seen.peak).toBeLessThan(1.5);
+  });
+});
+
+test("calls that have grown their states far beyond the limit reach the objects that they call", async () => {
+  const { node, shells, sleep } = await start();
+  const Index = defineObject("index", { state: () => PAGE, calls: { add: () => 1 } });
+  const Doc = defineObject("doc", {
+    state: () => ({ page: "" }),
+    calls: {
+      async write(self) {
+        await sleep(10);
+        self.state.page = PAGE;
+        await self.save();
+        await sleep(10);
+        return self.object(Index, self.key).add();
+      },
+    },
+  });
+  const store = memoryObjects();
+  for (const type of [Index, Doc]) node.host(type, { store });
+  const calls = Array.from({ length: BURST }, (_, index) => node.object(Doc, `${index}`).write());
+  expect(await shells.until(Promise.all(calls))).toHaveLength(BURST);
+});
+
+test.each([20, 400])(
+  "slow calls, one every %d ms, borrow at most a twelfth of the limit",
+  async (everyMs) => {
+    const { measure, node, seen, shells, sleep } = await start();
+    const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });
+    node.host(Job, { store: memoryObjects() });
+    const calls: Promise<unknown>[] = [];
+    for (let index = 0; index < 150; index += 1) {
+      calls.push(
+        node
+          .object(Job, `${index}`, { timeoutMs: 250 * everyMs })
+          .run()
+          .catch(measure),
+      );
+      await shells.run(everyMs);
+      measure();
+    }
+    await shells.until(Promise.all(calls));
+    expect(seen.peak).toBeGreaterThan(1);
+    expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+  },
+);

@@ -1,0 +1,52 @@
+import { expect, expectTypeOf, test } from "vitest";
+import {
+  defineObject,
+  type NatsBusOptions,
+  type ObjectDefinition,
+  type ObjectType,
+} from "../../../../src/index.ts";
+
+interface List {
+  todos: string[];
+}
+
+test("the functions of a definition return the state's type", () => {
+  const { definition } = defineObject("list", {
+    state: (key) => ({ todos: [String(key)] }),
+    upgrade: (old) => ({ todos: old as string[] }),
+    calls: { count: (self) => self.state.todos.length },
+  });
+  expectTypeOf<ReturnType<typeof definition.state>>().toEqualTypeOf<List>();
+  expectTypeOf<ReturnType<NonNullable<typeof definition.merge>>>().toEqualTypeOf<List>();
+  expectTypeOf<ReturnType<NonNullable<typeof definition.onStart>>>().toEqualTypeOf<void | Promise<void>>();
+  expect(definition.upgrade?.(["milk"], 1).todos).toEqual(["milk"]);
+});
+
+test("an async definition is an object type of the awaited state", async () => {
+  const type = defineObject("list", { state: async (key) => ({ todos: [String(key)] }), calls: {} });
+  expectTypeOf<
+    typeof type extends ObjectType<infer S, infer _C, infer _R> ? S : never
+  >().toEqualTypeOf<List>();
+  expect((await type.definition.state("home")).todos).toEqual(["home"]);
+});
+
+test("an object type can be put together from any definition of its state", () => {
+  type None = Record<never, never>;
+  const definition: ObjectDefinition<List, None, None> = { state: () => ({ todos: [] }), calls: {} };
+  const defined = defineObject("list", definition);
+  const copy: typeof defined = { ...defined, definition: { ...definition, idleMs: 5 } };
+  const types: ObjectType<List, None, None>[] = [
+    { name: "annotated", definition },
+    { name: "async", definition: { state: async (key) => ({ todos: [String(key)] }), calls: {} } },
+    { name: "hook", definition: { ...definition, onStart: (self) => self.state.todos.push("milk") } },
+  ];
+  expectTypeOf<
+    (() => string) extends typeof defined.definition.state ? true : false
+  >().toEqualTypeOf<false>();
+  expect([copy, types[0]].map((type) => type?.definition.state("home").todos)).toEqual([[], []]);
+});
+
+test("TLS options can be read without a check for false", () => {
+  const options: readonly NatsBusOptions[] = [{ tls: false }, { tls: { caFile: "ca.pem" } }];
+  expect(options.map(({ tls }) => tls?.caFile)).toEqual([undefined, "ca.pem"]);
+});

@@ -1,0 +1,90 @@
+import { expect, test } from "vitest";
+import { defineObject, objectNamed } from "../../../../src/index.ts";
+import { openTelemetry } from "../../../../src/otel.ts";
+import { RecordedSpans } from "../../../support/recorded-spans.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const Cart = defineObject("cart", {
+  state: () => ({}),
+  calls: {
+    add: () => 1,
+    hang: () => new Promise(() => undefined),
+    fail() {
+      throw new Error("no");
+    },
+  },
+});
+
+async function start() {
+  const spans = new RecordedSpans();
+  const shells = new Shells("unknown");
+  const telemetry = openTelemetry();
+  const [host, caller] = [
+    await shells.start("host", { telemetry }),
+    await shells.start("caller", { telemetry }),
+  ];
+  host.host(Cart);
+  await shells.run(100);
+  /** Returns the spans of a call, each as its node, name, service and method, and the method that was asked for. */
+  const spansOf = async (call: Promise<unknown>): Promise<readonly string[]> => {
+    const before = spans.all.length;
+    await shells.until(call.catch(() => undefined));
+    const keys = ["rpc.service", "rpc.method", "rpc.method_original"];
+    return spans.all
+      .slice(before)
+      .map(({ attributes, name }) =>
+        [attributes["rollcall.node"], name, ...keys.flatMap((key) => attributes[key] ?? [])].join(" "),
+      );
+  };
+  const call = (method: string, object = "cart", key = "ann") =>
+    spansOf(caller.call({ object, key }, { call: method }));
+  return { shells, host, caller, spansOf, call };
+}
+
+test("an unknown method is _OTHER in both spans and in the host's metrics", async () => {
+  const { call, caller, host, shells } = await start();
+  expect(await call("order-17")).toEqual([
+    "host cart/_OTHER cart _OTHER order-17",
+    "caller cart/_OTHER cart _OTHER order-17",
+  ]);
+  caller.watch(objectNamed<never>("cart"), "ann", "order-18" as never);
+  await shells.run(10);
+  expect(host.stats().objects.byType["cart"]?.methods).toEqual({
+    _OTHER: expect.objectContaining({ calls: 2, failures: { INVALID_ARGUMENT: 2 } }),
+  });
+});
+
+test("a caller without the definition names a method once the host has confirmed it", async () => {
+  const { call } = await start();
+  expect(await call("add")).toContain("caller cart/add cart add");
+  expect(await call("fail")).toContain("caller cart/fail cart fail");
+  expect(await call("hang", "cart", "one")).toEqual(["caller cart/_OTHER cart _OTHER hang"]);
+  // The reply to an unknown method lists the known ones.
+  await call("order-17");
+  expect(await call("hang", "cart", "two")).toEqual(["caller cart/hang cart hang"]);
+});
+
+test("an error of together() confirms no method", async () => {
+  const { call, host, shells } = await start();
+  host.host(defineObject("line", { state: () => ({}), calls: {}, together: () => JSON.parse("{") }));
+  await shells.run(100);
+  expect(await call("order-17", "line")).toEqual(["caller line/_OTHER line _OTHER order-17"]);
+});
+
+test("a definition on the caller's node names a method that times out", async () => {
+  const { caller, host, spansOf } = await start();
+  expect(await spansOf(caller.object(Cart, "one").hang())).toEqual(["caller cart/hang cart hang"]);
+  expect(await spansOf(host.call({ object: "cart", key: "two" }, { call: "hang" }))).toEqual([
+    "host cart/hang cart hang",
+  ]);
+});
+
+test("a type that no node hosts is _OTHER, unless the caller has its definition", async () => {
+  const { call, caller, spansOf } = await start();
+  expect(await call("add", "user-17")).toEqual(["caller _OTHER/_OTHER _OTHER _OTHER add"]);
+  expect(await spansOf(caller.object(objectNamed<typeof Cart>("user-18"), "ann").add())).toEqual([
+    "caller _OTHER/_OTHER _OTHER _OTHER add",
+  ]);
+  const Unhosted = defineObject("list", { state: () => ({}), calls: { add: () => 1 } });
+  expect(await spansOf(caller.object(Unhosted, "ann").add())).toEqual(["caller list/add list add"]);
+});

@@ -1,0 +1,224 @@
+import { getEventListeners } from "node:events";
+import { expect, test } from "vitest";
+import { defineObject } from "../../../../src/features/objects/define.ts";
+import {
+  CALL,
+  type CallRequest,
+  FULL,
+  type HostReply,
+  NO_METHOD,
+  NOT_OWNER,
+  NOT_STARTED,
+  RETURNED,
+  UNWATCH,
+  VALUE,
+  WATCHED,
+} from "../../../../src/features/objects/messages.ts";
+import type { Pid } from "../../../../src/kernel/ids.ts";
+import { Value } from "../../../../src/kernel/value.ts";
+import type { NodeOptions } from "../../../../src/node/options.ts";
+import { Shells } from "../../../support/shells.ts";
+import { startScripted, Thing } from "./scripted-host.ts";
+import { startStage } from "./stage.ts";
+
+const encode = (value: unknown) => Value.encode(value, { name: "messageBytes", bytes: 100 }, "value").bytes;
+const watched = (turn: bigint, seq: number, value: string): HostReply => [
+  WATCHED,
+  [1, seq, turn],
+  encode(value),
+];
+
+/** A watch that has the value "one" of version 5.1, and whose next request is waiting for a change. */
+async function startLive(seed: string) {
+  const stage = await startScripted(seed);
+  const watch = stage.caller.watch(Thing, "x", "look");
+  await stage.reply(watched(5n, 1, "one"));
+  const lastWaitMs = () => (stage.host.requests.at(-1) as CallRequest)[9]?.[2];
+  expect([watch.current, watch.version, lastWaitMs()]).toEqual([
+    { status: "live", value: "one" },
+    "5.1",
+    10_000,
+  ]);
+  return { ...stage, lastWaitMs, watch };
+}
+
+test.each([
+  [4n, 9],
+  [5n, 0],
+])("a watch does not go back to version %s.%s", async (turn, seq) => {
+  const { reply, watch } = await startLive("older");
+  for (let times = 0; times < 3; times += 1) await reply(watched(turn, seq, "old"));
+  expect([watch.current, watch.version]).toEqual([{ status: "stale", value: "one" }, "5.1"]);
+  await reply(watched(6n, 0, "new"));
+  expect(watch.current).toEqual({ status: "live", value: "new" });
+});
+
+test("a refresh does not accept an owner from before this node's last call", async () => {
+  const { caller, reply, shells, watch } = await startLive("saved call");
+  const call = caller.object(Thing, "x", { id: "1" }).run();
+  await reply([RETURNED, encode(1), 6n]);
+  await call;
+  const refreshed = watch.refresh();
+  await reply(watched(5n, 2, "former owner"));
+  expect(await shells.until(refreshed)).toEqual({ status: "stale", value: "one" });
+});
+
+test("a refresh is not answered by a request from before it", async () => {
+  const { lastWaitMs, reply, shells, watch } = await startLive("two refreshes");
+  const first = watch.refresh();
+  await shells.run(20);
+  const second = watch.refresh();
+  await reply(watched(5n, 2, "two"));
+  expect(lastWaitMs()).toBe(0);
+  await reply(watched(5n, 3, "three"));
+  expect([(await first).value, (await second).value]).toEqual(["two", "three"]);
+});
+
+test("a refresh without a reply is stale after 2 s", async () => {
+  const { shells, watch } = await startLive("silent");
+  const refreshed = watch.refresh();
+  await shells.run(1_900);
+  expect(watch.current.status).toBe("live");
+  expect(await shells.until(refreshed, 200)).toEqual({ status: "stale", value: "one" });
+});
+
+test("a second watcher does not start with the value of the first", async () => {
+  const { caller, reply, watch } = await startLive("second");
+  const second = caller.watch(Thing, "x", "look");
+  const next = second.next();
+  expect(second.current).toEqual({ status: "stale" });
+  await reply(watched(5n, 2, "two"));
+  expect((await next).value).toEqual({ status: "live", value: "two" });
+  await second[Symbol.asyncDispose]();
+  await reply(watched(5n, 3, "three"));
+  expect([watch.current, second.current.status]).toEqual([{ status: "live", value: "three" }, "stale"]);
+  expect(await second.next()).toEqual({ done: true, value: undefined });
+});
+
+test("a watch asks again after its node has reconnected", async () => {
+  const { lastWaitMs, shells } = await startLive("reconnect");
+  shells.network.disconnect("caller");
+  shells.network.reconnect("caller");
+  await shells.run(700);
+  expect(lastWaitMs()).toBe(0);
+});
+
+test("a watch that ends releases its waiting request", async () => {
+  const { host, shells, watch } = await startLive("unwatch");
+  const id = (host.requests[0] as CallRequest)[9]?.[0];
+  await watch.return?.();
+  await shells.run(20);
+  expect(host.requests.at(-1)).toEqual([UNWATCH, "x", id]);
+});
+
+test.each<[HostReply, string]>([
+  [[NO_METHOD, []], 'The type has no read "look".'],
+  [[FULL, "mailbox", 1], "The owner has reached its limit mailbox."],
+  [[NOT_STARTED, new Error("no start")], "no start"],
+])("a watch is stale after the reply %j, warns, and recovers", async (answer, error) => {
+  const { lastWaitMs, reply, shells, watch } = await startLive("failure");
+  await reply(answer);
+  expect([watch.current.status, lastWaitMs()]).toEqual(["stale", 0]);
+  expect(shells.log.at(-1)?.details).toMatchObject({ object: "thing", key: "x", read: "look", error });
+  await reply([WATCHED, [1, 1, 5n]]);
+  expect(watch.current).toEqual({ status: "live", value: "one" });
+});
+
+test("a watch turns stale and warns when the last host has left", async () => {
+  const { a, host, reply, shells, watch } = await startLive("no host");
+  a.groups.leave("objects:thing", host.process);
+  await reply([NOT_OWNER, 0], 1_500);
+  expect(watch.current.status).toBe("live");
+  await shells.run(1_000);
+  expect(watch.current).toEqual({ status: "stale", value: "one" });
+  expect(shells.log.at(-1)?.message).toContain("no reachable node has called node.host()");
+});
+
+test("a host of an earlier release is polled once a second", async () => {
+  const { caller, host, reply, shells } = await startScripted("polled");
+  const watch = caller.watch(Thing, "x", "look");
+  await reply([VALUE, "one"], 900);
+  expect([watch.current, watch.version]).toEqual([{ status: "live", value: "one" }, undefined]);
+  expect(host.requests).toHaveLength(1);
+  await shells.run(200);
+  await reply([VALUE, "two"]);
+  expect(watch.current.value).toBe("two");
+});
+
+const Scale = defineObject("scale", {
+  state: () => 1,
+  together: () => "all",
+  calls: { set: (self, to: number) => (self.state = to) },
+  reads: { times: (state, factor: number) => state * factor, minus: (state, less: number) => state - less },
+});
+
+async function startScale(seed: string, limits: NodeOptions["limits"]) {
+  const shells = new Shells(seed);
+  const a = await shells.start("a", { limits });
+  a.host(Scale);
+  return { a, shells };
+}
+
+test("watches that differ in key, read or arguments are separate, up to objectWatches", async () => {
+  const { a, shells } = await startScale("separate", { objectWatches: 4 });
+  await shells.until(a.object(Scale, "x").set(10));
+  const watches = [
+    a.watch(Scale, "x", "times", { args: [2] }),
+    a.watch(Scale, "x", "times", { args: [3] }),
+    a.watch(Scale, "x", "minus", { args: [2] }),
+    a.watch(Scale, "y", "times", { args: [2] }),
+    a.watch(Scale, "y", "times", { args: [2] }),
+  ];
+  await shells.run(100);
+  expect(watches.map(({ current }) => current.value)).toEqual([20, 30, 8, 2, 2]);
+  const another = () => a.watch(Scale, "z", "times", { args: [2] });
+  expect(another).toThrow(expect.objectContaining({ limit: "objectWatches", allowed: 4 }));
+  await watches[0]?.return?.();
+  expect(another).not.toThrow();
+  expect(watches[1]?.version).toMatch(/^r\w+\.1$/);
+  expect(a.stats().objects.byType["scale"]?.mailboxBytes).toBe(0);
+});
+
+test("an object holds at most `mailbox` waiting watches", async () => {
+  const { a, shells } = await startScale("many", { mailbox: 2 });
+  for (const factor of [1, 2, 3]) {
+    expect(a.stats().objects.byType["scale"]?.refusals).toEqual({});
+    a.watch(Scale, "x", "times", { args: [factor] });
+    await shells.run(100);
+  }
+  expect(a.stats().objects.byType["scale"]?.refusals["mailbox"]).toBeGreaterThan(0);
+});
+
+test("a watch leaves no listener on its signal, and an aborted signal opens none", async () => {
+  const { a } = await startScale("signals", {});
+  const { signal } = new AbortController();
+  await a.watch(Scale, "x", "times", { args: [1], signal }).return?.();
+  const aborted = a.watch(Scale, "x", "times", { args: [1], signal: AbortSignal.abort() });
+  expect([getEventListeners(signal, "abort"), a.stats().objects.watches]).toEqual([[], 0]);
+  expect([(await aborted.next()).done, await aborted.refresh()]).toEqual([true, { status: "stale" }]);
+});
+
+test("a watch that has seen a later owner makes the former one load the object again", async () => {
+  const { nodes, shells, store } = await startStage("former owner", "a");
+  const [a] = nodes;
+  a.host(Scale, { store });
+  await shells.until(a.object(Scale, "x").set(1));
+  const [host] = a.groups.members("objects:scale");
+  const watch = ["id", [0, 0, 99n], 0];
+  const request = [CALL, "x", "times", encode([2]), undefined, [], undefined, undefined, undefined, watch];
+  expect(await shells.until(a.call(host?.pid as Pid, request))).toEqual([WATCHED, expect.any(Array)]);
+  await shells.run(100);
+  expect(a.stats().objects).toMatchObject({ active: 0, ends: 1 });
+});
+
+test("the time that a watch waits for a change is not latency", async () => {
+  const { a, shells } = await startScale("latency", {});
+  await shells.until(a.object(Scale, "x").set(3));
+  a.watch(Scale, "x", "times", { args: [2] });
+  await shells.run(5_000);
+  await shells.until(a.object(Scale, "x").set(2));
+  await shells.run(100);
+  const latency = a.stats().objects.byType["scale"]?.methods["times"]?.latency;
+  expect(latency?.count).toBe(2);
+  expect(latency?.sumMs).toBeLessThan(100);
+});

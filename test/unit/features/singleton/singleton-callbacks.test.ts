@@ -1,0 +1,225 @@
+import { expect, test } from "vitest";
+import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
+import type { Role, Started } from "../../../../src/features/singleton/types.ts";
+import { pause } from "../../../../src/kernel/clock.ts";
+import { Shells } from "../../../support/shells.ts";
+import { setUp } from "../../node/strict/stage.ts";
+
+const never = (): Promise<never> => new Promise(() => undefined);
+
+async function twoNodes(seed: string) {
+  const shells = new Shells(seed);
+  const options = { limits: { singletonMs: 3_000 } };
+  return { shells, a: await shells.start("a", options), b: await shells.start("b", options) };
+}
+
+test.each(["leave", "stop", "lose the name"])(
+  "a function that start returns is called when the node has to %s",
+  async (how) => {
+    const { a, b, shells } = await twoNodes(how);
+    let stops = 0;
+    const job = a.singleton<number>("job", () => () => {
+      stops += 1;
+      return 7;
+    });
+    await shells.run(500);
+    const handed: unknown[] = [];
+    if (how === "lose the name") await shells.until(b.names.reregister("job", b.spawn()));
+    else {
+      b.singleton("job", (role) => void handed.push(role.handed));
+      await shells.run(500);
+      await shells.until(how === "leave" ? job.leave() : a.stop());
+    }
+    await shells.run(500);
+    expect(stops).toBe(1);
+    expect(handed).toEqual({ leave: [7], stop: [undefined] }[how] ?? []);
+    expect(shells.log).toEqual([]);
+  },
+);
+
+test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
+  "a start that returns %o runs, with a warning",
+  async (result) => {
+    const { a, shells } = await twoNodes("nonsense");
+    const job = a.singleton("job", () => result as never);
+    await shells.run(500);
+    expect(job.runsHere).toBe(true);
+    await shells.until(job.leave());
+    expect(shells.log).toMatchObject([{ message: expect.stringContaining("cannot stop it") }]);
+  },
+);
+
+test("a cleanup function may return what cannot be handed over, and handle may have a typed message", async () => {
+  const { a, shells } = await twoNodes("cleanup");
+  const cleanup = a.singleton("server", () => () => new (class Server {})());
+  a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
+  await shells.run(500);
+  await shells.until(cleanup.leave());
+  expect([await shells.until(a.call({ name: "adder" }, { count: 1 })), shells.log]).toEqual([2, []]);
+});
+
+test("each start gets its own mutable copy of what was handed over", async () => {
+  const { a, b, shells } = await twoNodes("handed");
+  const first = a.singleton("job", () => ({ stop: () => ({ done: [1] }) }));
+  await shells.run(500);
+  const seen: number[][] = [];
+  const next = b.singleton<{ done: number[] }>("job", ({ handed }) => {
+    handed?.done.push(2);
+    if (seen.push(handed?.done ?? []) === 1) throw new Error("not this time");
+    return undefined;
+  });
+  await shells.run(500);
+  await shells.until(first.leave());
+  await shells.eventually(() => next.runsHere);
+  expect(seen).toEqual([
+    [1, 2],
+    [1, 2],
+  ]);
+});
+
+test.each(["start", "stop"])(
+  "another node takes over after limits.singletonMs when %s hangs",
+  async (callback) => {
+    const { a, b, shells } = await twoNodes(callback);
+    let role: Role<unknown> | undefined;
+    const first = a.singleton("job", (given) => {
+      role = given;
+      return callback === "start" ? never() : { stop: never };
+    });
+    await shells.run(100);
+    const next = b.singleton("job", () => ({}));
+    if (callback === "stop") void first.leave();
+    await shells.run(2_500);
+    expect(next.runsHere).toBe(false);
+    await shells.run(1_000);
+    expect([next.runsHere, role?.signal.aborted, role?.isHeld()]).toEqual([true, true, false]);
+    expect(shells.log).toMatchObject([{ details: { singleton: "job", error: { code: "TIMEOUT" } } }]);
+    await shells.until(first.leave());
+  },
+);
+
+test("a start that is slow on every node succeeds on the last, and the late one is stopped", async () => {
+  const { a, b, shells } = await twoNodes("slow everywhere");
+  const running = new Set<string>();
+  let starts = 0;
+  const run = (node: ClusterNode) =>
+    node.singleton("job", async () => {
+      starts += 1;
+      await pause(shells.clock, 8_000);
+      running.add(node.name);
+      return { stop: () => void running.delete(node.name) };
+    });
+  const c = await shells.start("c", { limits: { singletonMs: 3_000 } });
+  const jobs = [a, b, c].map(run);
+  await shells.run(30_000);
+  expect([starts, jobs.filter(({ runsHere }) => runsHere).length, running.size]).toEqual([3, 1, 1]);
+});
+
+/** Starts a job on one node, and then makes a second node a candidate. */
+async function withStandby(start: (shells: Shells) => Started<number>, limits = {}) {
+  const shells = new Shells("standby");
+  const [a, b] = [await shells.start("a", { limits }), await shells.start("b", { limits })];
+  const starts: unknown[] = [];
+  const first = a.singleton<number>("job", () => {
+    starts.push("a");
+    return start(shells);
+  });
+  await shells.run(500);
+  b.singleton("job", ({ handed }) => void starts.push(["b", handed]));
+  return { a, b, first, shells, starts };
+}
+
+test("an endless start keeps the name and warns once", async () => {
+  const { shells, starts } = await withStandby(never);
+  await shells.run(130_000);
+  expect(starts).toEqual(["a"]);
+  expect(shells.log).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
+});
+
+test("an endless start is abandoned 30 s after leave()", async () => {
+  const { first, shells, starts } = await withStandby(never);
+  await shells.run(20_000);
+  const left = first.leave();
+  await shells.run(29_000);
+  expect(starts).toEqual(["a"]);
+  await shells.until(left, 2_000);
+  await shells.eventually(() => starts.length === 2, 1_000);
+  expect(shells.log.at(-1)).toMatchObject({
+    details: { error: { message: expect.stringMatching(/leaving/) } },
+  });
+});
+
+test("an endless start is abandoned before a drain ends", async () => {
+  const { a, shells, starts } = await withStandby(never);
+  await shells.until(a.drain({ deadlineMs: 5_000 }), 4_900);
+  await shells.eventually(() => starts.length === 2, 1_000);
+});
+
+test("with singletonMs: Infinity, leave() waits for an endless start", async () => {
+  const { first, shells, starts } = await withStandby(never, { singletonMs: Number.POSITIVE_INFINITY });
+  void first.leave();
+  await shells.run(65_000);
+  expect(starts).toEqual(["a"]);
+});
+
+test("a start and a stop of 45 s each hand the state over", async () => {
+  const { first, shells, starts } = await withStandby(async ({ clock }) => {
+    await pause(clock, 45_000);
+    return { stop: () => pause(clock, 45_000).then(() => 7) };
+  });
+  await shells.run(46_000);
+  await shells.until(first.leave());
+  await shells.run(500);
+  expect(starts).toEqual(["a", ["b", 7]]);
+});
+
+test("a node that lost the name does not run a second endless start", async () => {
+  const { a, b, shells } = await withStandby(never);
+  let starts = 0;
+  a.singleton("other job", () => {
+    starts += 1;
+    return never();
+  });
+  await shells.run(500);
+  const usurper = b.spawn();
+  await shells.until(b.names.reregister("other job", usurper));
+  usurper.exit();
+  await shells.run(65_000);
+  expect(starts).toBe(1);
+});
+
+test("a caller behind a hanging stop is told of stop", async () => {
+  const { a, b, shells } = await twoNodes("behind stop");
+  const job = a.singleton("job", () => ({ handle: () => 1, stop: never }));
+  await shells.run(500);
+  void job.leave();
+  await expect(shells.until(b.call({ name: "job" }, 1, { timeoutMs: 1_000 }))).rejects.toThrow(
+    'stop (singleton "job")',
+  );
+});
+
+test("a drain stops waiting for a hanging handle in time to hand the state over", async () => {
+  const { a, b, shells } = await twoNodes("deadline");
+  a.singleton("job", () => ({ handle: never, stop: () => 7 }));
+  await shells.run(500);
+  const handed: unknown[] = [];
+  b.singleton("job", (role) => void handed.push(role.handed));
+  b.send({ name: "job" }, "hang");
+  await shells.run(500);
+  await shells.until(a.drain({ deadlineMs: 3_000 }), 3_100);
+  expect(handed).toEqual([7]);
+});
+
+test("a strict singleton keeps its name while stop hangs, and says so", async () => {
+  const { shells, start } = setUp("strict stop");
+  const [a, b] = [await start("a"), await start("b")];
+  const first = a.singleton("job", () => ({ stop: never }), { strict: true });
+  await shells.eventually(() => first.runsHere);
+  const next = b.singleton("job", () => ({}), { strict: true });
+  void first.leave();
+  await shells.run(70_000);
+  expect(next.runsHere).toBe(false);
+  expect(shells.log).toMatchObject([{ details: { callback: "stop", singleton: "job" } }]);
+  await shells.until(a.drain({ deadlineMs: 1_000 }), 2_000);
+  await shells.eventually(() => next.runsHere, 2_000);
+});

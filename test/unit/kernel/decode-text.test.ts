@@ -1,0 +1,30 @@
+import { expect, test } from "vitest";
+import { decodeText } from "../../../src/kernel/decode-text.ts";
+
+const TEXT = '{"name":"café €"}';
+const utf16 = (text: string) => Buffer.from(text, "utf16le");
+
+test.each<[string, Uint8Array, string?]>([
+  ["UTF-8", Buffer.from(TEXT)],
+  ["UTF-8 with a byte order mark", Buffer.from(`\ufeff${TEXT}`)],
+  ["UTF-16 as PowerShell writes it", utf16(`\ufeff${TEXT}`)],
+  ["UTF-16, the other way round", utf16(`\ufeff${TEXT}`).swap16()],
+  ["UTF-16 without a mark", utf16(TEXT)],
+  ["UTF-16 without a mark, the other way round", utf16(TEXT).swap16()],
+  ["UTF-16 that says so", utf16(TEXT).swap16(), "UTF-16"],
+  ["UTF-8 that says it is ASCII", Buffer.from(TEXT), "us-ascii"],
+  ["windows-1252", Buffer.from(TEXT.replace("€", "\x80"), "latin1"), "windows-1252"],
+  ["ISO 8859-15", Buffer.from(TEXT.replace("€", "\xa4"), "latin1"), "ISO-8859-15"],
+])("text in %s is read", (_what, bytes, declared) => {
+  expect(decodeText(bytes, declared)).toBe(TEXT);
+});
+
+test("nothing is nothing", () => {
+  expect(decodeText(new Uint8Array())).toBe("");
+});
+
+test("bytes that are none of the encoding's text, and unknown encodings, are refused", () => {
+  expect(() => decodeText(Buffer.from(TEXT, "latin1"))).toThrow(TypeError);
+  expect(() => decodeText(utf16(`\ufeff${TEXT}`).subarray(0, -1))).toThrow(TypeError);
+  expect(() => decodeText(Buffer.from(TEXT), "klingon")).toThrow(RangeError);
+});

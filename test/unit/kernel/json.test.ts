@@ -1,0 +1,66 @@
+import fc from "fast-check";
+import { describe, expect, test } from "vitest";
+import { readJson } from "../../../src/kernel/json.ts";
+
+describe("JSON from outside", () => {
+  test("JSON from outside is read as JSON.parse does, whatever JavaScript can write", () => {
+    const values = fc.oneof(
+      fc.jsonValue({ maxDepth: 4 }),
+      fc.double({ noNaN: true, noDefaultInfinity: true }),
+    );
+    fc.assert(
+      fc.property(values, fc.constantFrom(undefined, 2), (value, indent) => {
+        const text = JSON.stringify(value, null, indent);
+        expect(readJson(text)).toEqual(JSON.parse(text));
+      }),
+      { numRuns: 2_000 },
+    );
+  });
+
+  test("JSON from outside has its whole numbers as they were written, or is refused", () => {
+    fc.assert(
+      fc.property(fc.bigInt({ min: -(2n ** 70n), max: 2n ** 70n }), (whole) => {
+        let read: unknown;
+        try {
+          read = readJson(`[${whole}]`);
+        } catch (error) {
+          expect(String(error)).toContain("[0] is a number that loses digits");
+          return;
+        }
+        expect(String(read)).toBe(String(whole));
+      }),
+      { numRuns: 2_000 },
+    );
+  });
+
+  test.each([
+    ['{"id":9007199254740993}', "id is a number that loses digits"],
+    ['{"a":[1,{"b cd":-1234567890123456789}]}', 'a[1]["b cd"] is a number that loses digits'],
+    ["1e400", "The value is a number that does not fit into a 64-bit float"],
+    ["[-1e400]", "[0] is a number that does not fit"],
+    ["[0,1e-400]", "[1] is a number that does not fit"],
+    [`{"x":${"9".repeat(1_000)}}`, "x is a number that does not fit"],
+    ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
+    ['{"a":1,"\\u0061":1}', "a appears twice"],
+    ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
+  ])("%.60s is refused by its place", (text, why) => {
+    expect(() => readJson(text)).toThrow(why);
+  });
+
+  test.each([
+    ["-0", -0],
+    ["9007199254740992", 2 ** 53],
+    ["0.1234567890123456789", 0.12345678901234568],
+    ["12345678901234567.5", 12345678901234568],
+    ["0e-999", 0],
+    ['[{"a":1},{"a":{"a":1}}]', [{ a: 1 }, { a: { a: 1 } }]],
+    ['{"\\\\":"\\",\\"id\\":12345678901234567890"}', { "\\": '","id":12345678901234567890' }],
+    ['{"a":"1","b":["a","a"]}', { a: "1", b: ["a", "a"] }],
+  ])("%s is taken", (text, value) => {
+    expect(readJson(text)).toStrictEqual(value);
+  });
+
+  test("JSON from outside may be nested deeply: whoever takes the value says how deep it may be", () => {
+    expect(() => readJson(`${'{"a":['.repeat(100_000)}1${"]}".repeat(100_000)}`)).not.toThrow();
+  });
+});

@@ -1,0 +1,17 @@
+import { expect, test } from "vitest";
+import { copyString } from "../../../src/kernel/text.ts";
+import { heapUsed } from "../../support/heap.ts";
+
+test("a copy of a text is equal to it, also if it begins with a surrogate pair", () => {
+  for (const text of ["a", "a name of some length", "😀 a name of some length"])
+    expect(copyString(text)).toBe(text);
+});
+
+test("a copy of a slice does not keep the whole text in memory", () => {
+  const whole = 100_000;
+  const before = heapUsed();
+  const copies = Array.from({ length: 200 }, () =>
+    copyString(Buffer.alloc(whole, "x").toString().slice(5, 45)),
+  );
+  expect((heapUsed() - before) / copies.length).toBeLessThan(whole / 10);
+});

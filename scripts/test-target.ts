@@ -18,12 +18,12 @@ export const ENTRY_POINTS: ReadonlyMap<string, string> = new Map(
 
 /** Tests take numbers, keys and seeds from these. The library tells none of their values by class, so they mix with `dist`. */
 const TEST_INPUTS = [
-  "http/limits.ts",
+  "addons/http/limits.ts",
   "kernel/random.ts",
   "lease/limits.ts",
   "lease/requests.ts",
   "node/strict/key.ts",
-  "objects/stores/request.ts",
+  "features/objects/stores/request.ts",
 ].map((path) => SOURCES + path);
 
 export const IS_BUILT = /--mode[= ]built\b/.test(process.argv.join(" "));

@@ -27,11 +27,6 @@ export const ALLOWED: readonly Allowance[] = [
     "the calls of any type of objects: with unknown, what callers give them does not fit",
   ),
   ...allow(
-    "src/http.ts",
-    ["import of a program, (top) -> http"],
-    "the service's own entrance for users, `rollcall/http`: nothing in src imports it",
-  ),
-  ...allow(
     "src/testing/nondeterministic-apis.ts",
     ["hrtime"],
     "names what must not be used while a simulation runs",
@@ -47,19 +42,9 @@ export const ALLOWED: readonly Allowance[] = [
     "the clock that the processes of a machine share: that of `real-clock.ts` begins anew in each",
   ),
   ...allow(
-    "src/socket-io.ts",
-    ["import of a program, (top) -> socket-io"],
-    "the entry point of the sub-path, which nothing in src imports",
-  ),
-  ...allow(
     "src/addons/socket-io/mesh.ts",
     ["setTimeout", "performance.now"],
     "the adapter's clock: an add-on uses only the public API, which has none",
-  ),
-  ...allow(
-    "src/channels-client.ts",
-    ["import of a program, (top) -> channels"],
-    "the entry point of the sub-path, which nothing in src imports",
   ),
   ...allow(
     "src/addons/channels/client/timing.ts",
@@ -70,11 +55,6 @@ export const ALLOWED: readonly Allowance[] = [
     "src/addons/channels/client/live-topic.ts",
     ["getRandomValues"],
     "call ids that differ between pages",
-  ),
-  ...allow(
-    "src/channels.ts",
-    ["import of a program, (top) -> channels"],
-    "the entry point of the sub-path, which nothing in src imports",
   ),
   ...allow(
     "src/addons/channels/system.ts",

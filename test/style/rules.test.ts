@@ -3,7 +3,7 @@ import { join } from "node:path/posix";
 import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
 import { importCircles } from "./circles.ts";
-import { SIDEWAYS } from "./floors.ts";
+import { SIDEWAYS } from "./layers.ts";
 import { type Breach, FILE_LINES, FUNCTION_LINES, findBreaches, packagesImported } from "./rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -61,7 +61,7 @@ describe("the code keeps its rules", () => {
     const always = Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies });
     const optional = Object.keys(manifest.optionalDependencies ?? {});
     const missing = importers.flatMap(({ file, packages }) => {
-      const isProgram = /^(?:src\/channels|src\/cli|src\/http|tools)\//.test(file);
+      const isProgram = /^(?:src\/addons\/(?:channels|http)|src\/cli|tools)\//.test(file);
       const declared = new Set([...always, ...(isProgram ? optional : [])]);
       return packages.filter((name) => !declared.has(name)).map((name) => `${file}: ${name}`);
     });
@@ -73,12 +73,12 @@ describe("the code keeps its rules", () => {
       "ioredis",
       ["src/drivers/redis/client/connection.ts"],
       // How an address is written is known without it. The command line loads the rest when it is to use Redis, and not before.
-      /(?<!await import\()"[^"]*\/redis(?:\/(?!address\.ts|info\.ts)|\.ts)/,
+      /(?<!await import\()"[^"]*\/redis(?:\/(?!client\/(?:address|info)\.ts)|\.ts)/,
       "src/redis.ts",
     ],
     [
       "@aws-sdk/client-s3",
-      ["src/drivers/s3/objects.ts", "src/drivers/s3/bucket.ts", "src/drivers/s3/replies.ts"],
+      ["src/drivers/s3/bucket.ts", "src/drivers/s3/objects.ts", "src/drivers/s3/replies.ts"],
       /"[^"]*\/s3(?:\/|\.ts)/,
       "src/s3.ts",
     ],
@@ -88,8 +88,7 @@ describe("the code keeps its rules", () => {
       const needing = importers.filter(({ packages }) => packages.includes(name));
       expect(needing.map(({ file }) => file)).toEqual(files);
       const reaching = library.filter(
-        ({ file, source }) =>
-          !/^src\/(?:clients|lease|objects\/stores)\/(?:redis|s3)/.test(file) && reaches.test(source),
+        ({ file, source }) => !/^src\/drivers\/(?:redis|s3)/.test(file) && reaches.test(source),
       );
       expect(reaching.map(({ file }) => file)).toEqual([entrance]);
     },
@@ -145,10 +144,18 @@ describe("the check sees what it should", () => {
     ["import upward, bus -> node", "src/bus/nats/a.ts", 'const a = await import("../../node/a.ts");'],
     ["import upward, bus -> node", "src/bus/a.ts", 'type A = import("../node/a.ts").A;'],
     ["import upward, node -> (top)", "src/node/a.ts", 'import { a } from "../index.ts";'],
+    [
+      "import upward, node -> features/objects",
+      "src/node/a.ts",
+      'import type { A } from "../features/objects/a.ts";',
+    ],
+    ["import upward, lease -> drivers/redis", "src/lease/a.ts", 'import { a } from "../drivers/redis/a.ts";'],
+    ["import upward, runtime -> addons/web", "src/runtime/a.ts", 'import { a } from "../addons/web/a.ts";'],
+    ["import upward, node -> api", "src/node/a.ts", 'import type { A } from "../api/a.ts";'],
     ["import sideways, groups -> global", "src/groups/a.ts", 'import { a } from "../global/a.ts";'],
-    ["import from outside src", "src/http/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
-    ["import of a program, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
-    ["common is on no floor", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
+    ["import from outside src", "src/cli/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
+    ["import of an add-on, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
+    ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
   ])("%s", (what, file, source) => {
     expect(findBreaches(file, source, "library")).toEqual([{ file, what, line: 1 }]);

@@ -1,6 +1,6 @@
 import { dirname, join } from "node:path/posix";
 import { parseSync } from "vite";
-import { FLOORS, PROGRAMS, SIDEWAYS, TOP } from "./floors.ts";
+import { ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
 
 /** One place that breaks one rule. */
 export interface Breach {
@@ -143,33 +143,35 @@ function breachesOfCall(node: SyntaxNode): readonly string[] {
 
 function breachesOfImport(specifier: string | undefined, file: string): readonly string[] {
   if (specifier === undefined) return [];
-  if (specifier.startsWith(".")) return breachesOfFloors(file, join(dirname(file), specifier));
+  if (specifier.startsWith(".")) return breachesOfLayers(file, join(dirname(file), specifier));
   const banned = BANNED_MODULES.get(specifier.replace(/^node:/, ""));
   return banned === undefined ? [] : [banned];
 }
 
 /** Imports go downward, from folder to folder of `src`. Within a folder they go where they like. */
-function breachesOfFloors(file: string, imported: string): readonly string[] {
+function breachesOfLayers(file: string, imported: string): readonly string[] {
   const from = folderOf(file);
   const to = folderOf(imported);
   if (from === undefined || from === to) return [];
   if (to === undefined) return ["import from outside src"];
-  const unknown = [from, to].find((folder) => !FLOORS.has(folder));
-  if (unknown !== undefined) return [`${unknown} is on no floor`];
+  const unknown = [from, to].find((folder) => !LAYERS.has(folder));
+  if (unknown !== undefined) return [`${unknown} is in no layer`];
   if (SIDEWAYS.some((allowed) => allowed.from === from && allowed.to === to)) return [];
-  const fromFloor = FLOORS.get(from) ?? 0;
-  const toFloor = FLOORS.get(to) ?? 0;
-  // The programs of the top floor use the library as its users do. So nothing that they use may lead back to them.
-  if (to === TOP && fromFloor === PROGRAMS) return [];
-  if (from === TOP && toFloor === PROGRAMS) return [`import of a program, ${from} -> ${to}`];
-  if (toFloor > fromFloor) return [`import upward, ${from} -> ${to}`];
-  return toFloor === fromFloor ? [`import sideways, ${from} -> ${to}`] : [];
+  const fromLayer = LAYERS.get(from) ?? 0;
+  const toLayer = LAYERS.get(to) ?? 0;
+  // Add-ons import entry points, so an entry point may import only the add-on that it is named after.
+  if (to === TOP && fromLayer === ADDONS) return [];
+  if (from === TOP && toLayer === ADDONS && !file.startsWith(`src/${to.replace("addons/", "")}`))
+    return [`import of an add-on, ${from} -> ${to}`];
+  if (toLayer > fromLayer) return [`import upward, ${from} -> ${to}`];
+  return toLayer === fromLayer ? [`import sideways, ${from} -> ${to}`] : [];
 }
 
-function folderOf(file: string): string | undefined {
+export function folderOf(file: string): string | undefined {
   const parts = file.split("/");
   if (parts[0] !== "src") return undefined;
-  return parts.length === 2 ? TOP : parts[1];
+  if (parts.length === 2) return TOP;
+  return parts.slice(1, GROUPING_FOLDERS.includes(parts[1] ?? "") ? 3 : 2).join("/");
 }
 
 /** The module that an import, a re-export, an `import()` or an import type names. */

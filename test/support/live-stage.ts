@@ -1,7 +1,7 @@
 import { type Service, startService } from "../../src/http.ts";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
 import { type MemoryLeaseStore, memoryLeases } from "../../src/testing.ts";
-import { type CuttableBus, cuttable } from "../../tools/demo/cuttable.ts";
+import { type PartitionableBus, partitionableBus } from "../../tools/demo/partitionable-bus.ts";
 import { eventually } from "./eventually.ts";
 import { freePort } from "./free-port.ts";
 
@@ -22,13 +22,13 @@ const DETECTION = { heartbeatMs: 200, suspectAfterMs: 800, deadAfterMs: 2_500, d
 /** Five nodes in this program, each with a bus that can be cut, and a service in front of one. */
 export class LiveStage {
   readonly #nodes: ReadonlyMap<City, ClusterNode>;
-  readonly #buses: ReadonlyMap<City, CuttableBus>;
+  readonly #buses: ReadonlyMap<City, PartitionableBus>;
   readonly #leases: MemoryLeaseStore;
   readonly service: Service;
 
   private constructor(
     nodes: ReadonlyMap<City, ClusterNode>,
-    buses: ReadonlyMap<City, CuttableBus>,
+    buses: ReadonlyMap<City, PartitionableBus>,
     leases: MemoryLeaseStore,
     service: Service,
   ) {
@@ -41,10 +41,10 @@ export class LiveStage {
   static async start(): Promise<LiveStage> {
     const port = await freePort();
     const leases = memoryLeases({ ttlMs: TTL_MS });
-    const buses = new Map<City, CuttableBus>();
+    const buses = new Map<City, PartitionableBus>();
     const nodes = new Map<City, ClusterNode>();
     for (const name of [...NORTH, ...SOUTH]) {
-      const bus = cuttable(embeddedBus({ port }));
+      const bus = partitionableBus(embeddedBus({ port }));
       buses.set(name, bus);
       const options = { cluster: "harbour", name, bus, leases, failureDetection: DETECTION };
       nodes.set(name, await startNode({ ...options, limits: { metadataBytes: METADATA_BYTES } }));
@@ -63,15 +63,15 @@ export class LiveStage {
 
   /** The two sides do not hear each other, and the south reaches no majority of the lease servers. */
   split(): void {
-    for (const name of NORTH) this.#buses.get(name)?.cutOff(SOUTH);
-    for (const name of SOUTH) this.#buses.get(name)?.cutOff(NORTH);
+    for (const name of NORTH) this.#buses.get(name)?.blockNodes(SOUTH);
+    for (const name of SOUTH) this.#buses.get(name)?.blockNodes(NORTH);
     const [first = "", second = ""] = this.#leases.servers;
     for (const name of SOUTH)
       for (const server of [first, second]) this.#leases.cut(server, this.node(name).id);
   }
 
   heal(): void {
-    for (const bus of this.#buses.values()) bus.cutOff([]);
+    for (const bus of this.#buses.values()) bus.blockNodes([]);
     this.#leases.heal();
   }
 

@@ -4,13 +4,13 @@ import { parseArgs } from "node:util";
 import { EXIT, exitCodeOfSignal } from "../../src/cli/exit-codes.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
 import { readVariable } from "../../src/kernel/variables.ts";
-import { Narrator, pageOf } from "./narrator.ts";
-import { tellStory } from "./scenes.ts";
-import { Stage, StepFailed } from "./stage.ts";
+import { DemoCluster, StepFailed } from "./demo-cluster.ts";
+import { DemoPrinter, outputFor } from "./printer.ts";
+import { runScenario } from "./scenario.ts";
 
 /*
- * `npm run demo`: what Rollcall does, told in one terminal in half a minute, with real processes, and checked as it is told.
- * `npm run demo -- --once` ends with the story, with exit code 0 only if every step happened.
+ * `npm run demo` shows Rollcall's features in one terminal in half a minute, with real processes, and verifies each
+ * step. `npm run demo -- --once` exits after the last step, with exit code 0 only if every step succeeded.
  */
 
 const HELP = `Usage: npm run demo [-- --once]
@@ -19,42 +19,42 @@ Starts five nodes on this machine and shows how they react to faults. They use t
 NATS_URL is set. At the end the nodes keep running until Ctrl-C, so that you can try things. With --once they stop.`;
 
 async function main(): Promise<number> {
-  const wish = readWish();
-  if (wish === "help" || wish === "nonsense") {
+  const mode = parseMode();
+  if (mode === "help" || mode === "invalid") {
     process.stdout.write(`${HELP}\n`);
-    return wish === "help" ? 0 : EXIT.usage;
+    return mode === "help" ? 0 : EXIT.usage;
   }
-  const narrator = new Narrator(pageOf(process.stdout, process.env), realClock);
-  const stage = new Stage(narrator, realClock);
+  const printer = new DemoPrinter(outputFor(process.stdout, process.env), realClock);
+  const demo = new DemoCluster(printer, realClock);
   const interrupted = untilInterrupted();
   const natsUrl = readVariable(process.env, "NATS_URL");
   const bus = natsUrl === undefined ? { port: await freePort() } : { servers: natsUrl.split(",") };
-  // A cluster and a port of its own, so that it meets no other demo, and nothing of yours.
+  // A unique cluster name and port keep the demo apart from other demos and from the user's own clusters.
   const cluster = `demo-${process.pid}-${realClock.now().wallMs.toString(36)}`;
-  narrator.title(
+  printer.title(
     "Rollcall: names, groups and failure detection for a cluster of Node.js processes",
     `Over ${natsUrl === undefined ? "the embedded bus" : "NATS"}. Times are seconds since the start.`,
   );
   try {
     const ended = await Promise.race([
-      tellStory(stage, { cluster, bus }).then(() => "told" as const),
+      runScenario(demo, { cluster, bus }).then(() => "completed" as const),
       interrupted,
     ]);
     if (ended === "interrupted") return exitCodeOfSignal("SIGINT");
-    narrator.plain(`\nDone. All ${narrator.checks} claims were checked.`);
-    if (wish === "stay") await linger(stage, interrupted);
+    printer.plain(`\nDone. All ${printer.passedChecks} claims were checked.`);
+    if (mode === "stay") await keepRunning(demo, interrupted);
     return 0;
   } catch (error) {
-    if (!(error instanceof StepFailed)) narrator.breaks(String(error));
-    stage.tellComplaints();
+    if (!(error instanceof StepFailed)) printer.error(String(error));
+    demo.printNodeLogs();
     return 1;
   } finally {
-    narrator.hush();
-    await stage.stop();
+    printer.mute();
+    await demo.stop();
   }
 }
 
-function readWish(): "once" | "stay" | "help" | "nonsense" {
+function parseMode(): "once" | "stay" | "help" | "invalid" {
   try {
     const { values } = parseArgs({
       options: { once: { type: "boolean" }, help: { type: "boolean", short: "h" } },
@@ -62,11 +62,11 @@ function readWish(): "once" | "stay" | "help" | "nonsense" {
     if (values.help === true) return "help";
     return values.once === true ? "once" : "stay";
   } catch {
-    return "nonsense";
+    return "invalid";
   }
 }
 
-/** Free a moment ago, at least: the system does not give the same one out again at once. */
+/** Returns a port that was free a moment ago. The OS does not reuse a port immediately. */
 async function freePort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
@@ -82,21 +82,21 @@ function untilInterrupted(): Promise<"interrupted"> {
   });
 }
 
-/** The reader tries things, and sees what the nodes see. */
-async function linger(stage: Stage, interrupted: Promise<unknown>): Promise<void> {
-  const { narrator } = stage;
-  narrator.plain(
+/** Keeps the nodes running so that the user can experiment, and prints the events that they observe. */
+async function keepRunning(demo: DemoCluster, interrupted: Promise<unknown>): Promise<void> {
+  const { printer } = demo;
+  printer.plain(
     "\nThe nodes keep running. Try this in another terminal, and see here what the other nodes notice:",
   );
-  for (const { name, osPid } of stage.alive) narrator.plain(`  kill -9 ${osPid}     # ${name}`);
-  narrator.plain("Press Ctrl-C to stop.\n");
-  for (const member of stage.alive) {
-    member.onSighting = ({ atMs, sighting }) => {
-      const { kind, ...details } = sighting;
-      narrator.saw(atMs, `${member.name} saw ${kind} ${Object.values(details).join(", ")}`);
+  for (const { name, osPid } of demo.alive) printer.plain(`  kill -9 ${osPid}     # ${name}`);
+  printer.plain("Press Ctrl-C to stop.\n");
+  for (const child of demo.alive) {
+    child.onEvent = ({ atMs, event }) => {
+      const { kind, ...details } = event;
+      printer.event(atMs, `${child.name} saw ${kind} ${Object.values(details).join(", ")}`);
     };
   }
-  await Promise.race([interrupted, stage.allEnded()]);
+  await Promise.race([interrupted, demo.allExited()]);
 }
 
 process.exitCode = await main();

@@ -13,64 +13,69 @@ import {
 } from "../../src/index.ts";
 import { nameOfNode } from "../../src/kernel/ids.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
-import { type CuttableBus, cuttable } from "./cuttable.ts";
+import { type PartitionableBus, partitionableBus } from "./partitionable-bus.ts";
 import type {
-  Answers,
-  Asks,
+  ClusterView,
+  CommandArgs,
   CommandKind,
+  CommandResult,
+  NodeMessage,
   NodeSetup,
-  Reply,
-  Report,
+  ObservedEvent,
   Request,
-  Sighting,
-  View,
+  ServiceReply,
 } from "./protocol.ts";
 
 /*
- * One node of the demo, in an OS process of its own. It does what the teller of the story asks for, with the public interface
- * of the library, and reports what it sees.
+ * One demo node, in a child process. It executes the parent's requests through Rollcall's public API, and reports the
+ * events that it observes.
  */
 
-/** What the metadata of a service says: how many calls it has answered. */
-interface Sales {
+/** A service's metadata: the number of calls that it has answered. */
+interface ServiceMeta {
   readonly orders: number;
 }
 
-type Handlers = { readonly [K in CommandKind]: (asks: Asks<K>) => Promise<Answers<K>> | Answers<K> };
+type Handlers = {
+  readonly [K in CommandKind]: (args: CommandArgs<K>) => Promise<CommandResult<K>> | CommandResult<K>;
+};
 
-function tell(report: Report): void {
-  // The channel is closed when the teller has died; then this process is about to end as well.
-  if (process.connected) process.send?.(report);
+function sendToParent(nodeMessage: NodeMessage): void {
+  // The IPC channel closes when the parent dies. This process then exits too.
+  if (process.connected) process.send?.(nodeMessage);
 }
 
-function saw(sighting: Sighting): void {
-  tell({ kind: "sighting", atMs: realClock.now().wallMs, sighting });
+function reportEvent(event: ObservedEvent): void {
+  sendToParent({ kind: "event", atMs: realClock.now().wallMs, event });
 }
 
 /**
- * Which service keeps its name after a partition: the one that has answered more calls, with the calls of all of them on its
- * account. A user's resolver looks like this.
+ * An example of a user's conflict resolver. After a partition, the service that has answered the most calls keeps the
+ * name, and takes over the call counts of the others.
  */
-const keepTheBusiest: Resolver = (clash) => {
-  const busiest = keepBy((contender) => sales(contender.meta).orders)(clash);
+const keepBusiestService: Resolver = (clash) => {
+  const busiest = keepBy((contender) => parseServiceMeta(contender.meta).orders)(clash);
   if (busiest.keep === "none") return busiest;
-  const orders = clash.contenders.reduce((sum, contender) => sum + sales(contender.meta).orders, 0);
+  const orders = clash.contenders.reduce(
+    (sum, contender) => sum + parseServiceMeta(contender.meta).orders,
+    0,
+  );
   const kept = clash.contenders.find((contender) => contender.pid === busiest.keep);
-  saw({
+  reportEvent({
     kind: "resolving",
     name: clash.name,
-    contenders: clash.contenders.map(asReply),
-    kept: placeOf(kept?.node),
+    contenders: clash.contenders.map(toServiceReply),
+    kept: nodeNameOf(kept?.node),
   });
   return { ...busiest, meta: { orders } };
 };
 
-function asReply({ node, meta }: Contender): Reply {
-  return { by: placeOf(node), orders: sales(meta).orders };
+function toServiceReply({ node, meta }: Contender): ServiceReply {
+  return { nodeName: nodeNameOf(node), orders: parseServiceMeta(meta).orders };
 }
 
-function sales(meta: unknown): Sales {
-  return { orders: 0, ...(meta as Partial<Sales> | undefined) };
+function parseServiceMeta(meta: unknown): ServiceMeta {
+  return { orders: 0, ...(meta as Partial<ServiceMeta> | undefined) };
 }
 
 class DemoNode {
@@ -81,18 +86,20 @@ class DemoNode {
       return true;
     },
     join: ({ group }) => this.#join(group),
-    call: ({ name, timeoutMs }) => this.#node.call<Reply>({ name }, "order", { timeoutMs }),
+    call: ({ name, timeoutMs }) => this.#node.call<ServiceReply>({ name }, "order", { timeoutMs }),
     publish: ({ group, message }) => this.#node.groups.publish(group, message),
     monitor: ({ name }) => {
       const { down } = this.#node.monitor({ name });
-      void down.then(({ reason }) => saw({ kind: "monitorFired", name, why: wordsFor(reason) }));
+      void down.then(({ reason }) =>
+        reportEvent({ kind: "monitorFired", name, reason: formatReason(reason) }),
+      );
       return true;
     },
-    cutOff: ({ nodes }) => {
-      this.#bus.cutOff(nodes);
+    blockNodes: ({ nodes }) => {
+      this.#bus.blockNodes(nodes);
       return true;
     },
-    look: () => this.#look(),
+    getView: () => this.#currentView(),
     stop: async (): Promise<true> => {
       await this.#node.stop();
       return true;
@@ -100,9 +107,9 @@ class DemoNode {
   };
 
   readonly #node: ClusterNode;
-  readonly #bus: CuttableBus;
+  readonly #bus: PartitionableBus;
 
-  constructor(node: ClusterNode, bus: CuttableBus) {
+  constructor(node: ClusterNode, bus: PartitionableBus) {
     this.#node = node;
     this.#bus = bus;
     void this.#watchNodes();
@@ -113,13 +120,15 @@ class DemoNode {
   async #serve(name: string): Promise<string> {
     const { names } = this.#node;
     const service = this.#node.spawn(async () => {
-      const { meta } = await names.update(name, (before) => ({ orders: sales(before).orders + 1 }));
-      return { by: this.#node.name, orders: sales(meta).orders } satisfies Reply;
+      const { meta } = await names.update(name, (before) => ({
+        orders: parseServiceMeta(before).orders + 1,
+      }));
+      return { nodeName: this.#node.name, orders: parseServiceMeta(meta).orders } satisfies ServiceReply;
     });
     void service.exited.then((reason) => {
       const winner =
-        reason.kind === "nameClash" && reason.winner !== undefined ? placeOf(reason.winner) : undefined;
-      saw({ kind: "serviceEnded", name, why: reason.kind, winner });
+        reason.kind === "nameClash" && reason.winner !== undefined ? nodeNameOf(reason.winner) : undefined;
+      reportEvent({ kind: "serviceEnded", name, reason: reason.kind, winner });
     });
     try {
       await names.register(name, service, { meta: { orders: 0 } });
@@ -132,32 +141,32 @@ class DemoNode {
 
   async #standBy(name: string): Promise<void> {
     for await (const event of this.#node.names.watch(name)) {
-      // When it was taken over, or lost in a clash, somebody has it already.
+      // After a takeover or a lost name conflict, another process already holds the name.
       if (event.kind !== "unregistered" || this.#node.names.whereis(name) !== undefined) continue;
       await this.#serve(name).catch((error: unknown) => {
-        // When somebody else was faster, this one goes on standing by, as it does after any other failure.
+        // If another node registered the name first, keep waiting, as after any other failure.
         if (!(error instanceof NameTakenError))
-          saw({ kind: "log", level: "warn", text: `standing by: ${error}` });
+          reportEvent({ kind: "log", level: "warn", text: `standing by: ${error}` });
       });
     }
   }
 
   #join(group: string): string {
     const member = this.#node.spawn((message) =>
-      saw({ kind: "received", pid: member.pid, message: String(message) }),
+      reportEvent({ kind: "received", pid: member.pid, message: String(message) }),
     );
     this.#node.groups.join(group, member);
     return member.pid;
   }
 
-  #look(): View {
+  #currentView(): ClusterView {
     const { names, groups } = this.#node;
     return {
       nodes: Object.fromEntries(this.#node.nodes().map(({ name, state }) => [name, state])),
       names: Object.fromEntries(
         [...names.list()].map(({ name, node, meta }) => [
           name,
-          { node: placeOf(node), orders: sales(meta).orders },
+          { node: nodeNameOf(node), orders: parseServiceMeta(meta).orders },
         ]),
       ),
       groups: Object.fromEntries(
@@ -165,7 +174,7 @@ class DemoNode {
           group,
           groups
             .members(group)
-            .map(({ node }) => placeOf(node))
+            .map(({ node }) => nodeNameOf(node))
             .sort(),
         ]),
       ),
@@ -174,10 +183,10 @@ class DemoNode {
 
   async #watchNodes(): Promise<void> {
     for await (const event of this.#node.watchNodes()) {
-      if (event.kind === "up") saw({ kind: "nodeUp", node: event.node.name });
-      if (event.kind === "suspect") saw({ kind: "nodeSuspect", node: event.node.name });
+      if (event.kind === "up") reportEvent({ kind: "nodeUp", node: event.node.name });
+      if (event.kind === "suspect") reportEvent({ kind: "nodeSuspect", node: event.node.name });
       if (event.kind === "down")
-        saw({ kind: "nodeDown", node: event.node.name, why: wordsFor(event.reason) });
+        reportEvent({ kind: "nodeDown", node: event.node.name, reason: formatReason(event.reason) });
     }
   }
 
@@ -185,13 +194,22 @@ class DemoNode {
     for await (const event of this.#node.names.watch()) {
       if (event.kind === "registered") {
         const { name, node } = event.registration;
-        saw({ kind: "registered", name, node: placeOf(node) });
+        reportEvent({ kind: "registered", name, node: nodeNameOf(node) });
       } else if (event.kind === "unregistered") {
         const { name, node } = event.registration;
-        saw({ kind: "unregistered", name, node: placeOf(node), why: wordsFor(event.reason) });
+        reportEvent({
+          kind: "unregistered",
+          name,
+          node: nodeNameOf(node),
+          reason: formatReason(event.reason),
+        });
       } else if (event.kind === "clash") {
         const { keep } = event.verdict;
-        saw({ kind: "clash", name: event.name, kept: keep === "none" ? undefined : placeOf(keep) });
+        reportEvent({
+          kind: "clash",
+          name: event.name,
+          kept: keep === "none" ? undefined : nodeNameOf(keep),
+        });
       }
     }
   }
@@ -199,61 +217,61 @@ class DemoNode {
   async #watchGroups(): Promise<void> {
     for await (const event of this.#node.groups.watch()) {
       if (event.kind === "joined")
-        saw({ kind: "joined", group: event.group, node: placeOf(event.member.node) });
+        reportEvent({ kind: "joined", group: event.group, node: nodeNameOf(event.member.node) });
       if (event.kind !== "left") continue;
-      saw({
+      reportEvent({
         kind: "left",
         group: event.group,
-        node: placeOf(event.member.node),
-        why: wordsFor(event.reason),
+        node: nodeNameOf(event.member.node),
+        reason: formatReason(event.reason),
       });
     }
   }
 }
 
-function wordsFor(reason: ExitReason | { readonly kind: "released" | "takenOver" }): string {
+function formatReason(reason: ExitReason | { readonly kind: "released" | "takenOver" }): string {
   return reason.kind === "nodeDown" ? `${reason.kind}, ${reason.cause}` : reason.kind;
 }
 
-/** A node or pid, as the reader of the story knows it. */
-function placeOf(address: string | undefined): string {
+/** Returns the plain node name of a node id or pid, for printing. */
+function nodeNameOf(address: string | undefined): string {
   return address === undefined ? "nobody" : nameOfNode(address as NodeId);
 }
 
-async function answer(node: DemoNode, request: Request): Promise<void> {
-  const handle = node.handlers[request.kind] as (asks: Request) => unknown;
+async function handleRequest(node: DemoNode, request: Request): Promise<void> {
+  const handle = node.handlers[request.kind] as (args: Request) => unknown;
   try {
-    tell({ kind: "answer", id: request.id, value: await handle(request) });
+    sendToParent({ kind: "answer", id: request.id, value: await handle(request) });
   } catch (error) {
     const code = error instanceof RollcallError ? error.code : "UNEXPECTED";
-    tell({ kind: "refusal", id: request.id, code, text: String(error) });
+    sendToParent({ kind: "error", id: request.id, code, text: String(error) });
   }
   if (request.kind === "stop") process.exit(0);
 }
 
-function logTo(level: string) {
+function forwardLog(level: string) {
   return (details: object, message: string): void =>
-    saw({ kind: "log", level, text: `${message} ${JSON.stringify(details)}` });
+    reportEvent({ kind: "log", level, text: `${message} ${JSON.stringify(details)}` });
 }
 
 async function start(setup: NodeSetup): Promise<void> {
-  const bus = cuttable("port" in setup.bus ? embeddedBus(setup.bus) : natsBus(setup.bus));
+  const bus = partitionableBus("port" in setup.bus ? embeddedBus(setup.bus) : natsBus(setup.bus));
   const node = await startNode({
     cluster: setup.cluster,
     name: setup.name,
     bus,
-    resolve: keepTheBusiest,
-    logger: { debug() {}, info() {}, warn: logTo("warn"), error: logTo("error") },
+    resolve: keepBusiestService,
+    logger: { debug() {}, info() {}, warn: forwardLog("warn"), error: forwardLog("error") },
   });
   const demoNode = new DemoNode(node, bus);
-  process.on("message", (request) => void answer(demoNode, request as Request));
-  tell({ kind: "ready" });
+  process.on("message", (request) => void handleRequest(demoNode, request as Request));
+  sendToParent({ kind: "ready" });
 }
 
-// A node never outlives the teller, not even one that was killed: the channel between them closes then.
+// A node never outlives the parent: the IPC channel closes even if the parent is killed.
 process.on("disconnect", () => process.exit(1));
-// Ctrl-C reaches every process of a terminal; the teller stops its nodes in good order.
+// Ctrl-C reaches every process of the terminal. Ignore it here, so that the parent can stop the nodes gracefully.
 process.on("SIGINT", () => {});
 process.once("message", (setup) => {
-  start(setup as NodeSetup).catch((error: unknown) => tell({ kind: "failed", text: String(error) }));
+  start(setup as NodeSetup).catch((error: unknown) => sendToParent({ kind: "failed", text: String(error) }));
 });

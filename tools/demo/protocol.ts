@@ -1,6 +1,9 @@
-/** What the story's teller and its nodes, each an OS process of its own, say to each other over Node's IPC channel. */
+/** The IPC messages between the demo's parent process and its nodes, which run in child processes. */
 
-/** The first message to a node's process. Not an argument, which every user of the machine could read: it may hold a password. */
+/**
+ * The first message to a node process. It may contain a password, so it is not passed as a command-line argument, which
+ * every user of the machine could read.
+ */
 export interface NodeSetup {
   readonly name: string;
   readonly cluster: string;
@@ -8,78 +11,84 @@ export interface NodeSetup {
   readonly bus: { readonly servers: readonly string[] } | { readonly port: number };
 }
 
-/** What the teller has a node do, and what the node answers. */
+/** The commands that the parent can send to a node, each with its arguments and result. */
 interface Commands {
-  /** Starts a service, a process that answers calls and counts them, and registers it. Answers with its pid. */
-  serve: { readonly asks: { readonly name: string }; readonly answers: string };
-  /** Starts a service when the name is free, as often as that happens. */
-  standBy: { readonly asks: { readonly name: string }; readonly answers: true };
-  /** Starts a process that is a member of the group, and reports what it receives. Answers with its pid. */
-  join: { readonly asks: { readonly group: string }; readonly answers: string };
-  call: { readonly asks: { readonly name: string; readonly timeoutMs?: number }; readonly answers: Reply };
-  publish: { readonly asks: { readonly group: string; readonly message: string }; readonly answers: number };
-  /** Watches the holder of a name. */
-  monitor: { readonly asks: { readonly name: string }; readonly answers: true };
-  /** From now on nothing comes in from these nodes; from none: healed. */
-  cutOff: { readonly asks: { readonly nodes: readonly string[] }; readonly answers: true };
-  look: { readonly asks: object; readonly answers: View };
-  stop: { readonly asks: object; readonly answers: true };
+  /** Starts and registers a service: a process that answers calls and counts them. Returns its pid. */
+  serve: { readonly args: { readonly name: string }; readonly result: string };
+  /** Starts a service under the name whenever the name becomes free. */
+  standBy: { readonly args: { readonly name: string }; readonly result: true };
+  /** Starts a process that joins the group and reports the messages it receives. Returns its pid. */
+  join: { readonly args: { readonly group: string }; readonly result: string };
+  call: {
+    readonly args: { readonly name: string; readonly timeoutMs?: number };
+    readonly result: ServiceReply;
+  };
+  publish: { readonly args: { readonly group: string; readonly message: string }; readonly result: number };
+  /** Monitors the process that holds the name. */
+  monitor: { readonly args: { readonly name: string }; readonly result: true };
+  /** Drops all messages from these nodes from now on. An empty list heals the partition. */
+  blockNodes: { readonly args: { readonly nodes: readonly string[] }; readonly result: true };
+  getView: { readonly args: object; readonly result: ClusterView };
+  stop: { readonly args: object; readonly result: true };
 }
 
 export type CommandKind = keyof Commands;
-export type Asks<K extends CommandKind> = Commands[K]["asks"];
-export type Answers<K extends CommandKind> = Commands[K]["answers"];
+export type CommandArgs<K extends CommandKind> = Commands[K]["args"];
+export type CommandResult<K extends CommandKind> = Commands[K]["result"];
 
 export type Request = {
-  [K in CommandKind]: { readonly id: number; readonly kind: K } & Asks<K>;
+  [K in CommandKind]: { readonly id: number; readonly kind: K } & CommandArgs<K>;
 }[CommandKind];
 
-/** How a service answers. */
-export interface Reply {
-  readonly by: string;
+/** A service's reply to a call. */
+export interface ServiceReply {
+  readonly nodeName: string;
   readonly orders: number;
 }
 
-/** What a node sees of the cluster, in names that a reader knows: nodes without their incarnation. */
-export interface View {
-  /** Node → its state. */
+/** One node's view of the cluster. Nodes appear by plain name, without their incarnation. */
+export interface ClusterView {
+  /** The membership state of each node, by node name. */
   readonly nodes: Readonly<Record<string, string>>;
   readonly names: Readonly<Record<string, { readonly node: string; readonly orders: number }>>;
-  /** Group → the nodes of its members, sorted; one for each member. */
+  /** For each group, the sorted node names of its members, one entry per member. */
   readonly groups: Readonly<Record<string, readonly string[]>>;
 }
 
-/** Something that a node saw happen. */
-export type Sighting =
+/** A cluster event that a demo node observed. */
+export type ObservedEvent =
   | { readonly kind: "nodeUp" | "nodeSuspect"; readonly node: string }
-  | { readonly kind: "nodeDown"; readonly node: string; readonly why: string }
+  | { readonly kind: "nodeDown"; readonly node: string; readonly reason: string }
   | { readonly kind: "registered"; readonly name: string; readonly node: string }
-  | { readonly kind: "unregistered"; readonly name: string; readonly node: string; readonly why: string }
+  | { readonly kind: "unregistered"; readonly name: string; readonly node: string; readonly reason: string }
   | { readonly kind: "joined"; readonly group: string; readonly node: string }
-  | { readonly kind: "left"; readonly group: string; readonly node: string; readonly why: string }
-  | { readonly kind: "monitorFired"; readonly name: string; readonly why: string }
+  | { readonly kind: "left"; readonly group: string; readonly node: string; readonly reason: string }
+  | { readonly kind: "monitorFired"; readonly name: string; readonly reason: string }
   | { readonly kind: "received"; readonly pid: string; readonly message: string }
-  /** Its resolver ran. */
+  /** The node's conflict resolver ran. */
   | {
       readonly kind: "resolving";
       readonly name: string;
-      readonly contenders: readonly Reply[];
+      readonly contenders: readonly ServiceReply[];
       readonly kept: string;
     }
-  /** It heard of a verdict. */
+  /** The node learned how a name conflict was resolved. */
   | { readonly kind: "clash"; readonly name: string; readonly kept: string | undefined }
   | {
       readonly kind: "serviceEnded";
       readonly name: string;
-      readonly why: string;
+      readonly reason: string;
       readonly winner: string | undefined;
     }
   | { readonly kind: "log"; readonly level: string; readonly text: string };
 
-/** What a node's process tells. `atMs` is wall time: one machine, so it can be compared. */
-export type Report =
+/**
+ * A message from a node process to the parent. `atMs` is wall-clock time, comparable because all nodes share one
+ * machine.
+ */
+export type NodeMessage =
   | { readonly kind: "ready" }
   | { readonly kind: "failed"; readonly text: string }
   | { readonly kind: "answer"; readonly id: number; readonly value: unknown }
-  | { readonly kind: "refusal"; readonly id: number; readonly code: string; readonly text: string }
-  | { readonly kind: "sighting"; readonly atMs: number; readonly sighting: Sighting };
+  | { readonly kind: "error"; readonly id: number; readonly code: string; readonly text: string }
+  | { readonly kind: "event"; readonly atMs: number; readonly event: ObservedEvent };

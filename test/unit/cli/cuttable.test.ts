@@ -4,7 +4,7 @@ import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
-import { cuttable } from "../../../tools/demo/cuttable.ts";
+import { partitionableBus } from "../../../tools/demo/partitionable-bus.ts";
 
 test("a node that is cut off from others takes nothing from them, all from the rest, and all again once it is healed", async () => {
   const { bus, wire, messages } = await connected();
@@ -22,15 +22,15 @@ test("a node that is cut off from others takes nothing from them, all from the r
     return [...messages];
   };
   expect(arriving()).toStrictEqual(subjects);
-  bus.cutOff(["web.2", "web-3"]);
+  bus.blockNodes(["web.2", "web-3"]);
   expect(arriving()).toStrictEqual([friend.all]);
-  bus.cutOff([]);
+  bus.blockNodes([]);
   expect(arriving()).toStrictEqual(subjects);
 });
 
 test("what the bus itself says comes through a cut, and so does what the node says to it", async () => {
   const { bus, wire, heard, connection, inner } = await connected();
-  bus.cutOff(["web.2"]);
+  bus.blockNodes(["web.2"]);
   wire.onNoResponders("rc.x.node.web=2E2");
   wire.onStatus({ kind: "disconnected" });
   expect(heard).toStrictEqual(["rc.x.node.web=2E2", { kind: "disconnected" }]);
@@ -53,7 +53,7 @@ async function connected() {
       return inner;
     },
   };
-  const bus = cuttable(plain);
+  const bus = partitionableBus(plain);
   const messages: string[] = [];
   const heard: (string | BusStatus)[] = [];
   const connection = await bus.connect({

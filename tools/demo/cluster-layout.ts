@@ -1,0 +1,32 @@
+import type { DemoCluster } from "./demo-cluster.ts";
+
+/** Timeout for a demo step that normally takes milliseconds. */
+export const STEP_TIMEOUT_MS = 5_000;
+/** Timeout for a demo step that waits for failure detection: `deadAfterMs` is 8,000 by default. */
+export const FAILURE_DETECTION_TIMEOUT_MS = 20_000;
+
+// oslo hosts the embedded bus, so the demo kills another node first.
+export const OSLO = "oslo";
+export const LIMA = "lima";
+export const CAIRO = "cairo";
+export const DELHI = "delhi";
+export const PERTH = "perth";
+export const ALL_NODES = [OSLO, LIMA, CAIRO, DELHI, PERTH];
+/** The nodes on each side of the network partition. */
+export const NORTH = [OSLO, CAIRO];
+export const SOUTH = [DELHI, PERTH];
+/** All nodes except lima, which the demo kills. */
+export const SURVIVORS = [...NORTH, ...SOUTH];
+
+/** Calls a named service from one node, and checks that the expected node replies. */
+export async function callService(
+  demo: DemoCluster,
+  from: string,
+  name: string,
+  expected: string,
+): Promise<void> {
+  const { nodeName, orders } = await demo.node(from).request("call", { name });
+  await demo.verify(`${from} calls "${name}": ${nodeName} answers, order ${orders}`, 0, () =>
+    nodeName === expected ? [] : [`an answer by ${expected}`],
+  );
+}

@@ -1,0 +1,134 @@
+import {
+  CAIRO,
+  callService,
+  DELHI,
+  FAILURE_DETECTION_TIMEOUT_MS,
+  LIMA,
+  OSLO,
+  PERTH,
+  STEP_TIMEOUT_MS,
+  SURVIVORS,
+} from "./cluster-layout.ts";
+import { type DemoCluster, StepFailed } from "./demo-cluster.ts";
+import { RequestError } from "./node-process.ts";
+import {
+  checkGroupMembers,
+  checkNameHolder,
+  checkNodesUp,
+  checkObservedOnce,
+  formatElapsed,
+} from "./view-checks.ts";
+
+/** Timeout after which the demo retries a call that was lost when the bus went down. */
+const CALL_RETRY_MS = 200;
+
+export async function killOneNode(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
+  await demo.node(OSLO).request("monitor", { name: "billing" });
+  printer.info('oslo monitors the process behind "billing"');
+  const killedAtMs = demo.now();
+  await demo.node(LIMA).kill();
+  printer.fault(`kill -9 ${demo.node(LIMA).osPid}`);
+  await demo.verify(
+    "the four other nodes noticed, and each removed lima's names and members",
+    STEP_TIMEOUT_MS,
+    (views) => [
+      ...checkNodesUp(views, SURVIVORS),
+      ...checkCleanupEvents(demo, killedAtMs),
+      ...checkGroupMembers(views, [CAIRO, DELHI, PERTH, PERTH]),
+    ],
+    () => {
+      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
+        printer.event(
+          atMs,
+          `${nodeName}: lima is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,
+        );
+      }
+    },
+  );
+  await demo.verify("the monitor fired, once", STEP_TIMEOUT_MS, () => {
+    const fired = demo.eventsOfKind("monitorFired", killedAtMs).length;
+    return fired === 1 ? [] : [`it to fire once, but it did so ${fired} times`];
+  });
+  await demo.verify(
+    '"billing" failed over: all four nodes see it on delhi',
+    STEP_TIMEOUT_MS,
+    (views) => checkNameHolder(views, "billing", DELHI),
+    () => {
+      const moved = demo
+        .eventsOfKind("registered", killedAtMs)
+        .filter(({ event }) => event.name === "billing");
+      for (const { nodeName, atMs } of moved)
+        printer.event(atMs, `${nodeName}: "billing" is on delhi, ${formatElapsed(killedAtMs, atMs, "kill")}`);
+    },
+  );
+  await callService(demo, OSLO, "billing", DELHI);
+}
+
+function checkCleanupEvents(demo: DemoCluster, sinceMs: number): string[] {
+  const down = demo.eventsOfKind("nodeDown", sinceMs);
+  const freed = demo.eventsOfKind("unregistered", sinceMs);
+  const left = demo.eventsOfKind("left", sinceMs);
+  return [
+    ...checkObservedOnce(down, "that lima is down", SURVIVORS, ({ node }) => node === LIMA),
+    ...checkObservedOnce(
+      freed,
+      "that billing is free",
+      SURVIVORS,
+      ({ name, node }) => name === "billing" && node === LIMA,
+    ),
+    ...checkObservedOnce(left, "that lima's member left", SURVIVORS, ({ node }) => node === LIMA),
+  ];
+}
+
+export async function killBusHost(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("oslo is killed too. It hosted the bus, so another node takes over.");
+  const killedAtMs = demo.now();
+  await demo.node(OSLO).kill();
+  printer.fault(`kill -9 ${demo.node(OSLO).osPid}`);
+  await callUntilAnswered(demo, PERTH, "billing");
+  printer.info(
+    `perth calls "billing", over the new bus: answered ${formatElapsed(killedAtMs, demo.now(), "kill")}`,
+  );
+  await demo.node(DELHI).request("serve", { name: "audit" });
+  printer.info('delhi registers "audit"');
+  await demo.verify(
+    "the three other nodes lost only oslo, and continue",
+    FAILURE_DETECTION_TIMEOUT_MS,
+    (views) => [
+      ...checkNodesUp(views, [CAIRO, DELHI, PERTH]),
+      ...demo
+        .eventsOfKind("nodeDown", killedAtMs)
+        .filter(({ event }) => event.node !== OSLO)
+        .map(({ nodeName, event }) => `${nodeName} not to declare ${event.node} down`),
+      ...checkNameHolder(views, "billing", CAIRO),
+      ...checkNameHolder(views, "search", CAIRO),
+      ...checkNameHolder(views, "audit", DELHI),
+    ],
+    () => {
+      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
+        printer.event(
+          atMs,
+          `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,
+        );
+      }
+    },
+  );
+}
+
+/** Retries a call until it succeeds: a message that is in flight when the bus goes down is lost. */
+async function callUntilAnswered(demo: DemoCluster, from: string, name: string): Promise<void> {
+  const deadlineMs = demo.now() + FAILURE_DETECTION_TIMEOUT_MS;
+  for (;;) {
+    try {
+      await demo.node(from).request("call", { name, timeoutMs: CALL_RETRY_MS });
+      return;
+    } catch (error) {
+      if (!(error instanceof RequestError)) throw error;
+      if (demo.now() > deadlineMs) throw new StepFailed("no answer", { cause: error });
+      await demo.pause(CALL_RETRY_MS / 10);
+    }
+  }
+}

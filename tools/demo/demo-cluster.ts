@@ -1,0 +1,119 @@
+import { type Clock, pause } from "../../src/kernel/clock.ts";
+import { NodeProcess, type TimedEvent } from "./node-process.ts";
+import type { DemoPrinter } from "./printer.ts";
+import type { ClusterView, NodeSetup, ObservedEvent } from "./protocol.ts";
+
+/** How often the nodes are polled while the demo waits for a condition. */
+const POLL_INTERVAL_MS = 25;
+
+const STOP_TIMEOUT_MS = 5_000;
+
+/** A demo step failed. The failure has already been printed. */
+export class StepFailed extends Error {}
+
+/** Each node's view of the cluster, by node name. */
+export type ClusterViews = ReadonlyMap<string, ClusterView>;
+
+/** The demo's node processes, with methods to verify what they observe. */
+export class DemoCluster {
+  readonly printer: DemoPrinter;
+  readonly #clock: Clock;
+  readonly #children = new Map<string, NodeProcess>();
+
+  constructor(printer: DemoPrinter, clock: Clock) {
+    this.printer = printer;
+    this.#clock = clock;
+  }
+
+  get alive(): readonly NodeProcess[] {
+    return [...this.#children.values()].filter((child) => child.alive);
+  }
+
+  now(): number {
+    return this.#clock.now().wallMs;
+  }
+
+  async start(setup: NodeSetup): Promise<NodeProcess> {
+    const child = new NodeProcess(setup, this.#clock);
+    this.#children.set(setup.name, child);
+    await child.ready;
+    return child;
+  }
+
+  node(name: string): NodeProcess {
+    const child = this.#children.get(name);
+    if (child === undefined) throw new Error(`there is no node ${name}`);
+    return child;
+  }
+
+  /** Returns the events of one kind that live nodes observed since `sinceMs`, oldest first. */
+  eventsOfKind<K extends ObservedEvent["kind"]>(kind: K, sinceMs = 0): readonly EventOnNode<K>[] {
+    return this.alive
+      .flatMap((child) => child.events.map((observed) => ({ nodeName: child.name, ...observed })))
+      .filter(
+        (observed): observed is EventOnNode<K> => observed.event.kind === kind && observed.atMs >= sinceMs,
+      )
+      .sort((left, right) => left.atMs - right.atMs);
+  }
+
+  /**
+   * Polls the nodes until a claim holds, and then prints it as passed.
+   *
+   * @param findUnmet returns the unmet expectations as text, given each live node's current view
+   * @param printEvidence prints the observed events, just before the claim is printed
+   * @throws StepFailed if an expectation is still unmet after `withinMs`
+   */
+  async verify(
+    claim: string,
+    withinMs: number,
+    findUnmet: (views: ClusterViews) => readonly string[],
+    printEvidence: () => void = () => {},
+  ): Promise<void> {
+    const deadlineMs = this.#clock.now().monotonicMs + withinMs;
+    for (;;) {
+      const unmet = findUnmet(await this.#fetchViews());
+      if (unmet.length === 0) {
+        printEvidence();
+        this.printer.passed(claim);
+        return;
+      }
+      if (this.#clock.now().monotonicMs > deadlineMs) {
+        this.printer.failed(claim, unmet);
+        throw new StepFailed(claim);
+      }
+      await this.pause(POLL_INTERVAL_MS);
+    }
+  }
+
+  pause(delayMs: number): Promise<void> {
+    return pause(this.#clock, delayMs);
+  }
+
+  async allExited(): Promise<void> {
+    await Promise.all(this.alive.map((child) => child.exited));
+  }
+
+  async stop(): Promise<void> {
+    await Promise.all(this.alive.map((child) => child.stop(STOP_TIMEOUT_MS)));
+  }
+
+  /** Prints the nodes' latest warnings and errors, which may explain why a step failed. */
+  printNodeLogs(): void {
+    for (const { name, stderr } of this.#children.values()) {
+      for (const line of stderr) this.printer.plain(`  ${name}: ${line}`);
+    }
+  }
+
+  async #fetchViews(): Promise<ClusterViews> {
+    const views = await Promise.all(
+      this.alive.map(async (child) => [child.name, await child.request("getView", {})] as const),
+    );
+    return new Map(views);
+  }
+}
+
+export interface EventOnNode<K extends ObservedEvent["kind"]> extends TimedEvent {
+  /** The name of the node that observed the event. */
+  readonly nodeName: string;
+  readonly event: Extract<ObservedEvent, { readonly kind: K }>;
+}

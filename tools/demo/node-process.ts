@@ -1,0 +1,171 @@
+import { type ChildProcess, fork } from "node:child_process";
+import { extname } from "node:path";
+import { fileURLToPath } from "node:url";
+import type { Cancel, Clock } from "../../src/kernel/clock.ts";
+import type {
+  CommandArgs,
+  CommandKind,
+  CommandResult,
+  NodeMessage,
+  NodeSetup,
+  ObservedEvent,
+} from "./protocol.ts";
+
+/** How long a node process may take to start or to reply. Generous, because the machine may be busy. */
+const REPLY_TIMEOUT_MS = 60_000;
+
+/** How many of a node's latest warning and error lines are kept, to be printed if the demo fails. */
+const MAX_LOG_LINES = 20;
+
+export interface TimedEvent {
+  readonly atMs: number;
+  readonly event: ObservedEvent;
+}
+
+/** A node replied to a request with an error. `code` is the Rollcall error code. */
+export class RequestError extends Error {
+  constructor(
+    readonly code: string,
+    text: string,
+  ) {
+    super(text);
+  }
+}
+
+interface PendingRequest {
+  resolve(value: unknown): void;
+  reject(error: Error): void;
+  readonly cancel: Cancel;
+}
+
+/** The parent's handle to one demo node, which runs in a child process. */
+export class NodeProcess {
+  readonly events: TimedEvent[] = [];
+  readonly stderr: string[] = [];
+  readonly ready: Promise<void>;
+  readonly exited: Promise<void>;
+  onEvent: ((observed: TimedEvent) => void) | undefined;
+
+  readonly #clock: Clock;
+  readonly #child: ChildProcess;
+  readonly #pending = new Map<number, PendingRequest>();
+  #lastId = 0;
+  #alive = true;
+
+  constructor(
+    readonly setup: NodeSetup,
+    clock: Clock,
+  ) {
+    this.#clock = clock;
+    // The child's program has the same extension as this file: .ts from source, .js when compiled.
+    const program = new URL(`./node${extname(import.meta.url)}`, import.meta.url);
+    this.#child = fork(fileURLToPath(program), {
+      stdio: ["ignore", "inherit", "pipe", "ipc"],
+      // The demo runs its own cluster, without a shared secret.
+      env: { ...process.env, ROLLCALL_SECRET: "" },
+    });
+    this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#appendLog(text));
+    this.ready = this.#awaitReply(0);
+    this.exited = new Promise((resolve) => {
+      this.#child.once("exit", () => {
+        this.#alive = false;
+        for (const id of [...this.#pending.keys()])
+          this.#takePending(id)?.reject(new Error(`${this.name} has ended`));
+        resolve();
+      });
+    });
+    this.#child.on("message", (nodeMessage) => this.#onMessage(nodeMessage as NodeMessage));
+    this.#child.send(setup);
+  }
+
+  get name(): string {
+    return this.setup.name;
+  }
+
+  get osPid(): number | undefined {
+    return this.#child.pid;
+  }
+
+  get alive(): boolean {
+    return this.#alive;
+  }
+
+  /** @throws RequestError if the node replies with an error; Error if it exits or does not reply in time */
+  request<K extends CommandKind>(kind: K, args: CommandArgs<K>): Promise<CommandResult<K>> {
+    this.#lastId += 1;
+    const id = this.#lastId;
+    const answer = this.#awaitReply(id);
+    this.#child.send({ ...args, kind, id }, (error) => {
+      if (error !== null) this.#takePending(id)?.reject(error);
+    });
+    return answer as Promise<CommandResult<K>>;
+  }
+
+  /** Kills the process as the OOM killer would: it cannot notify its peers or clean up. */
+  async kill(): Promise<void> {
+    this.#child.kill("SIGKILL");
+    await this.exited;
+  }
+
+  /** Stops the node gracefully, and kills it if that takes too long. */
+  async stop(timeoutMs: number): Promise<void> {
+    if (!this.#alive) return;
+    const cancel = this.#clock.after(timeoutMs, () => this.#child.kill("SIGKILL"));
+    // The child exits right after it replies, or has exited already.
+    void this.request("stop", {}).catch(() => this.#child.kill("SIGKILL"));
+    await this.exited;
+    cancel();
+  }
+
+  #awaitReply(id: number): Promise<never> {
+    const answer = new Promise<never>((resolve, reject) => {
+      const cancel = this.#clock.after(REPLY_TIMEOUT_MS, () => {
+        this.#takePending(id)?.reject(new Error(`${this.name} did not answer within ${REPLY_TIMEOUT_MS} ms`));
+      });
+      this.#pending.set(id, { resolve: resolve as (value: unknown) => void, reject, cancel });
+    });
+    // Prevents an unhandled rejection when no caller awaits the reply any more, such as after a failed step.
+    answer.catch(() => {});
+    return answer;
+  }
+
+  #takePending(id: number): PendingRequest | undefined {
+    const pending = this.#pending.get(id);
+    this.#pending.delete(id);
+    pending?.cancel();
+    return pending;
+  }
+
+  #onMessage(nodeMessage: NodeMessage): void {
+    switch (nodeMessage.kind) {
+      case "ready":
+        this.#takePending(0)?.resolve(undefined);
+        return;
+      case "failed":
+        this.#takePending(0)?.reject(new Error(`${this.name} did not start: ${nodeMessage.text}`));
+        return;
+      case "answer":
+        this.#takePending(nodeMessage.id)?.resolve(nodeMessage.value);
+        return;
+      case "error":
+        this.#takePending(nodeMessage.id)?.reject(new RequestError(nodeMessage.code, nodeMessage.text));
+        return;
+      case "event":
+        this.#recordEvent({ atMs: nodeMessage.atMs, event: nodeMessage.event });
+    }
+  }
+
+  #recordEvent(observed: TimedEvent): void {
+    if (observed.event.kind === "log") {
+      this.#appendLog(`${observed.event.level}: ${observed.event.text}`);
+      return;
+    }
+    this.events.push(observed);
+    this.onEvent?.(observed);
+  }
+
+  #appendLog(text: string): void {
+    this.stderr.push(...text.split("\n").filter((line) => line !== ""));
+    this.stderr.splice(0, this.stderr.length - MAX_LOG_LINES);
+  }
+}

@@ -1,0 +1,140 @@
+import {
+  CAIRO,
+  callService,
+  DELHI,
+  FAILURE_DETECTION_TIMEOUT_MS,
+  NORTH,
+  OSLO,
+  PERTH,
+  SOUTH,
+  STEP_TIMEOUT_MS,
+  SURVIVORS,
+} from "./cluster-layout.ts";
+import type { DemoCluster, EventOnNode } from "./demo-cluster.ts";
+import {
+  checkGroupMembers,
+  checkNameHolder,
+  checkNodesUp,
+  formatContenders,
+  formatElapsed,
+  viewsOf,
+} from "./view-checks.ts";
+
+export async function partitionNetwork(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("The network is partitioned: oslo, cairo | delhi, perth.");
+  printer.info("All nodes share one bus, so the demo tells them to drop messages from the other side.");
+  printer.info("Each side only notices that the other one does not answer any more.");
+  const cutAtMs = demo.now();
+  await setPartition(demo, NORTH, SOUTH);
+  printer.fault("cut. The other side counts as down after 8 s (deadAfterMs)");
+  await demo.verify(
+    "each side sees only its own nodes, names and members",
+    FAILURE_DETECTION_TIMEOUT_MS,
+    (views) => [
+      ...checkNodesUp(viewsOf(views, NORTH), NORTH),
+      ...checkNodesUp(viewsOf(views, SOUTH), SOUTH),
+      ...checkGroupMembers(viewsOf(views, NORTH), [CAIRO]),
+      ...checkGroupMembers(viewsOf(views, SOUTH), [DELHI, PERTH, PERTH]),
+      ...checkNameHolder(viewsOf(views, NORTH), "billing", undefined),
+      ...checkNameHolder(viewsOf(views, SOUTH), "search", undefined),
+    ],
+    () => {
+      for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
+        printer.event(
+          atMs,
+          `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(cutAtMs, atMs, "cut")}`,
+        );
+      }
+    },
+  );
+  printer.info('both sides continue. In the north, "billing" is free, so cairo registers it too');
+  await demo.node(CAIRO).request("serve", { name: "billing" });
+  await demo.verify(
+    '"billing" is held twice: by cairo in the north, by delhi in the south',
+    STEP_TIMEOUT_MS,
+    (views) => [
+      ...checkNameHolder(viewsOf(views, NORTH), "billing", CAIRO),
+      ...checkNameHolder(viewsOf(views, SOUTH), "billing", DELHI),
+    ],
+  );
+  for (let order = 0; order < 3; order += 1) await demo.node(OSLO).request("call", { name: "billing" });
+  await demo.node(PERTH).request("call", { name: "billing" });
+  printer.info("oslo calls cairo's three times, perth calls delhi's once");
+  await demo.verify(
+    "each service counts its own orders: 3 for cairo, 2 for delhi",
+    STEP_TIMEOUT_MS,
+    (views) => [
+      ...checkNameHolder(viewsOf(views, NORTH), "billing", CAIRO, 3),
+      ...checkNameHolder(viewsOf(views, SOUTH), "billing", DELHI, 2),
+    ],
+  );
+}
+
+export async function healPartition(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("The network heals, and a resolver decides the name clash.");
+  printer.info("In this demo, the service with more orders keeps the name, and gets all orders.");
+  const healedAtMs = demo.now();
+  await setPartition(demo, [], []);
+  printer.info("healed");
+  await demo.verify(
+    "all four see each other again, and all members of the group",
+    FAILURE_DETECTION_TIMEOUT_MS,
+    (views) => [
+      ...checkNodesUp(views, SURVIVORS),
+      ...checkGroupMembers(views, [CAIRO, DELHI, PERTH, PERTH]),
+      ...checkNameHolder(views, "search", CAIRO),
+    ],
+  );
+  await demo.verify(
+    "the resolver ran once, in the whole cluster",
+    STEP_TIMEOUT_MS,
+    () => {
+      const runs = demo.eventsOfKind("resolving", healedAtMs).map(({ nodeName }) => nodeName);
+      return runs.length === 1 ? [] : [`one run, but it ran ${runs.length} times: ${runs.join(", ")}`];
+    },
+    () => {
+      for (const { nodeName, atMs, event } of demo.eventsOfKind("resolving", healedAtMs)) {
+        const clash = `${formatContenders(event.contenders)}: it kept ${event.kept}'s`;
+        printer.event(atMs, `${nodeName} ran it, ${formatElapsed(healedAtMs, atMs, "heal")}. ${clash}`);
+      }
+    },
+  );
+  await demo.verify(
+    "delhi's service lost, and was told why. No other service ended",
+    STEP_TIMEOUT_MS,
+    () => {
+      const losers = servicesEndedByClash(demo, healedAtMs)
+        .map(({ nodeName, event }) => `${nodeName} to ${event.winner}`)
+        .join(", ");
+      return losers === "delhi to cairo" ? [] : [`delhi to lose to cairo, but these lost: ${losers}`];
+    },
+    () => {
+      for (const { nodeName, atMs, event } of servicesEndedByClash(demo, healedAtMs)) {
+        printer.event(atMs, `${nodeName}: its service ended, reason ${event.reason}, winner ${event.winner}`);
+      }
+    },
+  );
+  await demo.verify('all four agree: "billing" is cairo\'s, with 5 orders', STEP_TIMEOUT_MS, (views) =>
+    checkNameHolder(views, "billing", CAIRO, 5),
+  );
+  await callService(demo, PERTH, "billing", CAIRO);
+}
+
+function servicesEndedByClash(demo: DemoCluster, sinceMs: number): readonly EventOnNode<"serviceEnded">[] {
+  return demo.eventsOfKind("serviceEnded", sinceMs).filter(({ event }) => event.reason === "nameClash");
+}
+
+async function setPartition(
+  demo: DemoCluster,
+  left: readonly string[],
+  right: readonly string[],
+): Promise<void> {
+  await Promise.all(
+    demo.alive.map((child) => {
+      const nodes = left.includes(child.name) ? right : right.includes(child.name) ? left : [];
+      return child.request("blockNodes", { nodes });
+    }),
+  );
+}

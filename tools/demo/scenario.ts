@@ -1,0 +1,105 @@
+import {
+  ALL_NODES,
+  CAIRO,
+  callService,
+  DELHI,
+  LIMA,
+  OSLO,
+  PERTH,
+  STEP_TIMEOUT_MS,
+} from "./cluster-layout.ts";
+import { killBusHost, killOneNode } from "./crash-steps.ts";
+import type { DemoCluster } from "./demo-cluster.ts";
+import { RequestError } from "./node-process.ts";
+import { healPartition, partitionNetwork } from "./partition-steps.ts";
+import type { NodeSetup } from "./protocol.ts";
+import { checkGroupMembers, checkNameHolder, checkNodesUp } from "./view-checks.ts";
+
+/** Runs all steps of the demo. Rejects with `StepFailed` at the first step that fails. */
+export async function runScenario(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
+  await startNodes(demo, setup);
+  await registerNames(demo);
+  await joinGroups(demo);
+  await killOneNode(demo);
+  await partitionNetwork(demo);
+  await healPartition(demo);
+  if ("port" in setup.bus) await killBusHost(demo);
+}
+
+async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
+  const { printer } = demo;
+  printer.section("Five nodes start, each in its own OS process.");
+  const start = async (name: string): Promise<void> => {
+    const { osPid } = await demo.start({ ...setup, name });
+    printer.info(
+      `${name} is up: OS process ${osPid}${name === OSLO && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
+    );
+  };
+  await start(OSLO);
+  await Promise.all([LIMA, CAIRO, DELHI, PERTH].map(start));
+  await demo.verify("each of the five sees all five", STEP_TIMEOUT_MS, (views) =>
+    checkNodesUp(views, ALL_NODES),
+  );
+}
+
+async function registerNames(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("They register names, and call each other by name.");
+  await demo.node(LIMA).request("serve", { name: "billing" });
+  printer.info('lima registers "billing"');
+  await demo.node(CAIRO).request("serve", { name: "search" });
+  printer.info('cairo registers "search"');
+  printer.info('delhi and perth both register "leader", at the same time');
+  const leader = await registerConcurrently(demo, "leader", [DELHI, PERTH]);
+  await demo.verify("all five agree who holds the three names", STEP_TIMEOUT_MS, (views) => [
+    ...checkNameHolder(views, "billing", LIMA),
+    ...checkNameHolder(views, "search", CAIRO),
+    ...checkNameHolder(views, "leader", leader),
+  ]);
+  await callService(demo, OSLO, "billing", LIMA);
+  await demo.node(DELHI).request("standBy", { name: "billing" });
+  printer.info('delhi waits until "billing" is free, to register it then');
+}
+
+/** Registers one name on several nodes at once, and checks that one succeeds and the others get NameTakenError. */
+async function registerConcurrently(
+  demo: DemoCluster,
+  name: string,
+  nodeNames: readonly string[],
+): Promise<string> {
+  const results = await Promise.allSettled(
+    nodeNames.map((nodeName) => demo.node(nodeName).request("serve", { name })),
+  );
+  const winners = nodeNames.filter((_, index) => results[index]?.status === "fulfilled");
+  const refused = results.filter(
+    (each) =>
+      each.status === "rejected" && each.reason instanceof RequestError && each.reason.code === "NAME_TAKEN",
+  );
+  const claim = `${winners.join(", ")} got it; the other was told NameTakenError`;
+  const hasOneWinner = winners.length === 1 && refused.length === nodeNames.length - 1;
+  await demo.verify(claim, 0, () => (hasOneWinner ? [] : [`one winner among ${JSON.stringify(results)}`]));
+  return winners[0] ?? "nobody";
+}
+
+async function joinGroups(demo: DemoCluster): Promise<void> {
+  const { printer } = demo;
+  printer.section("Processes join a group, and one message reaches all of them.");
+  const memberNodes = [LIMA, CAIRO, DELHI, PERTH, PERTH];
+  const pids = await Promise.all(
+    memberNodes.map((nodeName) => demo.node(nodeName).request("join", { group: "workers" })),
+  );
+  printer.info('five processes join "workers": one each on lima, cairo and delhi, two on perth');
+  await demo.verify("all five see the same five members", STEP_TIMEOUT_MS, (views) =>
+    checkGroupMembers(views, memberNodes),
+  );
+  const message = "prices have changed";
+  const count = await demo.node(OSLO).request("publish", { group: "workers", message });
+  printer.info(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
+  await demo.verify("each of the five members got it, once", STEP_TIMEOUT_MS, () => {
+    const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);
+    return pids.flatMap((pid) => {
+      const times = receivers.filter((receiver) => receiver === pid).length;
+      return times === 1 ? [] : [`${pid} got it ${times} times`];
+    });
+  });
+}

@@ -4,7 +4,7 @@ import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import type { Random } from "../kernel/random.ts";
 import { MemoryConnection, type MemorySubscription, type Transport } from "./memory-bus/connection.ts";
-import { type DelayRange, Link, type LinkSettings } from "./memory-bus/link.ts";
+import { type DelayRange, type LinkSettings, MemoryLink } from "./memory-bus/link.ts";
 import { once } from "./memory-bus/once.ts";
 import { Pipe, type PipeShape, through } from "./memory-bus/pipe.ts";
 import { type ServerLink, Servers } from "./memory-bus/servers.ts";
@@ -90,7 +90,7 @@ export class MemoryNetwork {
   readonly #options: MemoryNetworkOptions;
   readonly #interest = new SubscriberIndex<MemorySubscription>();
   readonly #connections = new Map<string, MemoryConnection>();
-  readonly #links = new Map<string, Map<string, Link>>();
+  readonly #links = new Map<string, Map<string, MemoryLink>>();
   readonly #linkSettings: LinkSettings;
   readonly #servers: Servers;
   /** For each connection, the arrival time of the last frame that a closed connection sent to it. */
@@ -401,7 +401,7 @@ export class MemoryNetwork {
     });
   }
 
-  #noteLastFrame(to: string, link: Link): void {
+  #noteLastFrame(to: string, link: MemoryLink): void {
     this.#lastFrameAtMs.set(to, Math.max(this.#lastFrameAtMs.get(to) ?? 0, link.lastAtMs));
   }
 
@@ -430,12 +430,12 @@ export class MemoryNetwork {
     return [...this.#cuts].filter((cut) => cut.separates(left, right));
   }
 
-  #link(from: string, to: string): Link {
-    const outgoing = this.#links.get(from) ?? new Map<string, Link>();
+  #link(from: string, to: string): MemoryLink {
+    const outgoing = this.#links.get(from) ?? new Map<string, MemoryLink>();
     this.#links.set(from, outgoing);
     const known = outgoing.get(to);
     if (known !== undefined) return known;
-    const link = new Link(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
+    const link = new MemoryLink(this.#linkSettings, this.#options.random.fork(`link:${from}→${to}`));
     outgoing.set(to, link);
     return link;
   }

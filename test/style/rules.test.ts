@@ -48,6 +48,15 @@ describe("the code keeps its rules", () => {
     expect(importCircles(library).filter(({ length }) => length > 2)).toEqual([]);
   });
 
+  // A stack trace, a heap snapshot and a search show only the name.
+  test("no two classes in src have the same name", () => {
+    const names = sourcesIn("src").flatMap(
+      ({ source }) => source.match(/(?<=^ *(?:export )?(?:abstract )?class )\w+/gm) ?? [],
+    );
+    expect(names).toContain("RunningNode");
+    expect(names.filter((name, index) => names.indexOf(name) !== index)).toEqual([]);
+  });
+
   test("every sideways import that is allowed is needed, and has a reason", () => {
     const isNeeded = (from: string, to: string) =>
       library.some(({ file, source }) => file.startsWith(`src/${from}/`) && source.includes(`/${to}/`));

@@ -1,5 +1,5 @@
 import { Builder } from "../../src/addons/channels/builder.ts";
-import { Connection, type Transport } from "../../src/addons/channels/connection.ts";
+import { ClientConnection, type Transport } from "../../src/addons/channels/connection.ts";
 import type { Frame } from "../../src/addons/channels/messages.ts";
 import { parseOptions } from "../../src/addons/channels/options.ts";
 import { ChannelServer } from "../../src/addons/channels/server.ts";
@@ -56,7 +56,7 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
   const connect = (user: User = { id: "ann" }) => {
     const transport = new RecordingTransport();
-    const connection = new Connection(services, transport, user, { onClosed() {}, onEnded() {} });
+    const connection = new ClientConnection(services, transport, user, { onClosed() {}, onEnded() {} });
     // The server does not know this connection, so it would not close it.
     pendingStops.push(async () => connection.closed());
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));

@@ -2,7 +2,7 @@ import type { IncomingMessage } from "node:http";
 import type { Gauges } from "../../kernel/gauges.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
 import { isThenable } from "../../kernel/user-code.ts";
-import { Connection, type ConnectionOwner, type Transport } from "./connection.ts";
+import { ClientConnection, type ConnectionOwner, type Transport } from "./connection.ts";
 import type { Settings } from "./options.ts";
 import { isRefusal } from "./reply.ts";
 import { connectRequest, headerOf, speaksVersion } from "./request.ts";
@@ -25,9 +25,9 @@ export type Admission =
 export class Clients implements ConnectionOwner {
   readonly #settings: Pick<Settings, "connect" | "isAllowedOrigin">;
   readonly #services: Services;
-  readonly #open = new Set<Connection>();
+  readonly #open = new Set<ClientConnection>();
   /** The open connections, and the closed ones whose handlers are still running. */
-  readonly #byUser = new SetsByKey<string, Connection>();
+  readonly #byUser = new SetsByKey<string, ClientConnection>();
   /** The number of clients between the start of `connect` and their connection. */
   #pending = 0;
   /** When each user was last disconnected, oldest first. Kept only while an earlier `connect` may be running. */
@@ -40,7 +40,7 @@ export class Clients implements ConnectionOwner {
     this.#services = services;
   }
 
-  get connections(): Connection[] {
+  get connections(): ClientConnection[] {
     return [...this.#open];
   }
 
@@ -119,11 +119,11 @@ export class Clients implements ConnectionOwner {
     return this.#refuse("full");
   }
 
-  onClosed(connection: Connection): void {
+  onClosed(connection: ClientConnection): void {
     this.#open.delete(connection);
   }
 
-  onEnded(connection: Connection): void {
+  onEnded(connection: ClientConnection): void {
     this.#byUser.delete(connection.userId, connection);
     this.#notifyIfEnded();
   }
@@ -152,7 +152,7 @@ export class Clients implements ConnectionOwner {
     const open = (transport: Transport): void => {
       const isRevoked = this.#isRevoked(user, startedMs);
       this.#endPending();
-      const connection = new Connection(this.#services, transport, user, this);
+      const connection = new ClientConnection(this.#services, transport, user, this);
       this.#open.add(connection);
       this.#byUser.add(connection.userId, connection);
       transport.serve(connection);

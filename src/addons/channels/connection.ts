@@ -6,7 +6,7 @@ import { Channel, type ChannelOwner } from "./channel.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
 import { errorReply } from "./reply.ts";
 import type { Services } from "./services.ts";
-import { Session, type SessionEffect, type SessionInput } from "./session.ts";
+import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause } from "./stats.ts";
 import { clock, monotonicMs, wallMs } from "./system.ts";
 import type { User } from "./types.ts";
@@ -19,7 +19,7 @@ export interface Transport {
   /** The size of the frames that the client has not read yet. */
   readonly unreadBytes: number;
   /** Starts passing the client's frames to the connection. */
-  serve(connection: Connection): void;
+  serve(connection: ClientConnection): void;
   send(frame: Frame): void;
   /** Called at most once. */
   close(cause: CloseCause): void;
@@ -29,9 +29,9 @@ export interface Transport {
 }
 
 export interface ConnectionOwner {
-  onClosed(connection: Connection): void;
+  onClosed(connection: ClientConnection): void;
   /** The connection is closed and its channels have ended. */
-  onEnded(connection: Connection): void;
+  onEnded(connection: ClientConnection): void;
 }
 
 /** A frame from a client: text, or binary. */
@@ -45,7 +45,7 @@ const BINARY_MESSAGE = "Binary frames are not supported. Send JSON.";
 const BINARY_REPLY = errorReply(new InvalidArgumentError("payload", "bytes", "JSON", BINARY_MESSAGE), "none");
 
 /** One client, over either transport. It paces the client's frames, and carries out the effects of its session. */
-export class Connection implements ChannelOwner {
+export class ClientConnection implements ChannelOwner {
   readonly user: User;
   /** Copied from `user`, which the application may change. */
   readonly userId: string;
@@ -55,7 +55,7 @@ export class Connection implements ChannelOwner {
   readonly #services: Services;
   readonly #transport: Transport;
   readonly #owner: ConnectionOwner;
-  readonly #session: Session;
+  readonly #session: ChannelSession;
   readonly #channels = new Map<string, Channel>();
   readonly #bucket: TokenBucket;
   /** Frames that wait while reading is paused, oldest first. Undefined if reading is not paused. */
@@ -79,7 +79,7 @@ export class Connection implements ChannelOwner {
     this.#services = services;
     this.#transport = transport;
     this.#owner = owner;
-    this.#session = new Session(services.rules);
+    this.#session = new ChannelSession(services.rules);
     const { eventsPerSecond } = services.limits;
     this.#bucket = new TokenBucket(eventsPerSecond, eventsPerSecond, monotonicMs());
     if (user.expiresMs !== undefined) this.#armExpiry(user.expiresMs);

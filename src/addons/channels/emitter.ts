@@ -37,7 +37,7 @@ const SENT = Promise.resolve();
  * Validates and sends the application's pushes and broadcasts. Its promises need no handler: a failure is logged, and never becomes
  * an unhandled rejection.
  */
-export class Emitter {
+export class PushSender {
   readonly #parts: EmitterParts;
   /** By topic, the last event that waits for an asynchronous schema. Later events queue behind it, to keep their order. */
   readonly #tails = new Map<string, Promise<unknown>>();

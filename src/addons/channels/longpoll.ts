@@ -1,6 +1,6 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
-import type { Connection, Incoming, Transport } from "./connection.ts";
+import type { ClientConnection, Incoming, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
@@ -23,7 +23,7 @@ export class LongPollTransport implements Transport {
   readonly #onEnd: () => void;
   readonly #answers = new Map<PollId, (answer: PollAnswer) => void>();
   readonly #ending = new AbortController();
-  #connection: Connection | undefined;
+  #connection: ClientConnection | undefined;
   #lastPoll: PollId = 0;
   #hasBatch = false;
   /** Wakes the batch that waits for reading to resume. */
@@ -61,7 +61,7 @@ export class LongPollTransport implements Transport {
     this.#connection?.close("idle");
   }
 
-  serve(connection: Connection): void {
+  serve(connection: ClientConnection): void {
     this.#connection = connection;
   }
 

@@ -6,7 +6,7 @@ import { asInternal, CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
 import type { Definition } from "./definitions.ts";
-import { Emitter } from "./emitter.ts";
+import { PushSender } from "./emitter.ts";
 import { History } from "./history/history.ts";
 import { LiveObjects } from "./live/live-objects.ts";
 import { LongPollHttp } from "./longpoll-http.ts";
@@ -144,7 +144,7 @@ export class ChannelServer {
       counts,
       routes,
       rules: { channels: limits.channels, isRoutable: (topic) => routes.find(topic) !== undefined },
-      emitter: new Emitter({
+      emitter: new PushSender({
         outboundBytes: limits.outboundBytes,
         logger,
         counts,

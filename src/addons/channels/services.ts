@@ -1,6 +1,6 @@
 import type { ClusterNode, Logger, Presence } from "../../index.ts";
 import type { Definition } from "./definitions.ts";
-import type { Emitter } from "./emitter.ts";
+import type { PushSender } from "./emitter.ts";
 import type { History } from "./history/history.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { LiveObjects } from "./live/live-objects.ts";
@@ -18,7 +18,7 @@ export interface Services {
   readonly counts: Counts;
   readonly routes: Routes<Definition>;
   readonly rules: SessionRules;
-  readonly emitter: Emitter;
+  readonly emitter: PushSender;
   readonly topics: Topics;
   readonly presence: Presence;
   readonly presenceFeeds: PresenceFeeds;

@@ -43,7 +43,7 @@ export interface SessionRules {
 }
 
 /** The protocol's rules for the joins of one connection, as a state machine without sockets, timers or promises. */
-export class Session {
+export class ChannelSession {
   readonly #rules: SessionRules;
   readonly #joins = new Map<string, Join>();
   #isClosed = false;

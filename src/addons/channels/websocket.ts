@@ -1,7 +1,7 @@
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
-import type { Connection, Transport } from "./connection.ts";
+import type { ClientConnection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import type { CloseCause } from "./stats.ts";
@@ -65,7 +65,7 @@ export class WebSocketTransport implements Transport {
   readonly #webSocket: WebSocket;
   readonly #socket: Duplex;
   readonly #group: WebSocketGroup;
-  #connection: Connection | undefined;
+  #connection: ClientConnection | undefined;
   #isCorked = false;
   #corkedBytes = 0;
   #lastReadMs = monotonicMs();
@@ -88,7 +88,7 @@ export class WebSocketTransport implements Transport {
     return this.#webSocket.bufferedAmount;
   }
 
-  serve(connection: Connection): void {
+  serve(connection: ClientConnection): void {
     this.#connection = connection;
     this.#group.size += 1;
     this.#armIdle(this.#group.limits.idleMs);

@@ -5,7 +5,7 @@ import { encodableFields, encode } from "./codec.ts";
 import type { Session } from "./journal.ts";
 import { after, now, type Operation, type Peer } from "./mesh.ts";
 import type { Settings } from "./options.ts";
-import { Recovery, type RecoveryHost } from "./recovery.ts";
+import { type RecoveryHost, SessionRecovery } from "./recovery.ts";
 import { count, type Flags, type Room, type RoomCounts, Router, STALLED_MS, type Target } from "./router.ts";
 
 /** Socket.IO's packet type of an event. */
@@ -29,7 +29,7 @@ const local = Adapter.prototype;
 
 /** The part of one Socket.IO server that its namespaces share: it announces their rooms, and serves the other servers. */
 export class Hub extends Router implements RecoveryHost {
-  readonly recovery: Recovery | undefined;
+  readonly recovery: SessionRecovery | undefined;
   /** A dynamic namespace can briefly have two adapters, while it is removed and created again. */
   readonly adapters = new Map<string, Set<Adapter>>();
   closed: Promise<void> | undefined;
@@ -48,7 +48,7 @@ export class Hub extends Router implements RecoveryHost {
       keepMs: ttlMs + pingInterval + pingTimeout,
       bytes: settings.recoveryBytes,
     };
-    this.recovery = limits ? new Recovery(this, limits) : undefined;
+    this.recovery = limits ? new SessionRecovery(this, limits) : undefined;
   }
 
   changed(namespace: string, room: Room | null): void {

@@ -31,7 +31,7 @@ export interface LinkOwner {
 }
 
 /** An ordered, exactly-once stream of lines in each direction, on top of ordered, at-most-once messages (go-back-N). */
-export class Link {
+export class PeerLink {
   /** The size of everything that is not acknowledged. */
   bytes = 0;
   /** When the last frame arrived that showed no gap. */

@@ -5,7 +5,7 @@ import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { decode, encode } from "./codec.ts";
-import { type Frame, Link, type LinkOwner } from "./link.ts";
+import { type Frame, type LinkOwner, PeerLink } from "./link.ts";
 import type { Settings } from "./options.ts";
 
 const TIME_ORIGIN_MS = performance.timeOrigin;
@@ -31,7 +31,7 @@ export interface Role {
 /** Another server or emitter. `away`: unreachable, but it may return. `gone`: it has closed. */
 export interface Peer {
   readonly pid: Pid;
-  readonly link: Link;
+  readonly link: PeerLink;
   role: Role;
   status: "up" | "away" | "gone";
   statusAtMs: number;
@@ -85,7 +85,7 @@ export function after(ms: number, run: () => void): () => void {
   return () => clearTimeout(timer);
 }
 
-/** One process in the application's group, with a `Link` to every other server and emitter, and requests over these links. */
+/** One process in the application's group, with a `PeerLink` to every other server and emitter, and requests over these links. */
 export class Mesh {
   isClosed = false;
   /** Undefined if the node was stopping, in which case emits stay local. */
@@ -309,7 +309,7 @@ export class Mesh {
     };
     const peer: Peer = {
       pid,
-      link: new Link(owner, now()),
+      link: new PeerLink(owner, now()),
       role: {},
       status,
       statusAtMs: now(),

@@ -54,7 +54,7 @@ export interface RecoveryHost {
  * 2. The old server waits until it has received everything up to the cut, and sends the session's events up to it.
  * 3. Every emit after the cut reaches the new server directly, so nothing is lost or repeated.
  */
-export class Recovery {
+export class SessionRecovery {
   readonly journal: Journal;
   readonly bySid = new Map<string, Session>();
   readonly #byPid = new Map<string, Session>();

@@ -40,7 +40,7 @@ interface InFlight {
  * A one-way FIFO channel between two connections. Each frame gets its own random delay. A cluster of 1,000 nodes has a million
  * links, so an idle link without faults holds as little as possible.
  */
-export class Link {
+export class MemoryLink {
   /** Undefined until the link has had a fault. */
   faults: LinkFaults | undefined;
   readonly #settings: LinkSettings;

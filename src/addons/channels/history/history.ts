@@ -34,7 +34,7 @@ export class History {
   readonly #type: LogType;
   readonly #host: ObjectHost;
   readonly #appender: Appender;
-  readonly #readers = new Map<string, LogReader>();
+  readonly #readers = new Map<string, LogFollower>();
 
   constructor(parts: HistoryParts) {
     const { limits, name, node, random, store } = parts;
@@ -56,7 +56,7 @@ export class History {
 
   /** @throws what `node.watch` throws */
   subscribe(topic: string, since: unknown, subscriber: Subscriber): FeedSubscription {
-    const reader = getOrCreate(this.#readers, topic, () => new LogReader(this.#parts, this.#type, topic));
+    const reader = getOrCreate(this.#readers, topic, () => new LogFollower(this.#parts, this.#type, topic));
     const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
     const joiner = { subscriber, since: isCursor ? since : undefined, firstRead: reader.reads + 1 };
     let hasLeft = false;
@@ -93,7 +93,7 @@ export class History {
 }
 
 /** Keeps a mirror up to date. It watches only the log's last cursor, so that each message crosses the bus once. */
-class LogReader {
+class LogFollower {
   readonly mirror = new Mirror();
   clients = 0;
   /** How many reads have begun. */

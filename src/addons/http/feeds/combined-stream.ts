@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
-import { type EventStream, sseEvent } from "./event-stream.ts";
-import type { Feed, FeedPosition } from "./feed.ts";
+import { type SseStream, sseEvent } from "./event-stream.ts";
+import type { FeedPosition, TableFeed } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
 import type { ChunkWriter } from "./write-scheduler.ts";
 
@@ -9,10 +9,10 @@ const ID = new RegExp(`^(\\d{1,15}(?:\\.\\d{1,15}){0,15})\\.([\\w-]{${DIGEST_CHA
 
 interface CombinedStreamOptions {
   /** Feeds by table name, in the order in which they are sent. */
-  readonly feeds: ReadonlyMap<string, Feed>;
+  readonly feeds: ReadonlyMap<string, TableFeed>;
   /** The feed that has no rows. A new client gets its `latest` most recent changes instead of a snapshot. */
   readonly timeline: { readonly table: string; readonly latest: number };
-  readonly stream: EventStream;
+  readonly stream: SseStream;
   readonly lastEventId: string | undefined;
   /** The JSON data of the `hello` event, which starts every connection. */
   readonly hello: string;
@@ -24,8 +24,8 @@ interface CombinedStreamOptions {
  * can carry an id with the client's position in all feeds.
  */
 export class CombinedStream implements ChunkWriter {
-  readonly #feeds: readonly Feed[];
-  readonly #stream: EventStream;
+  readonly #feeds: readonly TableFeed[];
+  readonly #stream: SseStream;
   readonly #readers: readonly FeedReader[];
   #digest: { readonly of: string; readonly text: string } | undefined;
 

@@ -19,7 +19,7 @@ const RETRY_MS = 1_000;
 const KEEP_ALIVE_AFTER_MS = 5_000;
 
 /** A server-sent event stream to one client, with backpressure: it is not writable until the client has read the buffered data. */
-export class EventStream {
+export class SseStream {
   readonly #options: EventStreamOptions;
   #cancelPing: Cancel | undefined;
   #cancelStallTimer: Cancel | undefined;

@@ -1,5 +1,5 @@
-import type { Feed, FeedPosition } from "./feed.ts";
-import { CHUNK_CHARS, type Snapshot } from "./snapshot.ts";
+import type { FeedPosition, TableFeed } from "./feed.ts";
+import { CHUNK_CHARS, type TableSnapshot } from "./snapshot.ts";
 
 type SnapshotEventName = "state" | "resync";
 
@@ -7,7 +7,7 @@ type SnapshotEventName = "state" | "resync";
 type FormatEvent = (event: string, text: string, position: FeedPosition | undefined) => string;
 
 interface FeedReaderOptions {
-  readonly feed: Feed;
+  readonly feed: TableFeed;
   /** Filter by key. Undefined selects all rows, which lets readers share one snapshot. */
   readonly isWanted: ((key: string) => boolean) | undefined;
   /** The position to resume from, if the feed still has the changes after it. */
@@ -28,7 +28,7 @@ export class FeedReader {
   /** The event name for the current or next snapshot. */
   #snapshotEvent: SnapshotEventName;
   /** The snapshot being sent, and the index of its next row. */
-  #snapshot: Snapshot | undefined;
+  #snapshot: TableSnapshot | undefined;
   #nextRow = 0;
 
   constructor(options: FeedReaderOptions) {

@@ -1,5 +1,5 @@
 import { sseEvent } from "./event-stream.ts";
-import type { Feed, FeedPosition } from "./feed.ts";
+import type { FeedPosition, TableFeed } from "./feed.ts";
 import { FeedReader } from "./feed-reader.ts";
 import type { ChunkWriter } from "./write-scheduler.ts";
 
@@ -11,12 +11,12 @@ export interface FeedSink {
 
 /** Sends one feed to one client as server-sent events, as fast as the client reads them. */
 export class FeedStream implements ChunkWriter {
-  readonly #feed: Feed;
+  readonly #feed: TableFeed;
   readonly #stream: FeedSink;
   readonly #reader: FeedReader;
 
   constructor(
-    feed: Feed,
+    feed: TableFeed,
     stream: FeedSink,
     isWanted: ((key: string) => boolean) | undefined,
     lastEventId: string | undefined,

@@ -1,7 +1,7 @@
 import type { Clock } from "../../../kernel/clock.ts";
 import type { Evictable, EvictingBudget } from "../../../kernel/evicting-budget.ts";
 import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
-import { Snapshot } from "./snapshot.ts";
+import { TableSnapshot } from "./snapshot.ts";
 import type { WriteScheduler } from "./write-scheduler.ts";
 
 /** A snapshot of at least `LARGE_ROWS` rows is reused for new readers while it is at most `MAX_STALE_CHANGES` changes old. */
@@ -46,7 +46,7 @@ export interface FeedPosition {
  * The change log of one table, shared by all its watchers. Changes are numbered, and the most recent are retained. Each watcher
  * reads from its own position at its own pace, and starts over with a snapshot if that position has been evicted.
  */
-export class Feed implements Evictable {
+export class TableFeed implements Evictable {
   /** The memory used by the retained changes. */
   bytes = 0;
   /** The scheduler through which this feed's streams write. */
@@ -66,7 +66,7 @@ export class Feed implements Evictable {
   #isWakeScheduled = false;
   #isEnded = false;
   /** The most recent snapshot, cached for as long as a reader uses it. */
-  #cachedSnapshot: WeakRef<Snapshot> | undefined;
+  #cachedSnapshot: WeakRef<TableSnapshot> | undefined;
 
   constructor(options: {
     readonly rows: RowSource;
@@ -139,18 +139,18 @@ export class Feed implements Evictable {
    *
    * @param isWanted filters rows by key; by default all rows are included
    */
-  snapshot(isWanted?: (key: string) => boolean): Snapshot {
+  snapshot(isWanted?: (key: string) => boolean): TableSnapshot {
     if (isWanted !== undefined) {
       const rows: Row[] = [];
       for (const row of this.#rows()) if (isWanted(row.key)) rows.push(row);
-      const snapshot = new Snapshot(this.head, rows);
+      const snapshot = new TableSnapshot(this.head, rows);
       snapshot.stopCaching();
       return snapshot;
     }
     const shared = this.#cachedSnapshot?.deref();
     if (shared !== undefined && this.#isFresh(shared)) return shared;
     shared?.stopCaching();
-    const snapshot = new Snapshot(this.head, [...this.#rows()]);
+    const snapshot = new TableSnapshot(this.head, [...this.#rows()]);
     this.#cachedSnapshot = new WeakRef(snapshot);
     return snapshot;
   }
@@ -162,7 +162,7 @@ export class Feed implements Evictable {
     gauges.releases({ feedWatchers: this.#watchers.size });
   }
 
-  #isFresh({ position, size }: Snapshot): boolean {
+  #isFresh({ position, size }: TableSnapshot): boolean {
     const behind = this.#last - position.number;
     const maxBehind = size < LARGE_ROWS ? 0 : Math.min(MAX_STALE_CHANGES, Math.floor(this.#capacity / 10));
     return this.isRetained(position) && behind <= maxBehind;

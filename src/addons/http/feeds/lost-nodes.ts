@@ -1,5 +1,5 @@
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
-import type { Feed, Row } from "./feed.ts";
+import type { Row, TableFeed } from "./feed.ts";
 import type { NodesTable, TimelineEvent } from "./tables.ts";
 
 /** A node that went down, the entries that this node purged as a result, and when the node came back. */
@@ -37,7 +37,7 @@ export class LostNodesTable {
   readonly #dirty = new Set<string>();
   readonly #defer: (run: () => void) => void;
   readonly #nodes: Pick<NodesTable, "has" | "hasName">;
-  #feed: Pick<Feed, "append"> | undefined;
+  #feed: Pick<TableFeed, "append"> | undefined;
 
   /** @param later runs a function at the end of this event loop turn, so that a purge of many names is emitted as one change */
   constructor(later: (run: () => void) => void, nodes: Pick<NodesTable, "has" | "hasName">) {
@@ -49,7 +49,7 @@ export class LostNodesTable {
     for (const [key, row] of this.#rows) yield { key, text: () => JSON.stringify(row) };
   }
 
-  setFeed(feed: Pick<Feed, "append">): void {
+  setFeed(feed: Pick<TableFeed, "append">): void {
     this.#feed = feed;
   }
 

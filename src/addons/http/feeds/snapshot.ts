@@ -13,7 +13,7 @@ interface Part {
 }
 
 /** A table's rows at one feed position. They are serialized lazily in parts, which are cached for other readers. */
-export class Snapshot {
+export class TableSnapshot {
   readonly position: FeedPosition;
   readonly #rows: readonly Row[];
   #parts: Map<number, Part> | undefined = new Map();

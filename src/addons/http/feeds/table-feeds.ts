@@ -13,7 +13,7 @@ import type { WatchIterator } from "../../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
-import { Feed, type RowSource } from "./feed.ts";
+import { type RowSource, TableFeed } from "./feed.ts";
 import { LostNodesTable } from "./lost-nodes.ts";
 import { GroupsTable, NamesTable, NodesTable, StrictNamesTable, type TimelineEvent } from "./tables.ts";
 import { WriteScheduler } from "./write-scheduler.ts";
@@ -43,9 +43,9 @@ interface TableFeedsOptions {
 }
 
 interface ScopeFeeds {
-  readonly names: Feed;
-  readonly groups: Feed;
-  readonly strictNames: Feed;
+  readonly names: TableFeed;
+  readonly groups: TableFeed;
+  readonly strictNames: TableFeed;
   readonly namesTable: NamesTable;
   readonly groupsTable: GroupsTable;
   readonly strictTable: StrictNamesTable;
@@ -60,10 +60,10 @@ export class TableFeeds {
   readonly #scheduler: WriteScheduler;
   readonly #budget: EvictingBudget;
   readonly #scopes = new Map<string, ScopeFeeds>();
-  readonly #nodesFeed: Feed;
+  readonly #nodesFeed: TableFeed;
   readonly #lostNodes: LostNodesTable;
-  readonly #lostFeed: Feed;
-  readonly #timeline: Feed;
+  readonly #lostFeed: TableFeed;
+  readonly #timeline: TableFeed;
   readonly #counts = new Map<string, number>();
   /** Number of timeline events so far, and number of open streams. */
   #timelineCount = 0;
@@ -94,7 +94,7 @@ export class TableFeeds {
    *
    * @throws ServiceError `DRAINING` once the node has stopped, because its tables are no longer updated
    */
-  feed(kind: WatchKind, scope: string): Feed | undefined {
+  feed(kind: WatchKind, scope: string): TableFeed | undefined {
     const feed = this.#find(kind, scope);
     if (feed?.isEnded === true)
       throw new ServiceError("DRAINING", "The node has stopped. Use another server.");
@@ -111,7 +111,7 @@ export class TableFeeds {
     }
   }
 
-  #find(kind: WatchKind, scope: string): Feed | undefined {
+  #find(kind: WatchKind, scope: string): TableFeed | undefined {
     if (kind === "events") return this.#timeline;
     if (kind === "nodes") return this.#nodesFeed;
     if (kind === "lost-nodes") return this.#lostFeed;
@@ -125,8 +125,8 @@ export class TableFeeds {
    *
    * @throws ServiceError `DRAINING` once the node has stopped
    */
-  all(scope: string): ReadonlyMap<string, Feed> | undefined {
-    const feeds = new Map<string, Feed>();
+  all(scope: string): ReadonlyMap<string, TableFeed> | undefined {
+    const feeds = new Map<string, TableFeed>();
     for (const kind of WATCH_KINDS) {
       const feed = this.feed(kind, scope);
       if (feed === undefined) return undefined;
@@ -136,7 +136,7 @@ export class TableFeeds {
   }
 
   /** Subscribes one stream to one or more feeds. Returns a function that unsubscribes. */
-  watch(feeds: Iterable<Feed>, wake: () => void, end: () => void): () => void {
+  watch(feeds: Iterable<TableFeed>, wake: () => void, end: () => void): () => void {
     const unwatch = Array.from(feeds, (feed) => feed.watch(wake, end));
     this.#streams += 1;
     let isUnwatched = false;
@@ -173,7 +173,7 @@ export class TableFeeds {
     for (const feed of this.#feeds()) feed.end();
   }
 
-  *#feeds(): Iterable<Feed> {
+  *#feeds(): Iterable<TableFeed> {
     yield this.#timeline;
     yield this.#nodesFeed;
     yield this.#lostFeed;
@@ -215,9 +215,9 @@ export class TableFeeds {
     return feeds;
   }
 
-  #feed(rows: RowSource): Feed {
+  #feed(rows: RowSource): TableFeed {
     const { clock, limits, random } = this.#options;
-    return new Feed({
+    return new TableFeed({
       rows,
       clock,
       scheduler: this.#scheduler,
@@ -232,7 +232,7 @@ export class TableFeeds {
    *
    * @param feeds end when the watch ends, as does the timeline, which would be incomplete
    */
-  #follow<T>(watch: WatchIterator<T>, feeds: readonly Feed[], apply: (event: T) => void): void {
+  #follow<T>(watch: WatchIterator<T>, feeds: readonly TableFeed[], apply: (event: T) => void): void {
     const run = async (): Promise<void> => {
       for await (const event of watch) {
         apply(event);

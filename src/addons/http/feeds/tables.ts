@@ -4,7 +4,7 @@ import type { NodeEvent, NodeView } from "../../../monitor/types.ts";
 import type { StrictHolder, StrictNameEvent } from "../../../node/strict/types.ts";
 import type { Registration } from "../../../resolve/types.ts";
 import { toJson } from "../json.ts";
-import type { Feed, Row } from "./feed.ts";
+import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";
 
 /*
@@ -42,7 +42,7 @@ type EmitToTimeline = (timelineName: TimelineEvent) => void;
 
 /** Emits a change to the table's feed and to the timeline, where the event may have a different name. */
 function emitChange(
-  feed: Feed,
+  feed: TableFeed,
   emit: EmitToTimeline,
   { event, key, data }: TimelineEvent,
   timelineName = event,
@@ -75,7 +75,7 @@ class Table<T> {
     this.byKey.set(key, new TableRow(key, value, this.#format));
   }
 
-  protected replace(values: Iterable<readonly [key: string, value: T]>, feed: Feed): void {
+  protected replace(values: Iterable<readonly [key: string, value: T]>, feed: TableFeed): void {
     this.byKey.clear();
     for (const [key, value] of values) this.put(key, value);
     feed.restart();
@@ -103,7 +103,7 @@ export class NamesTable extends Table<Registration> {
     super((_name, registration) => registrationJson(registration));
   }
 
-  apply(event: NameEvent, feed: Feed, emit: EmitToTimeline): void {
+  apply(event: NameEvent, feed: TableFeed, emit: EmitToTimeline): void {
     switch (event.kind) {
       case "state":
       case "resync": {
@@ -166,7 +166,7 @@ export class GroupsTable {
     return this.#rows.get(group)?.page(query) ?? { items: [] };
   }
 
-  apply(event: GroupEvent, feed: Feed, emit: EmitToTimeline): void {
+  apply(event: GroupEvent, feed: TableFeed, emit: EmitToTimeline): void {
     if ("groups" in event) {
       this.#rows.clear();
       this.#members = 0;
@@ -204,7 +204,7 @@ export class StrictNamesTable extends Table<StrictHolder> {
     super(holderJson);
   }
 
-  apply(event: StrictNameEvent, feed: Feed, emit: EmitToTimeline): void {
+  apply(event: StrictNameEvent, feed: TableFeed, emit: EmitToTimeline): void {
     if ("holders" in event) {
       this.replace(event.holders, feed);
       return;
@@ -237,7 +237,7 @@ export class NodesTable extends Table<NodeView> {
     return count;
   }
 
-  apply(event: NodeEvent, feed: Feed, emit: EmitToTimeline): void {
+  apply(event: NodeEvent, feed: TableFeed, emit: EmitToTimeline): void {
     if ("nodes" in event) {
       this.replace(
         event.nodes.map((node) => [node.id, node]),

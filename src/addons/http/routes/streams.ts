@@ -4,15 +4,15 @@ import type { Context } from "hono";
 import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { ServiceEnv, ServiceParts } from "../context.ts";
 import { CombinedStream } from "../feeds/combined-stream.ts";
-import { EventStream, sseEvent } from "../feeds/event-stream.ts";
-import type { Feed } from "../feeds/feed.ts";
+import { SseStream, sseEvent } from "../feeds/event-stream.ts";
+import type { TableFeed } from "../feeds/feed.ts";
 import { FeedStream } from "../feeds/feed-stream.ts";
 import { WATCH_KINDS } from "../feeds/table-feeds.ts";
 import { VERSION } from "../files.ts";
 import { ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
 import type { InboxEvent } from "../sessions/inbox.ts";
-import type { Session } from "../sessions/session.ts";
+import type { HttpSession } from "../sessions/session.ts";
 import { rawEndpoint } from "./endpoint.ts";
 
 const SSE = "text/event-stream";
@@ -143,13 +143,13 @@ function noSuchScope(scope: string): never {
 function streamFeeds(
   c: Context<ServiceEnv>,
   { clock, limits, tableFeeds }: ServiceParts,
-  feeds: readonly Feed[],
-  begin: (stream: EventStream) => { pump(): void },
+  feeds: readonly TableFeed[],
+  begin: (stream: SseStream) => { pump(): void },
 ): void {
   if (tableFeeds.watchers >= limits.watchers)
     throw new LimitExceededError("watchers", limits.watchers, "Too many clients are watching");
   let unwatch = (): void => {};
-  const stream = new EventStream({
+  const stream = new SseStream({
     response: c.env.outgoing,
     headers: headersOf(c),
     clock,
@@ -174,13 +174,13 @@ function lastEventId(c: Context<ServiceEnv>): number | undefined {
 function streamEvents(
   c: Context<ServiceEnv>,
   { clock, limits }: ServiceParts,
-  session: Session,
+  session: HttpSession,
   lastId: number | undefined,
 ): void {
   let sentId = lastId ?? session.inbox.deliveredId;
   if (lastId !== undefined) session.inbox.acknowledge(lastId);
   const releaseKeepAlive = session.keepAlive();
-  const stream = new EventStream({
+  const stream = new SseStream({
     response: c.env.outgoing,
     headers: headersOf(c),
     clock,
@@ -218,7 +218,7 @@ function asSse({ id, kind, text }: InboxEvent): string {
 async function poll(
   c: Context<ServiceEnv>,
   { clock }: ServiceParts,
-  session: Session,
+  session: HttpSession,
   after: number | undefined,
   waitMs: number,
 ): Promise<Response> {

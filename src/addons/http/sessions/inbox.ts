@@ -36,7 +36,7 @@ type EventPriority = "droppable" | "essential";
  * The ordered queue of events for a session's client. Delivered events are retained while there is room, so that a client that
  * reconnects can get those that it missed.
  */
-export class Inbox {
+export class SessionInbox {
   /** The limit that last refused an event. */
   fullLimit: "inboxEvents" | "inboxBytes" | "totalInboxBytes" = "inboxEvents";
   readonly #limits: InboxLimits;

@@ -19,7 +19,7 @@ import { ServiceError } from "../problem.ts";
 import { callsOfType, loadOfNode } from "../reports.ts";
 import type * as schemas from "../schemas.ts";
 import type { Internals } from "./internals.ts";
-import type { Session } from "./session.ts";
+import type { HttpSession } from "./session.ts";
 import type { Sessions } from "./sessions.ts";
 
 /** How long the list of object types is cached. */
@@ -68,7 +68,7 @@ export class Operations {
     return known;
   }
 
-  async register(session: Session, scope: string, name: string, options: Register, signal?: AbortSignal) {
+  async register(session: HttpSession, scope: string, name: string, options: Register, signal?: AbortSignal) {
     const { names } = this.#usableScope(scope);
     const { meta, takeOver, timeoutMs } = options;
     const register = takeOver === true ? names.reregister.bind(names) : names.register.bind(names);
@@ -78,7 +78,7 @@ export class Operations {
     return registrationJson(registration);
   }
 
-  async unregister(session: Session, scope: string, name: string): Promise<void> {
+  async unregister(session: HttpSession, scope: string, name: string): Promise<void> {
     const { names } = this.scope(scope);
     const undo = session.expectRelease(scope, name);
     let isFreed = false;
@@ -97,7 +97,7 @@ export class Operations {
   }
 
   async registerStrict(
-    session: Session,
+    session: HttpSession,
     scope: string,
     name: string,
     options: RegisterStrict,
@@ -115,7 +115,7 @@ export class Operations {
     return { name, pid, token: token.toString(), remainingMs: Math.floor(lease.remainingMs()) };
   }
 
-  async releaseStrict(session: Session, scope: string, name: string): Promise<void> {
+  async releaseStrict(session: HttpSession, scope: string, name: string): Promise<void> {
     this.scope(scope);
     const key = keyOf(scope, name);
     const lease = session.leases.get(key);
@@ -137,7 +137,7 @@ export class Operations {
     return holderJson(name, holder);
   }
 
-  join(session: Session, scope: string, group: string, meta: unknown): void {
+  join(session: HttpSession, scope: string, group: string, meta: unknown): void {
     const groups = this.#groupsFor(scope, group);
     this.#options.internals.checkMeta(scope, group, meta);
     // Make joining idempotent, so that a client that retries a join does not have to leave twice.
@@ -149,7 +149,7 @@ export class Operations {
     groups.join(group, session.process, { meta });
   }
 
-  leave(session: Session, scope: string, group: string): void {
+  leave(session: HttpSession, scope: string, group: string): void {
     if (!this.scope(scope).groups.leave(group, session.process)) throw notHeld("membership of group", group);
   }
 
@@ -190,11 +190,11 @@ export class Operations {
     return singletonsOf(this.#options.node);
   }
 
-  reply(session: Session, reply: Reply): void {
+  reply(session: HttpSession, reply: Reply): void {
     session.answer(reply.call, "error" in reply ? { error: reply.error } : { result: reply.result });
   }
 
-  monitor(session: Session, target: Target): string {
+  monitor(session: HttpSession, target: Target): string {
     session.reserveSlot();
     const monitor = this.#options.node.monitor(this.#target(target));
     const id = session.nextMonitorId();
@@ -206,7 +206,7 @@ export class Operations {
     return id;
   }
 
-  demonitor(session: Session, id: string): void {
+  demonitor(session: HttpSession, id: string): void {
     const monitor = session.monitors.get(id);
     if (monitor === undefined)
       throw new ServiceError(
@@ -217,7 +217,7 @@ export class Operations {
     monitor.cancel();
   }
 
-  sessionView(session: Session) {
+  sessionView(session: HttpSession) {
     const { node } = this.#options;
     const { expiresInMs, leases, pid, process, ttlMs } = session;
     const scopes = [...this.#options.scopes.values()];

@@ -13,7 +13,7 @@ import type { HandlerContext, Process } from "../../../runtime/types.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
-import { Inbox, type InboxEvent, type SharedBudget } from "./inbox.ts";
+import { type InboxEvent, SessionInbox, type SharedBudget } from "./inbox.ts";
 import type { Internals } from "./internals.ts";
 
 interface SessionOptions {
@@ -27,7 +27,7 @@ interface SessionOptions {
   readonly ttlMs: number;
   readonly inboxBudget: SharedBudget;
   readonly internals: Internals;
-  readonly onEnd: (session: Session) => void;
+  readonly onEnd: (session: HttpSession) => void;
 }
 
 /** A consumer of a session's events. A new reader replaces the previous one, except that long polls can coexist. */
@@ -49,14 +49,14 @@ interface PendingCall {
  * A client's session. A process on this node holds the client's names and memberships, and exits when the session ends. The
  * session expires `ttlMs` after the client's last activity, but not while it is kept alive with `keepAlive`.
  */
-export class Session {
+export class HttpSession {
   readonly id: string;
   readonly ttlMs: number;
   readonly process: Process;
   readonly leases = new Map<string, Lease>();
   readonly monitors = new Map<string, Monitor>();
   readonly #options: SessionOptions;
-  readonly #inbox: Inbox;
+  readonly #inbox: SessionInbox;
   readonly #calls = new Map<string, PendingCall>();
   #lastCall = 0;
   #lastMonitor = 0;
@@ -79,7 +79,7 @@ export class Session {
     this.id = id;
     this.ttlMs = ttlMs;
     const essentialEvents = limits.holdings + limits.inboxEvents;
-    this.#inbox = new Inbox({ ...limits, essentialEvents }, options.inboxBudget);
+    this.#inbox = new SessionInbox({ ...limits, essentialEvents }, options.inboxBudget);
     this.#expiresAtMs = clock.now().monotonicMs + ttlMs;
     const settings = {
       // A call occupies a handler until the client replies. The extra slot keeps later messages from being blocked.
@@ -105,7 +105,7 @@ export class Session {
     return Math.max(0, this.#expiresAtMs - this.#options.clock.now().monotonicMs);
   }
 
-  get inbox(): Inbox {
+  get inbox(): SessionInbox {
     return this.#inbox;
   }
 

@@ -13,7 +13,7 @@ import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";
 import type { SharedBudget } from "./inbox.ts";
 import type { Internals } from "./internals.ts";
-import { Session } from "./session.ts";
+import { HttpSession } from "./session.ts";
 import { ownerOfSession, RemoteSessionError, serverGoneError, sessionId } from "./session-id.ts";
 
 interface SessionsOptions {
@@ -32,8 +32,8 @@ interface SessionsOptions {
 /** The open sessions, by their secret ids. */
 export class Sessions {
   readonly #options: SessionsOptions;
-  readonly #sessions = new Map<string, Session>();
-  readonly #byPid = new Map<string, Session>();
+  readonly #sessions = new Map<string, HttpSession>();
+  readonly #byPid = new Map<string, HttpSession>();
   readonly #inboxBudget: SharedBudget;
   #opened = 0;
   #leaving: { readonly deadlineMs: number } | undefined;
@@ -64,14 +64,14 @@ export class Sessions {
     return waiting;
   }
 
-  open(ttlMs: number): Session {
+  open(ttlMs: number): HttpSession {
     const { clock, home, internals, limits, node, random, scopes } = this.#options;
     this.checkCanOpen();
-    const onEnd = ({ id, pid }: Session): void => {
+    const onEnd = ({ id, pid }: HttpSession): void => {
       this.#sessions.delete(id);
       this.#byPid.delete(pid);
     };
-    const session = new Session({
+    const session = new HttpSession({
       id: sessionId(secretId(random), home),
       node,
       clock,
@@ -100,7 +100,7 @@ export class Sessions {
   }
 
   /** @throws SessionElsewhere if another server owns the session; another ServiceError if it has ended or never existed */
-  get(id: string): Session {
+  get(id: string): HttpSession {
     const session = this.#sessions.get(id);
     if (session !== undefined) return session;
     const home = ownerOfSession(id);
@@ -116,7 +116,7 @@ export class Sessions {
   }
 
   /** Returns the session that this process belongs to, if any. */
-  ofPid(pid: string): Session | undefined {
+  ofPid(pid: string): HttpSession | undefined {
     return this.#byPid.get(pid);
   }
 

@@ -10,7 +10,7 @@ import { SESSION_GRACE } from "../limits.ts";
 import { sanitizeRequest } from "../own-keys.ts";
 import { INTERNAL_PROBLEM, type Problem, problemOf, ServiceError } from "../problem.ts";
 import * as schemas from "../schemas.ts";
-import type { Session } from "./session.ts";
+import type { HttpSession } from "./session.ts";
 
 /**
  * The WebSocket subprotocol. Browsers cannot set headers, so they send their token as a second subprotocol: either verbatim, or
@@ -157,7 +157,7 @@ function parameter<T, D>(url: URL, name: string, schema: z.ZodType<T>, otherwise
 interface SessionSocketOptions {
   readonly parts: ServiceParts;
   readonly webSocket: WebSocket;
-  readonly session: Session;
+  readonly session: HttpSession;
   readonly client: string;
   readonly graceMs: number;
   readonly after: number | undefined;

@@ -15,7 +15,7 @@ import { RedisConnection, toResult } from "../client/connection.ts";
 import { logIn } from "../client/login.ts";
 import { explain, RedisFailure } from "./failure.ts";
 import type { Commands } from "./script.ts";
-import { Watchdog } from "./watchdog.ts";
+import { ConnectionWatchdog } from "./watchdog.ts";
 
 /** Timeout for connecting, and again for logging in. */
 const CONNECT_MS = 5_000;
@@ -59,7 +59,7 @@ export class UserClient implements RedisAccess {
   constructor(client: RedisClient) {
     this.#client = client;
     this.mayBeCluster = valueAt(client, ["isCluster"]) !== false;
-    const watchdog = new Watchdog(client, true);
+    const watchdog = new ConnectionWatchdog(client, true);
     this.#commands = {
       async command(request, name, ...args) {
         watch(client, watchdog, request, args);
@@ -168,7 +168,7 @@ export class OwnConnection implements RedisAccess {
 function commandsOf(connection: RedisConnection, label: string): Commands {
   let inFlight = 0;
   connection.keepProcessAlive(false);
-  const watchdog = new Watchdog(connection.client, false);
+  const watchdog = new ConnectionWatchdog(connection.client, false);
   return {
     async command(request, name, ...args) {
       watch(connection.client, watchdog, request, args);
@@ -194,7 +194,12 @@ function socketOf(client: unknown): Socket | undefined {
   return (client as { readonly stream?: Socket }).stream;
 }
 
-function watch(client: unknown, watchdog: Watchdog, request: RequestTime, args: readonly Argument[]): void {
+function watch(
+  client: unknown,
+  watchdog: ConnectionWatchdog,
+  request: RequestTime,
+  args: readonly Argument[],
+): void {
   watchdog.onSent(args, request.timeoutMs);
   // Replies come in order, so any received data counts as progress for this request. A `Cluster` has no single connection.
   const stream = socketOf(client);

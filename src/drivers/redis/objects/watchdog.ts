@@ -35,7 +35,7 @@ const SHARED_FACTOR = 2;
  * Closes connections on which nothing arrives any more, so that the next try gets a new one. `ioredis` waits for ever by default, and its
  * `socketTimeout` would also end the upload of a large state.
  */
-export class Watchdog {
+export class ConnectionWatchdog {
   readonly #client: unknown;
   readonly #isShared: boolean;
   /** The timeouts of large saves, by their state buffers. */

@@ -3,7 +3,7 @@ import type { NodeId, Pid } from "../../../kernel/ids.ts";
 import type { Cluster } from "../cluster.ts";
 import { type HostMeta, hostMetaOf, type LeaveStage, type OnStopStage, typeOfGroup } from "../host-meta.ts";
 import { FINISH_MS } from "./activation/activation.ts";
-import type { Membership } from "./membership.ts";
+import type { HostMembership } from "./membership.ts";
 import type { ObjectTable } from "./object-table.ts";
 import { SERVE_MS, STOP_PAUSE_MS, STOP_ROUNDS } from "./shard-closer.ts";
 
@@ -42,7 +42,7 @@ interface Peer extends HostMeta {
  */
 export class Departure {
   readonly #host: DepartureHost;
-  readonly #membership: Membership;
+  readonly #membership: HostMembership;
   readonly #pid: Pid;
   readonly #beganAtMs: number;
   /** Unanswered messages to objects that this host's `onStop` hooks may have sent. They count as part of the hooks. */
@@ -55,7 +55,7 @@ export class Departure {
   #slowRounds = 0;
   #hasStoppedAll = false;
 
-  constructor(host: DepartureHost, membership: Membership, pid: Pid) {
+  constructor(host: DepartureHost, membership: HostMembership, pid: Pid) {
     this.#host = host;
     this.#membership = membership;
     this.#pid = pid;

@@ -42,7 +42,7 @@ import { Departure, type DepartureHost } from "./departure.ts";
 import { Handover } from "./handover.ts";
 import type { HostSettings } from "./host-settings.ts";
 import { IncomingCall } from "./incoming-call.ts";
-import { Membership, type MembershipHost } from "./membership.ts";
+import { HostMembership, type MembershipHost } from "./membership.ts";
 import { ObjectTable, type ObjectTableHost } from "./object-table.ts";
 import { Ownership } from "./ownership.ts";
 import { SentBackCalls } from "./sent-back-calls.ts";
@@ -77,7 +77,7 @@ export class TypeHost
   readonly #process: Process;
   readonly #ownership: Ownership;
   readonly #unwatch: readonly (() => void)[];
-  readonly #membership: Membership;
+  readonly #membership: HostMembership;
   readonly #closer = new ShardCloser(this);
   readonly #handover: Handover;
   /** Set when the host starts to leave. Resolves when it stops taking new shards. */
@@ -109,7 +109,7 @@ export class TypeHost
       ...asInternal({ concurrency: HOST_CONCURRENCY }),
       onNotice: (notice) => (notice.kind === "draining" ? this.close() : this.#ownership.onNotice(notice)),
     });
-    this.#membership = new Membership(this, settings, this.#process);
+    this.#membership = new HostMembership(this, settings, this.#process);
     this.#ownership = new Ownership({
       cluster,
       type: settings.type,

@@ -23,7 +23,7 @@ export interface MembershipHost {
  * A host's entry in its type's group. It says which shards the host owns, and whether it takes more. Each host decides that for
  * itself, so that nodes of earlier versions compute the same placement.
  */
-export class Membership {
+export class HostMembership {
   /** Undefined if the type has no store. */
   readonly storeProbe: StoreProbe | undefined;
   readonly #host: MembershipHost;

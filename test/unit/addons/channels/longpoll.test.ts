@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
-import type { Connection } from "../../../../src/addons/channels/connection.ts";
+import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { LongPollTransport } from "../../../../src/addons/channels/longpoll.ts";
 
@@ -15,10 +15,13 @@ describe("a session of long polling", () => {
     vi.useRealTimers();
   });
 
-  function open(connection: Partial<Connection>): LongPollTransport {
+  function open(connection: Partial<ClientConnection>): LongPollTransport {
     const transport = new LongPollTransport(checkLimits({ pollMs: 1_000 }), () => ended.push("ended"));
     transport.serve(
-      Object.assign(connection, { isRevoked: () => false, closeIfDrained() {} }) as unknown as Connection,
+      Object.assign(connection, {
+        isRevoked: () => false,
+        closeIfDrained() {},
+      }) as unknown as ClientConnection,
     );
     return transport;
   }

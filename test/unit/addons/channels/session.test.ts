@@ -1,6 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import type { ClientMessage } from "../../../../src/addons/channels/messages.ts";
-import { Session, type SessionEffect } from "../../../../src/addons/channels/session.ts";
+import { ChannelSession, type SessionEffect } from "../../../../src/addons/channels/session.ts";
 
 function message(
   event: string,
@@ -10,10 +10,10 @@ function message(
 }
 
 describe("a session", () => {
-  let session: Session;
+  let session: ChannelSession;
 
   beforeEach(() => {
-    session = new Session({ channels: 2, isRoutable: (topic) => topic !== "nowhere" });
+    session = new ChannelSession({ channels: 2, isRoutable: (topic) => topic !== "nowhere" });
   });
 
   const receive = (event: string, fields: Partial<ClientMessage> = {}): readonly SessionEffect[] =>

@@ -2,7 +2,7 @@ import { EventEmitter } from "node:events";
 import { Duplex } from "node:stream";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { WebSocket } from "ws";
-import type { Connection } from "../../../../src/addons/channels/connection.ts";
+import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketGroup, WebSocketTransport } from "../../../../src/addons/channels/websocket.ts";
 
@@ -56,7 +56,7 @@ beforeEach(() => {
   const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));
   transport = new WebSocketTransport(webSocket as unknown as WebSocket, webSocket.socket, group);
   connection = { isPaused: false, close: (cause) => closes.push(cause), closed() {} };
-  transport.serve(connection as Connection);
+  transport.serve(connection as ClientConnection);
 });
 
 afterEach(() => {

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { CombinedStream } from "../../../../src/addons/http/feeds/combined-stream.ts";
-import type { EventStream } from "../../../../src/addons/http/feeds/event-stream.ts";
-import { Feed } from "../../../../src/addons/http/feeds/feed.ts";
+import type { SseStream } from "../../../../src/addons/http/feeds/event-stream.ts";
+import { TableFeed } from "../../../../src/addons/http/feeds/feed.ts";
 import { WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
 import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
@@ -51,12 +51,12 @@ class Client {
 describe("several feeds in one stream", () => {
   const clock = new VirtualClock();
   let epochs: number;
-  let names: Feed;
-  let events: Feed;
+  let names: TableFeed;
+  let events: TableFeed;
   let rows: string[];
 
-  const feedOf = (keys: () => readonly string[]): Feed =>
-    new Feed({
+  const feedOf = (keys: () => readonly string[]): TableFeed =>
+    new TableFeed({
       budget: new EvictingBudget("watchLogBytes", Number.POSITIVE_INFINITY),
       rows: () => keys().map((key) => ({ key, text: () => JSON.stringify(key) })),
       clock,
@@ -75,9 +75,9 @@ describe("several feeds in one stream", () => {
     events = feedOf(() => []);
   });
 
-  const change = (feed: Feed, event: string) => feed.append({ key: "k", event, text: "{}" });
+  const change = (feed: TableFeed, event: string) => feed.append({ key: "k", event, text: "{}" });
 
-  function open(lastEventId?: string, client = new Client(), first?: Feed) {
+  function open(lastEventId?: string, client = new Client(), first?: TableFeed) {
     const stream = new CombinedStream({
       feeds: new Map([
         ...(first === undefined ? [] : ([["nodes", first]] as const)),
@@ -85,7 +85,7 @@ describe("several feeds in one stream", () => {
         ["events", events],
       ]),
       timeline: { table: "events", latest: 3 },
-      stream: client as unknown as EventStream,
+      stream: client as unknown as SseStream,
       lastEventId,
       hello: "{}",
     });

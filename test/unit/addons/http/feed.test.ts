@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Feed } from "../../../../src/addons/http/feeds/feed.ts";
+import { TableFeed } from "../../../../src/addons/http/feeds/feed.ts";
 import { type FeedSink, FeedStream } from "../../../../src/addons/http/feeds/feed-stream.ts";
 import { WriteScheduler } from "../../../../src/addons/http/feeds/write-scheduler.ts";
 import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
@@ -35,14 +35,14 @@ class Sink implements FeedSink {
 class Table {
   readonly rows = new Map<string, number>();
   readonly clock = new VirtualClock();
-  readonly feed: Feed;
+  readonly feed: TableFeed;
   /** How often rows were copied, and the text of one made. */
   copies = 0;
   made = 0;
   #epochs = 0;
 
   constructor(capacity = 4, bytes = Number.POSITIVE_INFINITY) {
-    this.feed = new Feed({
+    this.feed = new TableFeed({
       budget: new EvictingBudget("watchLogBytes", bytes),
       rows: () => {
         this.copies += 1;

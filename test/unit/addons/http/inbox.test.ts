@@ -1,16 +1,16 @@
 import { describe, expect, test } from "vitest";
-import { Inbox } from "../../../../src/addons/http/sessions/inbox.ts";
+import { SessionInbox } from "../../../../src/addons/http/sessions/inbox.ts";
 import { ByteBudget } from "../../../../src/kernel/byte-budget.ts";
 
 const LIMITS = { inboxEvents: 3, inboxBytes: 1_000, essentialEvents: 5 };
 
-function told(inbox: Inbox, after: number): readonly unknown[] {
+function told(inbox: SessionInbox, after: number): readonly unknown[] {
   return inbox.takeAfter(after).map(({ text }) => JSON.parse(text));
 }
 
 describe("what waits for a session's client", () => {
   test("what waits for a session's client comes in order, numbered from 1, and is there again for whoever says that they did not get it", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     inbox.push("message", { message: "a" }, "droppable");
     inbox.push("message", { message: "b" }, "droppable");
     const both = [
@@ -24,7 +24,7 @@ describe("what waits for a session's client", () => {
   });
 
   test("what the client has is forgotten", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     inbox.push("message", {}, "droppable");
     inbox.acknowledge(1);
@@ -36,7 +36,7 @@ describe("what waits for a session's client", () => {
   });
 
   test("without room a message is left out, and the next one that finds room says how many were", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     for (const message of ["a", "b", "c", "d", "e"]) inbox.push("message", { message }, "droppable", 0);
     expect(told(inbox, 0)).toMatchObject([{ message: "a" }, { message: "b" }, { message: "c" }]);
     inbox.push("message", { message: "f" }, "droppable", 10);
@@ -46,7 +46,7 @@ describe("what waits for a session's client", () => {
   });
 
   test("what was given makes room for what comes, the oldest first", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     for (const message of ["a", "b", "c"]) inbox.push("message", { message }, "droppable");
     inbox.takeAfter(0);
     inbox.push("message", { message: "d" }, "droppable");
@@ -54,7 +54,7 @@ describe("what waits for a session's client", () => {
   });
 
   test("room is counted in bytes as well", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(true);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(false);
     inbox.takeAfter(0);
@@ -63,27 +63,27 @@ describe("what waits for a session's client", () => {
   });
 
   test("when far too much waits even what the session lost finds no room, and that is told", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     const pushed = Array.from({ length: 7 }, () => inbox.push("down", {}, "essential"));
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
   test("however much is acknowledged at once, what is left is not moved about for each", () => {
-    const inbox = new Inbox({ ...LIMITS, essentialEvents: 300_000 });
+    const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);
     expect(told(inbox, 0)).toEqual([{ id: 300_000, kind: "down" }]);
   });
 
   test("what the session lost is never left out", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     for (let count = 0; count < 10; count += 1) inbox.push("message", {}, "droppable");
     expect(inbox.push("leaseLost", { name: "x" }, "essential")).toBe(true);
     expect(told(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
   test("only what nobody was given is waiting", () => {
-    const inbox = new Inbox(LIMITS);
+    const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     expect(inbox.waiting).toBe(1);
     inbox.takeAfter(0);
@@ -94,8 +94,8 @@ describe("what waits for a session's client", () => {
 
 test("when all inboxes together are full, each keeps only its share", () => {
   const shared = { budget: new ByteBudget("totalInboxBytes", 1_000), shareBytes: 100 };
-  const [stalled, other] = [new Inbox(LIMITS, shared), new Inbox(LIMITS, shared)];
-  const push = (inbox: Inbox, length: number) =>
+  const [stalled, other] = [new SessionInbox(LIMITS, shared), new SessionInbox(LIMITS, shared)];
+  const push = (inbox: SessionInbox, length: number) =>
     inbox.push("message", { message: "x".repeat(length) }, "droppable");
   expect([push(stalled, 950), push(other, 500), push(other, 10)]).toEqual([true, false, true]);
   expect(other.fullLimit).toBe("totalInboxBytes");

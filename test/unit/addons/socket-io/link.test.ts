@@ -1,7 +1,7 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { decode, encode } from "../../../../src/addons/socket-io/codec.ts";
-import { type Frame, Link } from "../../../../src/addons/socket-io/link.ts";
+import { type Frame, PeerLink } from "../../../../src/addons/socket-io/link.ts";
 
 /** Two links over an ordered channel that loses the frames for which `lose` is true. */
 function pair(lose: () => boolean = () => false, skewMs = 0) {
@@ -14,7 +14,7 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
       now: () => nowMs + offsetMs,
     };
     const open = () =>
-      new Link(
+      new PeerLink(
         {
           transmit: (frame) => lose() || state.outbox.push(frame) > 0,
           onLine: (line) => state.lines.push(line),

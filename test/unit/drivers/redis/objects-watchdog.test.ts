@@ -1,6 +1,6 @@
 import { expect, onTestFinished, test, vi } from "vitest";
 import { KEY_PREFIX } from "../../../../src/drivers/redis/objects/script.ts";
-import { Watchdog } from "../../../../src/drivers/redis/objects/watchdog.ts";
+import { ConnectionWatchdog } from "../../../../src/drivers/redis/objects/watchdog.ts";
 import { realClock } from "../../../../src/kernel/real-clock.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
@@ -41,7 +41,7 @@ function fakeConnection(retryStrategy: (() => unknown) | null = () => 50) {
 
 function watch(isShared: boolean, connection = fakeConnection(), client: object = connection) {
   const clock = useVirtualTime();
-  const watchdog = new Watchdog(client, isShared);
+  const watchdog = new ConnectionWatchdog(client, isShared);
   const send = (args: readonly (string | Buffer)[] = [OUR_KEY], timeoutMs = TIMEOUT_MS) => {
     connection.queue.push({ command: { name: "evalsha", args } });
     watchdog.onSent(args, timeoutMs);

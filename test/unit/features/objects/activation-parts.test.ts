@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { Cluster } from "../../../../src/features/objects/cluster.ts";
-import { Alarm, isNear } from "../../../../src/features/objects/host/activation/alarm.ts";
+import { isNear, ObjectAlarm } from "../../../../src/features/objects/host/activation/alarm.ts";
 import { SaveTracker } from "../../../../src/features/objects/host/activation/save-tracker.ts";
 import type { Saver } from "../../../../src/features/objects/host/activation/saver.ts";
 import { nextTurn, refusalOf } from "../../../../src/features/objects/host/activation/turn-backlog.ts";
@@ -59,7 +59,7 @@ test.each([
 function setUpAlarm() {
   const clock = new VirtualClock();
   const rung: number[] = [];
-  const alarm = new Alarm({ clock, onAlarm: () => rung.push(clock.now().monotonicMs) }, undefined);
+  const alarm = new ObjectAlarm({ clock, onAlarm: () => rung.push(clock.now().monotonicMs) }, undefined);
   const turn = alarm.turn(
     () => "ran",
     () => true,

@@ -17,7 +17,7 @@ import type { AnyObjectType, ObjectCallOptions, Remote, StopReason } from "../..
 import type { TypeObserver } from "../type-observer.ts";
 import type { ActivationHost } from "./activation-host.ts";
 import { answerWhenSaved, runWhenSaved } from "./after-save.ts";
-import { Alarm, type AlarmOwner } from "./alarm.ts";
+import { type AlarmOwner, ObjectAlarm } from "./alarm.ts";
 import { droppedAnswerError, STARTED_MARKER } from "./answers.ts";
 import { alarmTurn, deferredStartTurn } from "./hook-turns.ts";
 import type { LoadedState } from "./load-state.ts";
@@ -50,7 +50,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
   /** When the object was last used, on the monotonic clock. */
   usedAtMs = 0;
   readonly account: MemoryAccount;
-  readonly alarm: Alarm;
+  readonly alarm: ObjectAlarm;
   readonly saver: Saver;
   readonly state: ObjectState;
   /** Outgoing calls to other objects that the running call is waiting for. */
@@ -88,7 +88,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
     this.saver = new Saver(this, claimed);
     this.account = new MemoryAccount(host.cluster.memory, this, id.key, host.store !== undefined);
     this.state = new ObjectState(host, this.saver, this.account, loaded);
-    this.alarm = new Alarm(this, claimed.record?.alarmMs);
+    this.alarm = new ObjectAlarm(this, claimed.record?.alarmMs);
   }
 
   get clock(): Clock {

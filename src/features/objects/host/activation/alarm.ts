@@ -22,7 +22,7 @@ export interface AlarmOwner {
 }
 
 /** The alarm of an activation: its due time and its timer. */
-export class Alarm {
+export class ObjectAlarm {
   /** The due time in milliseconds since 1970. Undefined if no alarm is set. */
   atMs: number | undefined;
   readonly #owner: AlarmOwner;

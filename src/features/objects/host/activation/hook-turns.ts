@@ -1,9 +1,9 @@
 import { hookTurn, type Turn } from "../../turn.ts";
 import type { AnyDefinition } from "../../types.ts";
-import type { Alarm } from "./alarm.ts";
+import type { ObjectAlarm } from "./alarm.ts";
 
 interface HookOwner {
-  readonly alarm: Alarm;
+  readonly alarm: ObjectAlarm;
   readonly state: { readonly validationError: unknown };
   readonly turn: Turn | undefined;
   readonly isEnding: boolean;

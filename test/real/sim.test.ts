@@ -7,11 +7,11 @@ import type { AnyPlan } from "../../tools/sim/any-plan.ts";
 import { readOptions } from "../../tools/sim/cli/options.ts";
 import type { LeasePlan } from "../../tools/sim/leases/plan.ts";
 import type { Plan } from "../../tools/sim/plan.ts";
-import { reportOf, textOfReport } from "../../tools/sim/report.ts";
+import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
 import { runMany } from "../../tools/sim/run-many.ts";
 import type { Summary } from "../../tools/sim/summary.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
-import { onTier, TIERS, type TierName } from "../../tools/sim/tiers.ts";
+import { TIERS, type TierName, withTier } from "../../tools/sim/tiers.ts";
 import { shippedProgram } from "../programs/program.ts";
 import { CROWDED, STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
@@ -156,13 +156,13 @@ test.each(NAMES)(
     const summary = JSON.parse(stdout) as Summary;
     expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
     const clock = new VirtualClock();
-    const here = await onTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
+    const here = await withTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
     expect(untimed(summary)).toEqual(untimed(here));
   },
 );
 
 test.each(NAMES)("a seed does the same in two OS processes, of tier %s", async (name) => {
-  const hashOf = (seed: string) => onTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
+  const hashOf = (seed: string) => withTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
   const { code, stdout } = await run(...TIERS[name].options, "--seed", "s7", "--json");
   expect(code).toBe(0);
   expect(JSON.parse(stdout)).toEqual({
@@ -191,15 +191,15 @@ test.each([
   "a plan that fails is told of with a smaller one that fails alike, of tier $name",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
     const expectReport = async <P extends AnyPlan>(tier: Tier<P>): Promise<void> => {
-      const report = await reportOf(tier.parse(JSON.stringify(plan)), tier);
+      const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);
       if (report === undefined) throw new Error("it does not fail");
       expect(report).toMatchObject({ seed: plan.seed, invariant, seen: expect.stringMatching(seen) });
-      expect(textOfReport(report)).toMatch(new RegExp(`●[ │]+fault: ${fault}$`, "m"));
+      expect(formatReport(report)).toMatch(new RegExp(`●[ │]+fault: ${fault}$`, "m"));
       const shrunk = tier.parse(JSON.stringify(report.plan));
       expect(new Set(shrunk.faults.map(({ kind }) => kind))).toEqual(new Set(kinds));
       expect((await tier.run(shrunk)).violation).toMatchObject({ invariant });
     };
-    await onTier(name, expectReport);
+    await withTier(name, expectReport);
   },
 );
 

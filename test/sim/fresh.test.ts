@@ -1,9 +1,9 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
 import type { AnyPlan } from "../../tools/sim/any-plan.ts";
-import { reportOf, textOfReport } from "../../tools/sim/report.ts";
+import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
-import { onTier, type TierName } from "../../tools/sim/tiers.ts";
+import { type TierName, withTier } from "../../tools/sim/tiers.ts";
 
 interface Tried {
   readonly name: TierName;
@@ -28,8 +28,8 @@ async function runFresh<P extends AnyPlan>(tier: Tier<P>, seeds: number): Promis
   for (let seed = 0; seed < seeds; seed += 1) {
     const plan = tier.generate(`fresh-${SOURCES}-${seed}`);
     if ((await tier.run(plan)).violation === undefined) continue;
-    const report = await reportOf(plan, tier);
-    expect.fail(report === undefined ? `${plan.seed} fails only once` : textOfReport(report));
+    const report = await buildFailureReport(plan, tier);
+    expect.fail(report === undefined ? `${plan.seed} fails only once` : formatReport(report));
   }
 }
 
@@ -39,7 +39,7 @@ async function rerun<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): 
 
 describe.each(TRIED)("of tier $name", ({ name, folder, fresh }) => {
   test("seeds that are new with these sources break no rule", async () => {
-    await onTier(name, (tier) => runFresh(tier, fresh));
+    await withTier(name, (tier) => runFresh(tier, fresh));
   });
 
   const regressions = new URL(folder, import.meta.url);
@@ -47,7 +47,7 @@ describe.each(TRIED)("of tier $name", ({ name, folder, fresh }) => {
     "%s, which failed once, does not fail again",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
-      await onTier(name, (tier) => rerun(tier, text));
+      await withTier(name, (tier) => rerun(tier, text));
     },
   );
 });

@@ -7,11 +7,11 @@ import { keepOldest } from "../../src/resolve/resolvers.ts";
 import type { Clash } from "../../src/resolve/types.ts";
 import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../../tools/sim/invariant.ts";
-import { Agreement } from "../../tools/sim/invariants/agreement.ts";
+import { NodesConverge } from "../../tools/sim/invariants/convergence.ts";
 import type { SimNode } from "../../tools/sim/machine/node.ts";
-import { type Judgement, World } from "../../tools/sim/machine/world.ts";
-import { leftHalfDone } from "../../tools/sim/nothing-left.ts";
+import { type ResolverCall, World } from "../../tools/sim/machine/world.ts";
 import type { Plan } from "../../tools/sim/plan.ts";
+import { listUnfinishedWork } from "../../tools/sim/unfinished-work.ts";
 import { Violation } from "../../tools/sim/violation.ts";
 
 type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
@@ -68,12 +68,12 @@ export class MachineCluster {
   }
 
   get clashes(): readonly Clash[] {
-    return this.#world.judgements.map(({ clash }) => clash);
+    return this.#world.resolverCalls.map(({ clash }) => clash);
   }
 
   /** The same, with when each was shown to a resolver, and what it says. */
-  get judgements(): readonly Judgement[] {
-    return this.#world.judgements;
+  get resolverCalls(): readonly ResolverCall[] {
+    return this.#world.resolverCalls;
   }
 
   get frames(): number {
@@ -136,13 +136,13 @@ export class MachineCluster {
   /** The first thing that is wrong with the tables, or left to be done, when all should have come to rest. */
   get wrongAtRest(): string | undefined {
     try {
-      new Agreement(this.#world).atRest();
+      new NodesConverge(this.#world).atQuiescence();
     } catch (error) {
       if (error instanceof Violation) return error.message;
       throw error;
     }
     return this.#world.present.flatMap(({ id, machine }) =>
-      leftHalfDone(machine.counters()).map((left) => `${left} on ${id}`),
+      listUnfinishedWork(machine.counters()).map((left) => `${left} on ${id}`),
     )[0];
   }
 

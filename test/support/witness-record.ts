@@ -1,4 +1,4 @@
-import { explain, type NameOperation } from "../../tools/sim/linearizable.ts";
+import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizable.ts";
 import type { Note, Span } from "./worker/witness-client.ts";
 
 /** One registration that was granted, as its process told of it. */
@@ -105,7 +105,7 @@ class NameRecord {
 
   /** @returns what no order explains */
   unexplained(): string | undefined {
-    const unexplained = explain(this.#history());
+    const unexplained = findLinearizabilityViolation(this.#history());
     if (unexplained === undefined) return undefined;
     const last = unexplained.explained.slice(-4).map(written);
     return `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(written).join(", ")} fits`;

@@ -1,7 +1,7 @@
 import { z } from "zod";
 
 /** Something that is asked for, or goes wrong. */
-export interface Planned {
+export interface PlannedAction {
   readonly kind: string;
   readonly atMs: number;
 }
@@ -11,8 +11,8 @@ export interface AnyPlan {
   readonly seed: string;
   /** When the faults are over: from here on nothing is asked for, and everything has to come to rest. */
   readonly restAtMs: number;
-  readonly operations: readonly Planned[];
-  readonly faults: readonly Planned[];
+  readonly operations: readonly PlannedAction[];
+  readonly faults: readonly PlannedAction[];
 }
 
 export const CLUSTER = "cluster";
@@ -28,7 +28,11 @@ export type Workload = (typeof WORKLOADS)[number];
  *
  * @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no plan, or one for another workload
  */
-export function parseAs<P extends AnyPlan>(text: string, schema: z.ZodType<P>, workload: Workload): P {
+export function parseWorkloadPlan<P extends AnyPlan>(
+  text: string,
+  schema: z.ZodType<P>,
+  workload: Workload,
+): P {
   const value: unknown = JSON.parse(text);
   if (isObject(value)) {
     const { workload: its = CLUSTER } = value;

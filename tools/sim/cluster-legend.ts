@@ -1,5 +1,5 @@
-import type { Legend } from "./diagram.ts";
-import { ClusterLanes } from "./lanes.ts";
+import type { DiagramLegend } from "./diagram.ts";
+import { ClusterLanes } from "./diagram-lanes.ts";
 import type { Plan } from "./plan.ts";
 
 const LIFE = ["fault", "ended", "nodeEvent"];
@@ -8,10 +8,10 @@ const LIFE_INPUTS = ["start", "busDisconnected", "busConnected"];
 const PROBES = ["noResponders", "rumour"];
 
 /** A lane for each node. */
-export const CLUSTER_LEGEND: Legend<Plan> = {
-  headOf: (place) => `n${place}`,
+export const CLUSTER_LEGEND: DiagramLegend<Plan> = {
+  laneTitle: (place) => `n${place}`,
   lanesOf: (lines, plan) => new ClusterLanes(lines, plan),
-  isLife: ({ kind, text }) =>
+  isLifecycleEvent: ({ kind, text }) =>
     LIFE.includes(kind) || (kind === "input" && LIFE_INPUTS.some((input) => text.startsWith(input))),
   isNoise: ({ text }) => PROBES.some((probe) => text.startsWith(probe)),
 };

@@ -1,4 +1,4 @@
-import type { Diagram, Row } from "./diagram.ts";
+import type { Diagram, DiagramRow } from "./diagram.ts";
 
 const LANE_WIDTH = 90;
 const ROW_HEIGHT = 18;
@@ -15,11 +15,11 @@ const LANE_STYLES = {
 } as const;
 
 /** The diagram as a picture: a whole SVG file. */
-export function svgOf({ places, rows, leftOut, headOf, lanes, broken }: Diagram): string {
+export function diagramToSvg({ places, rows, leftOut, laneTitle, lanes, broken }: Diagram): string {
   const xOf = (place: number): number => LEFT + places.indexOf(place) * LANE_WIDTH;
   const wordsX = LEFT + places.length * LANE_WIDTH;
   const height = TOP + (rows.length + 2) * ROW_HEIGHT;
-  const heads = places.map((place) => text(xOf(place), TOP - 14, headOf(place), 'text-anchor="middle"'));
+  const heads = places.map((place) => text(xOf(place), TOP - 14, laneTitle(place), 'text-anchor="middle"'));
   const before = leftOut > 0 ? [text(wordsX, TOP - 14, `… ${leftOut} rows before these`)] : [];
   const body = rows.map((row, index) => {
     const y = TOP + index * ROW_HEIGHT;
@@ -52,7 +52,12 @@ function lanePiece(x: number, y: number, state: keyof typeof LANE_STYLES): strin
   return `<line x1="${x}" y1="${y - ROW_HEIGHT / 2}" x2="${x}" y2="${y + ROW_HEIGHT / 2}" ${style}/>`;
 }
 
-function markOf(row: Row, y: number, xOf: (place: number) => number, places: readonly number[]): string {
+function markOf(
+  row: DiagramRow,
+  y: number,
+  xOf: (place: number) => number,
+  places: readonly number[],
+): string {
   if (!places.includes(row.place)) return "";
   const x = xOf(row.place);
   if (row.from === undefined || !places.includes(row.from))

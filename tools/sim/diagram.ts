@@ -1,6 +1,6 @@
-import { type Lanes, type Shorten, shorten } from "./lanes.ts";
+import { createIdShortener, type IdShortener, type Lanes } from "./diagram-lanes.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
-import type { Broken } from "./run.ts";
+import type { ViolationData } from "./run.ts";
 
 /** What a person reads in one go. */
 const MOST_ROWS = 120;
@@ -8,7 +8,7 @@ const TIME_WIDTH = 11;
 const LANE_WIDTH = 9;
 
 /** One row: something at one node, or a message from one to another. */
-export interface Row {
+export interface DiagramRow {
   readonly atMs: number;
   readonly place: number;
   readonly from: number | undefined;
@@ -20,21 +20,21 @@ export interface Row {
 
 export interface Diagram {
   readonly places: readonly number[];
-  readonly rows: readonly Row[];
+  readonly rows: readonly DiagramRow[];
   /** Rows before the first, for which there was no room. */
   readonly leftOut: number;
   /** What stands above a lane. */
-  readonly headOf: (place: number) => string;
+  readonly laneTitle: (place: number) => string;
   readonly lanes: Lanes;
-  readonly broken: Broken;
+  readonly broken: ViolationData;
 }
 
 /** How runs of a kind of plan are drawn. */
-export interface Legend<P> {
-  readonly headOf: (place: number) => string;
+export interface DiagramLegend<P> {
+  readonly laneTitle: (place: number) => string;
   readonly lanesOf: (lines: readonly TraceLine[], plan: P) => Lanes;
   /** Whether the line matters to whatever is looked into. */
-  readonly isLife: (line: TraceLine) => boolean;
+  readonly isLifecycleEvent: (line: TraceLine) => boolean;
   /** Whether it is one of those that come again and again, and say nothing about names. */
   readonly isNoise: (line: TraceLine) => boolean;
 }
@@ -43,14 +43,14 @@ export interface Legend<P> {
 export function drawDiagram<P>(
   lines: readonly TraceLine[],
   plan: P,
-  legend: Legend<P>,
-  broken: Broken,
+  legend: DiagramLegend<P>,
+  broken: ViolationData,
 ): Diagram {
-  const { headOf, lanesOf } = legend;
-  const short = shorten(lines);
+  const { laneTitle, lanesOf } = legend;
+  const short = createIdShortener(lines);
   const subjects = subjectsOf(lines, broken.seen);
   const chosen = lines.filter((line) => isOfInterest(line, subjects, legend));
-  const rows = merged(chosen.map((line) => rowOf(line, short, headOf)));
+  const rows = merged(chosen.map((line) => rowOf(line, short, laneTitle)));
   const shown = rows.slice(-MOST_ROWS);
   const places = [...new Set(lines.map(({ place }) => place).filter((place) => place >= 0))].sort(
     (left, right) => left - right,
@@ -59,15 +59,15 @@ export function drawDiagram<P>(
     places,
     rows: shown,
     leftOut: rows.length - shown.length,
-    headOf,
+    laneTitle,
     lanes: lanesOf(lines, plan),
     broken: { ...broken, seen: short(broken.seen) },
   };
 }
 
 /** As text: `●` happens there, `▶` arrives, `✗` is lost on the way. `▒` stands still, `┊` has no bus. */
-export function textOf({ places, rows, leftOut, headOf, lanes, broken }: Diagram): string {
-  const head = `${"ms".padStart(TIME_WIDTH)}  ${places.map((place) => headOf(place).padEnd(LANE_WIDTH)).join("")}`;
+export function diagramToText({ places, rows, leftOut, laneTitle, lanes, broken }: Diagram): string {
+  const head = `${"ms".padStart(TIME_WIDTH)}  ${places.map((place) => laneTitle(place).padEnd(LANE_WIDTH)).join("")}`;
   const body = rows.map((row) => {
     const cells = places.map((place) => lanes.stateAt(place, row.atMs));
     const times = row.times > 1 ? ` (${row.times} times)` : "";
@@ -80,7 +80,11 @@ export function textOf({ places, rows, leftOut, headOf, lanes, broken }: Diagram
 
 const LANE_SIGNS = { up: "│", paused: "▒", offline: "┊", absent: " " } as const;
 
-function drawRow(places: readonly number[], states: readonly (keyof typeof LANE_SIGNS)[], row: Row): string {
+function drawRow(
+  places: readonly number[],
+  states: readonly (keyof typeof LANE_SIGNS)[],
+  row: DiagramRow,
+): string {
   const signs = Array.from(states.map((state) => LANE_SIGNS[state].padEnd(LANE_WIDTH)).join(""));
   const at = places.indexOf(row.place) * LANE_WIDTH;
   if (at < 0) return signs.join("");
@@ -109,17 +113,21 @@ function subjectsOf(lines: readonly TraceLine[], seen: string): ReadonlySet<stri
 function isOfInterest(
   line: TraceLine,
   subjects: ReadonlySet<string>,
-  { isLife, isNoise }: Pick<Legend<never>, "isLife" | "isNoise">,
+  { isLifecycleEvent, isNoise }: Pick<DiagramLegend<never>, "isLifecycleEvent" | "isNoise">,
 ): boolean {
-  if (isLife(line)) return true;
+  if (isLifecycleEvent(line)) return true;
   if (isNoise(line)) return false;
   if (line.about.some((one) => subjects.has(one))) return true;
   return subjects.size === 0 && (line.kind === "lost" || line.kind === "receive" || line.kind === "input");
 }
 
-function rowOf({ atMs, place, kind, text, from }: TraceLine, short: Shorten, headOf: Diagram["headOf"]): Row {
+function rowOf(
+  { atMs, place, kind, text, from }: TraceLine,
+  short: IdShortener,
+  laneTitle: Diagram["laneTitle"],
+): DiagramRow {
   const isMessage = kind === "receive" || kind === "lost";
-  const way = isMessage ? `${headOf(from ?? -1)} → ${headOf(place)}  ` : "";
+  const way = isMessage ? `${laneTitle(from ?? -1)} → ${laneTitle(place)}  ` : "";
   const what = kind === "fault" ? `fault: ${text}` : kind === "lost" ? `${text}, lost` : text;
   return {
     atMs,
@@ -132,8 +140,8 @@ function rowOf({ atMs, place, kind, text, from }: TraceLine, short: Shorten, hea
 }
 
 /** What is said again and again is said once. */
-function merged(rows: readonly Row[]): Row[] {
-  const kept: Row[] = [];
+function merged(rows: readonly DiagramRow[]): DiagramRow[] {
+  const kept: DiagramRow[] = [];
   for (const row of rows) {
     const last = kept.at(-1);
     if (last !== undefined && last.text === row.text && last.place === row.place) last.times += 1;

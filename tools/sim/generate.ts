@@ -1,26 +1,26 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { Draw } from "./draw.ts";
 import { type Fault, type Operation, type Plan, RESOLVERS } from "./plan.ts";
+import { RandomPicker } from "./random-picker.ts";
 import {
-  drawAssembly,
-  drawCrowd,
-  drawGaps,
-  drawHiccups,
-  drawJams,
-  drawMembers,
-  drawQueue,
-  drawSplit,
-  drawUnanswered,
-  drawUnread,
-  drawWaiters,
-  drawWatches,
-} from "./workloads.ts";
+  generateBriefLosses,
+  generateCrashedWaiter,
+  generateLargeGroup,
+  generateLostRegistrations,
+  generateLostReply,
+  generateManyGroups,
+  generateQueuedTakeovers,
+  generateSlowLinkRaces,
+  generateSnapshotGaps,
+  generateSplitBrain,
+  varyGroupOperations,
+  varyMonitors,
+} from "./scenarios.ts";
 
 /** The others are drawn where plans are about them. */
 type FaultKind = Exclude<Fault["kind"], "narrow" | "successor" | "stall" | "break">;
 
 /** Without these, nothing is lost and nobody is given up: names never clash. */
-export const CALM: readonly FaultKind[] = ["depart", "restart", "clog", "drift", "step"];
+export const LOSSLESS_FAULTS: readonly FaultKind[] = ["depart", "restart", "clog", "drift", "step"];
 
 const ROUGH: readonly FaultKind[] = [
   "cut",
@@ -40,7 +40,7 @@ const SHORT_MS = [50, 3_000] as const;
 const LATE_MS = [6_000, 9_000] as const;
 
 type DrawFaults = (
-  draw: Draw,
+  draw: RandomPicker,
   shape: Pick<Plan, "nodes" | "processes" | "restAtMs">,
 ) => readonly Fault[] | undefined;
 
@@ -51,11 +51,11 @@ type DrawFaults = (
  */
 export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
   const random = new SeededRandom(seed);
-  const shape = new Draw(random.fork("shape"));
+  const shape = new RandomPicker(random.fork("shape"));
   const swarm = shape.fraction();
   const isCalm = swarm < 0.3;
   const isAll = swarm > 0.8;
-  const kinds = [...CALM, ...(isCalm ? [] : ROUGH)].filter(() => isAll || shape.chance(0.5));
+  const kinds = [...LOSSLESS_FAULTS, ...(isCalm ? [] : ROUGH)].filter(() => isAll || shape.chance(0.5));
   const nodes = shape.between(2, 5);
   const restAtMs = isCalm ? shape.between(1_500, 4_000) : shape.between(12_000, 20_000);
   const slowest = shape.pick([2, 10, 50]);
@@ -71,21 +71,23 @@ export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
     resolverMs: [0, shape.pick([1, 100, 2_000])],
     restAtMs,
   } as const;
-  const draw = (part: string): Draw => new Draw(random.fork(part));
+  const draw = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const timed = { ...common, slowestMs: slowest };
   const stage = { ...common, isDense: isCalm };
-  const hiccups = isCalm ? undefined : drawHiccups(draw("hiccups"), common);
+  const hiccups = isCalm ? undefined : generateBriefLosses(draw("hiccups"), common);
   const succession =
     isCalm || hiccups !== undefined ? undefined : drawSuccession?.(draw("succession"), common);
   const faults = hiccups?.faults ?? succession ?? drawFaults(draw("faults"), kinds, isCalm, nodes, restAtMs);
-  const operations = drawWatches(draw("watches"), drawOperations(draw("operations"), stage), faults);
+  const operations = varyMonitors(draw("watches"), drawOperations(draw("operations"), stage), faults);
   const isRough = !isCalm && hiccups === undefined && succession === undefined;
-  const gaps = drawGaps(draw("gaps"), common);
+  const gaps = generateSnapshotGaps(draw("gaps"), common);
   const stories = [
-    ...(isRough ? [drawSplit(draw("split"), common, 0.4), drawWaiters(draw("waiters"), timed)] : []),
-    ...(isRough ? [drawUnanswered(draw("unanswered"), common), gaps] : []),
-    ...(isCalm ? [drawJams(draw("jams"), faults, common)] : []),
-    ...(hiccups === undefined ? [] : [drawUnread(draw("unread"), hiccups.faults, timed)]),
+    ...(isRough
+      ? [generateSplitBrain(draw("split"), common, 0.4), generateCrashedWaiter(draw("waiters"), timed)]
+      : []),
+    ...(isRough ? [generateLostReply(draw("unanswered"), common), gaps] : []),
+    ...(isCalm ? [generateSlowLinkRaces(draw("jams"), faults, common)] : []),
+    ...(hiccups === undefined ? [] : [generateLostRegistrations(draw("unread"), hiccups.faults, timed)]),
   ];
   const patience = draw("patience");
   const lateness = draw("lateness");
@@ -101,11 +103,11 @@ export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
     turnMs: [...common.turnMs],
     resolverMs: lateness.chance(0.1) ? [...LATE_MS] : [...common.resolverMs],
     operations: [
-      ...drawMembers(draw("members"), operations, common),
-      ...drawAssembly(draw("assembly"), common),
+      ...varyGroupOperations(draw("members"), operations, common),
+      ...generateLargeGroup(draw("assembly"), common),
       ...stories.flatMap((story) => story.operations),
-      ...drawQueue(draw("queue"), common),
-      ...drawCrowd(draw("crowd"), common),
+      ...generateQueuedTakeovers(draw("queue"), common),
+      ...generateManyGroups(draw("crowd"), common),
       ...drawDisputes(draw("disputes"), nodes, common.processes, restAtMs),
       ...(hiccups?.operations ?? []),
       ...drawBursts(draw("bursts"), faults, timed),
@@ -119,7 +121,7 @@ export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
   };
 }
 
-function drawLogSizes(draw: Draw): Pick<Plan, "logSizes"> {
+function drawLogSizes(draw: RandomPicker): Pick<Plan, "logSizes"> {
   if (!draw.chance(0.5)) return {};
   return { logSizes: { tailOperations: draw.pick([1, 4, 20]), operationsPerMessage: draw.pick([1, 3, 10]) } };
 }
@@ -129,7 +131,7 @@ export function byTime(left: { readonly atMs: number }, right: { readonly atMs: 
 }
 
 function drawFaults(
-  draw: Draw,
+  draw: RandomPicker,
   kinds: readonly FaultKind[],
   isCalm: boolean,
   nodes: number,
@@ -142,7 +144,13 @@ function drawFaults(
   ).flat();
 }
 
-function drawFault(draw: Draw, kind: FaultKind, isCalm: boolean, nodes: number, restAtMs: number): Fault[] {
+function drawFault(
+  draw: RandomPicker,
+  kind: FaultKind,
+  isCalm: boolean,
+  nodes: number,
+  restAtMs: number,
+): Fault[] {
   const node = draw.between(0, nodes - 1);
   const other = (node + draw.between(1, nodes - 1)) % nodes;
   const atMs = draw.between(400, restAtMs - 200);
@@ -207,7 +215,7 @@ function drawFault(draw: Draw, kind: FaultKind, isCalm: boolean, nodes: number, 
 
 /** A newcomer at a place of its own; or, in rough weather, one that takes the place of a node that still runs. */
 function drawComing(
-  draw: Draw,
+  draw: RandomPicker,
   isCalm: boolean,
   nodes: number,
   restAtMs: number,
@@ -221,7 +229,7 @@ function drawComing(
   return [coming, { kind: "depart", atMs: Math.min(restAtMs, atMs + draw.between(300, 3_000)), node: place }];
 }
 
-function drawSides(draw: Draw, nodes: number): number[][] {
+function drawSides(draw: RandomPicker, nodes: number): number[][] {
   const sides: number[][] = draw.chance(0.75) ? [[], []] : [[], [], []];
   for (let place = 0; place < nodes + 3; place += 1)
     (sides[draw.between(0, sides.length - 1)] ?? []).push(place);
@@ -235,7 +243,7 @@ interface Stage {
   readonly isDense: boolean;
 }
 
-function drawOperations(draw: Draw, stage: Stage): Operation[] {
+function drawOperations(draw: RandomPicker, stage: Stage): Operation[] {
   const count = draw.between(15, stage.isDense ? 80 : 60);
   const names = ["x", "y", "z", "w"].slice(0, draw.between(1, 4));
   const groups = ["g", "h"].slice(0, draw.between(1, 2));
@@ -244,7 +252,7 @@ function drawOperations(draw: Draw, stage: Stage): Operation[] {
 
 /** Several ask for the same names just when something happens: while a node comes or goes, and before an answer is lost. */
 function drawBursts(
-  draw: Draw,
+  draw: RandomPicker,
   faults: readonly Fault[],
   { nodes, processes, restAtMs, slowestMs }: Omit<Stage, "isDense"> & { readonly slowestMs: number },
 ): Operation[] {
@@ -269,7 +277,7 @@ function drawBursts(
 }
 
 /** Within one node a name passes from one process to the next, while another node unregisters it for the first. */
-function drawDisputes(draw: Draw, nodes: number, processes: number, restAtMs: number): Operation[] {
+function drawDisputes(draw: RandomPicker, nodes: number, processes: number, restAtMs: number): Operation[] {
   if (processes < 2 || draw.chance(0.7)) return [];
   const owner = draw.between(0, nodes - 1);
   const node = (owner + draw.between(1, nodes - 1)) % nodes;
@@ -284,7 +292,7 @@ function drawDisputes(draw: Draw, nodes: number, processes: number, restAtMs: nu
 }
 
 function drawOperation(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Stage,
   names: readonly string[],
   groups: readonly string[],
@@ -320,7 +328,7 @@ function drawOperation(
   return { kind: "monitorNode", atMs, node, watched: owner };
 }
 
-function drawMessages(draw: Draw, { nodes, processes, restAtMs }: Stage): Operation[] {
+function drawMessages(draw: RandomPicker, { nodes, processes, restAtMs }: Stage): Operation[] {
   return Array.from({ length: draw.between(0, 40) }, (): Operation => {
     const common = {
       atMs: draw.between(350, restAtMs),
@@ -338,7 +346,7 @@ function drawMessages(draw: Draw, { nodes, processes, restAtMs }: Stage): Operat
   });
 }
 
-function drawRepeats(draw: Draw, nodes: number, restAtMs: number): Fault[] {
+function drawRepeats(draw: RandomPicker, nodes: number, restAtMs: number): Fault[] {
   if (!draw.chance(0.25)) return [];
   return Array.from({ length: draw.between(1, 3) }, () =>
     drawFault(draw, "repeat", false, nodes, restAtMs),

@@ -28,7 +28,7 @@ export type NameAction =
   | { readonly kind: "free" };
 
 /** A history that no order explains. */
-export interface Unexplained {
+export interface NonLinearizableHistory {
   /** As many as could be put in order. */
   readonly explained: readonly NameOperation[];
   /** Each of these could have come next by its time, and by no means by what it did. */
@@ -39,7 +39,7 @@ export interface Unexplained {
 const MOST_STATES = 200_000;
 
 /** The history is too tangled to be judged. */
-export class TooTangledError extends Error {}
+export class SearchLimitError extends Error {}
 
 /**
  * Whether some order explains the history of one name: one that keeps what had ended before something else began in front of it,
@@ -48,7 +48,9 @@ export class TooTangledError extends Error {}
  * @returns undefined if there is such an order
  * @throws TooTangledError when the search takes too long to tell
  */
-export function explain(history: readonly NameOperation[]): Unexplained | undefined {
+export function findLinearizabilityViolation(
+  history: readonly NameOperation[],
+): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
   const search = new Search(operations);
   return search.run() ? undefined : search.best;
@@ -64,7 +66,7 @@ class Search {
   readonly #order: NameOperation[] = [];
   /** Those that ended: the others need not have happened. */
   #open: number;
-  best: Unexplained = { explained: [], stuckAt: [] };
+  best: NonLinearizableHistory = { explained: [], stuckAt: [] };
 
   constructor(operations: readonly NameOperation[]) {
     this.#operations = operations;
@@ -134,7 +136,7 @@ class Search {
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#seen.has(key)) return false;
-    if (this.#seen.size >= MOST_STATES) throw new TooTangledError(`more than ${MOST_STATES} states`);
+    if (this.#seen.size >= MOST_STATES) throw new SearchLimitError(`more than ${MOST_STATES} states`);
     this.#seen.add(key);
     return true;
   }

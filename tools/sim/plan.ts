@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { CLUSTER, parseAs } from "./any-plan.ts";
+import { CLUSTER, parseWorkloadPlan } from "./any-plan.ts";
 
 /**
  * Everything that a simulated run does, as plain JSON: who is there, how time and the network behave, what is asked for and
@@ -14,10 +14,10 @@ const at = { atMs: ms };
 
 /** What user code does with a clash. */
 export const RESOLVERS = ["oldest", "newest", "notify", "none", "moody", "throws", "never", "junk"] as const;
-export type ResolverMood = (typeof RESOLVERS)[number];
+export type ResolverBehaviour = (typeof RESOLVERS)[number];
 
 /** What subscribes to a topic. */
-export const HEARERS = ["process", "listener", "slow"] as const;
+export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
 
 /** Something a program does. Nodes are named by their place, processes by the place of their node and their number there. */
 const operation = z.discriminatedUnion("kind", [
@@ -249,7 +249,7 @@ const operation = z.discriminatedUnion("kind", [
     node: place,
     process: place,
     topic: z.string(),
-    as: z.enum(HEARERS),
+    as: z.enum(SUBSCRIBER_KINDS),
   }),
   z.object({
     kind: z.literal("unsubscribe"),
@@ -257,7 +257,7 @@ const operation = z.discriminatedUnion("kind", [
     node: place,
     process: place,
     topic: z.string(),
-    as: z.enum(HEARERS),
+    as: z.enum(SUBSCRIBER_KINDS),
     by: z.enum(["hand", "signal"]),
   }),
   /** A process says something in a topic, so many times in one turn; `to`: the node that alone is to hear what is `direct`. */
@@ -390,5 +390,5 @@ export type Plan = z.infer<typeof planSchema>;
 
 /** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
 export function parsePlan(text: string): Plan {
-  return parseAs(text, planSchema, CLUSTER);
+  return parseWorkloadPlan(text, planSchema, CLUSTER);
 }

@@ -1,13 +1,13 @@
 import type { AnyPlan } from "./any-plan.ts";
-import { type Diagram, drawDiagram, textOf } from "./diagram.ts";
+import { type Diagram, diagramToText, drawDiagram } from "./diagram.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
 import { shrink } from "./shrink.ts";
-import type { Terms, Tier } from "./tier.ts";
+import type { Tier, TierInfo } from "./tier.ts";
 
 /** Everything that a person needs in order to look into a failing seed. */
-export interface Report<P extends AnyPlan> {
+export interface FailureReport<P extends AnyPlan> {
   /** On which it fails. */
-  readonly tier: Terms;
+  readonly tier: TierInfo;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
@@ -20,7 +20,10 @@ export interface Report<P extends AnyPlan> {
 }
 
 /** Shrinks a failing plan and tells its run. Undefined: it does not fail. */
-export async function reportOf<P extends AnyPlan>(failing: P, tier: Tier<P>): Promise<Report<P> | undefined> {
+export async function buildFailureReport<P extends AnyPlan>(
+  failing: P,
+  tier: Tier<P>,
+): Promise<FailureReport<P> | undefined> {
   const shrunk = await shrink(failing, tier);
   if (shrunk === undefined) return undefined;
   const lines: TraceLine[] = [];
@@ -37,27 +40,27 @@ export async function reportOf<P extends AnyPlan>(failing: P, tier: Tier<P>): Pr
 }
 
 /** @param file where the plan has been written to, if it has */
-export function textOfReport(report: Report<AnyPlan>, file?: string): string {
+export function formatReport(report: FailureReport<AnyPlan>, file?: string): string {
   const replay =
-    file === undefined ? replayOf(report.tier, report.seed) : commandOf(report.tier, "--plan", file);
+    file === undefined ? replayCommand(report.tier, report.seed) : commandOf(report.tier, "--plan", file);
   return [
     `Seed ${report.seed} breaks a rule: ${report.invariant}`,
     `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.broken.seen}`,
     `Again: ${replay}`,
     "",
     `The smallest plan found (${report.runs} runs):`,
-    textOfPlan(report.plan),
+    formatPlan(report.plan),
     "",
-    textOf(report.diagram),
+    diagramToText(report.diagram),
   ].join("\n");
 }
 
 /** The command that runs a seed again, and tells everything about it. */
-export function replayOf(tier: Pick<Terms, "options">, seed: string): string {
+export function replayCommand(tier: Pick<TierInfo, "options">, seed: string): string {
   return commandOf(tier, "--seed", seed);
 }
 
-function commandOf({ options }: Pick<Terms, "options">, which: "--seed" | "--plan", what: string): string {
+function commandOf({ options }: Pick<TierInfo, "options">, which: "--seed" | "--plan", what: string): string {
   return ["npm run sim --", ...options, which, quoted(what)].join(" ");
 }
 
@@ -67,7 +70,7 @@ function quoted(word: string): string {
 }
 
 /** JSON with a line for each operation and each fault. */
-export function textOfPlan(plan: AnyPlan): string {
+export function formatPlan(plan: AnyPlan): string {
   const { operations, faults, ...rest } = plan;
   const list = (each: readonly object[]): string =>
     each.length === 0 ? "[]" : `[\n${each.map((one) => `    ${JSON.stringify(one)}`).join(",\n")}\n  ]`;

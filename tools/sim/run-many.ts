@@ -1,12 +1,12 @@
 import type { Clock } from "../../src/kernel/clock.ts";
 import type { AnyPlan } from "./any-plan.ts";
-import { type Summary, Tally } from "./summary.ts";
+import { type Summary, SummaryBuilder } from "./summary.ts";
 import type { Tier } from "./tier.ts";
 
 /** How often progress is told, and the event loop let in: for Ctrl-C, and for word from other OS processes. */
 const BREATH_MS = 250;
 
-export interface ManyOptions<P extends AnyPlan> {
+export interface RunManyOptions<P extends AnyPlan> {
   /** The number of the first seed. */
   readonly from: number;
   readonly seeds: number;
@@ -26,10 +26,10 @@ export function seedName(number: number): string {
 }
 
 /** Runs plan after plan. */
-export async function runMany<P extends AnyPlan>(options: ManyOptions<P>): Promise<Summary> {
+export async function runMany<P extends AnyPlan>(options: RunManyOptions<P>): Promise<Summary> {
   const { from, seeds, stride = 1, tier, clock, onProgress, signal } = options;
-  const { run, generate, expectedMarks } = tier;
-  const tally = new Tally(expectedMarks);
+  const { run, generate, expectedCoveragePoints } = tier;
+  const tally = new SummaryBuilder(expectedCoveragePoints);
   const begunMs = clock.now().monotonicMs;
   let breathMs = begunMs;
   for (let index = 0; index < seeds && signal?.aborted !== true; index += stride) {

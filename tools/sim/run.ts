@@ -1,26 +1,26 @@
-import { Coverage } from "./coverage.ts";
-import { guarded } from "./guard.ts";
+import { CoverageRecorder } from "./coverage-recorder.ts";
+import { withDeterminismGuard } from "./determinism-guard.ts";
 import type { Invariant } from "./invariant.ts";
 import { INVARIANTS } from "./invariants/all.ts";
-import { Faults } from "./machine/faults.ts";
-import { Operations } from "./machine/operations.ts";
-import { type TraceLine, wordsOfFault } from "./machine/trace-lines.ts";
+import { FaultInjector } from "./machine/faults.ts";
+import { OperationRunner } from "./machine/operations.ts";
+import { describeFault, type TraceLine } from "./machine/trace-lines.ts";
 import { World } from "./machine/world.ts";
+import { generateForMachines } from "./machine-scenarios.ts";
 import type { Plan } from "./plan.ts";
-import { generateForMachines } from "./stories.ts";
 import { Violation } from "./violation.ts";
 
 /** What is given to come to rest: detection by silence, a bus that was away, and a caller's patience, one after another. */
-export const REST_MS = 25_000;
+export const QUIESCENCE_MS = 25_000;
 
 /** The rule that is broken by what no rule foresaw. */
-export const NOTHING_THROWS = "no machine throws";
+export const NO_THROW_RULE = "no machine throws";
 
 /** Places told of what was thrown. */
 const STACK_LINES = 10;
 
 /** A rule that was broken, as data. */
-export interface Broken {
+export interface ViolationData {
   readonly invariant: string;
   readonly seen: string;
   readonly atMs: number;
@@ -37,7 +37,7 @@ export interface RunResult {
   readonly injected: ReadonlyMap<string, number>;
   /** The kinds of fault that somebody felt. */
   readonly effective: ReadonlySet<string>;
-  readonly violation: Broken | undefined;
+  readonly violation: ViolationData | undefined;
 }
 
 export interface RunOptions {
@@ -52,10 +52,10 @@ export function runSeed(seed: string | Plan, options: RunOptions = {}): RunResul
   const plan = typeof seed === "string" ? generateForMachines(seed) : seed;
   // A reader is told once, whatever becomes of it.
   if (options.tell === undefined) {
-    const result = guarded(() => withStacks(0, () => runMachines(plan, options)));
-    if (result.violation?.invariant !== NOTHING_THROWS) return result;
+    const result = withDeterminismGuard(() => withStacks(0, () => runMachines(plan, options)));
+    if (result.violation?.invariant !== NO_THROW_RULE) return result;
   }
-  return guarded(() => withStacks(STACK_LINES, () => runMachines(plan, options)));
+  return withDeterminismGuard(() => withStacks(STACK_LINES, () => runMachines(plan, options)));
 }
 
 /** Refusals are errors, and many: to note where each came from would cost more than all invariants. */
@@ -70,7 +70,7 @@ function withStacks<T>(lines: number, run: () => T): T {
 }
 
 function runMachines(plan: Plan, options: RunOptions): RunResult {
-  const invariants = [...(options.invariants ?? INVARIANTS), (each: World) => new Coverage(each)];
+  const invariants = [...(options.invariants ?? INVARIANTS), (each: World) => new CoverageRecorder(each)];
   const world = new World(plan, { invariants, tell: options.tell });
   const violation = attempt(world);
   return {
@@ -87,8 +87,8 @@ function runMachines(plan: Plan, options: RunOptions): RunResult {
 /** The whole plan, and then what is left of it, until everything has come to rest. */
 function carryOut(world: World): void {
   const { clock, plan } = world;
-  const operations = new Operations(world);
-  const faults = new Faults(world);
+  const operations = new OperationRunner(world);
+  const faults = new FaultInjector(world);
   const at = (atMs: number, run: () => void): void => {
     clock.after(Math.max(0, atMs - world.nowMs), run);
   };
@@ -96,16 +96,16 @@ function carryOut(world: World): void {
   for (const operation of plan.operations) at(operation.atMs, () => operations.carryOut(operation));
   for (const fault of plan.faults)
     at(fault.atMs, () => {
-      world.tell("node" in fault ? fault.node : -1, "fault", wordsOfFault(fault));
+      world.tell("node" in fault ? fault.node : -1, "fault", describeFault(fault));
       faults.inject(fault);
     });
   clock.runUntil(plan.restAtMs);
   faults.endAll();
-  clock.runUntil(plan.restAtMs + REST_MS);
-  world.atRest();
+  clock.runUntil(plan.restAtMs + QUIESCENCE_MS);
+  world.atQuiescence();
 }
 
-function attempt(world: World): Broken | undefined {
+function attempt(world: World): ViolationData | undefined {
   try {
     carryOut(world);
     return undefined;
@@ -114,7 +114,7 @@ function attempt(world: World): Broken | undefined {
       const { invariant, seen, atMs } = error;
       return { invariant, seen, atMs };
     }
-    return { invariant: NOTHING_THROWS, seen: told(error), atMs: world.nowMs };
+    return { invariant: NO_THROW_RULE, seen: told(error), atMs: world.nowMs };
   }
 }
 

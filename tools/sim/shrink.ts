@@ -1,34 +1,34 @@
 import type { AnyPlan } from "./any-plan.ts";
 import type { RunResult } from "./run.ts";
-import type { Run } from "./tier.ts";
+import type { PlanRunner } from "./tier.ts";
 
 /** Runs that a shrinking may take. A run of a failing plan is cut short by its failure: this is half a minute at most. */
 const MOST_RUNS = 1_500;
 
 /** A plan that fails by the same rule, and from which nothing more could be taken. */
-export interface Shrunk<P extends AnyPlan> {
+export interface ShrinkResult<P extends AnyPlan> {
   readonly plan: P;
   readonly result: RunResult;
   readonly runs: number;
 }
 
 /** A plan to try in place of another. Undefined: it is as simple already. */
-export type Change<P extends AnyPlan> = (plan: P) => P | undefined;
+export type ShrinkStep<P extends AnyPlan> = (plan: P) => P | undefined;
 
 /** What may be tried on plans of a kind, besides leaving out faults and operations. */
-export interface Simpler<P extends AnyPlan> {
+export interface ShrinkSteps<P extends AnyPlan> {
   /** One after the other, as they stand. */
-  readonly changes: readonly Change<P>[];
+  readonly changes: readonly ShrinkStep<P>[];
   /** Plans in which who is needed has moved to a lower place, so that others can be left out. */
-  readonly movedDown: (plan: P) => readonly P[];
+  readonly withLowerNodeIndexes: (plan: P) => readonly P[];
   /** In place of this fault: the first that fails alike is taken. */
   readonly faults: (fault: P["faults"][number]) => readonly P["faults"][number][];
   readonly operations: (operation: P["operations"][number]) => readonly P["operations"][number][];
 }
 
 export interface ShrinkOptions<P extends AnyPlan> {
-  readonly run: Run<P>;
-  readonly simpler: Simpler<P>;
+  readonly run: PlanRunner<P>;
+  readonly shrinkSteps: ShrinkSteps<P>;
   readonly mostRuns?: number | undefined;
 }
 
@@ -38,8 +38,8 @@ export interface ShrinkOptions<P extends AnyPlan> {
  */
 export async function shrink<P extends AnyPlan>(
   failing: P,
-  { run, simpler, mostRuns = MOST_RUNS }: ShrinkOptions<P>,
-): Promise<Shrunk<P> | undefined> {
+  { run, shrinkSteps, mostRuns = MOST_RUNS }: ShrinkOptions<P>,
+): Promise<ShrinkResult<P> | undefined> {
   const first = await run(failing);
   if (first.violation === undefined) return undefined;
   const attempt = new Attempt(failing, first, run, mostRuns);
@@ -49,10 +49,10 @@ export async function shrink<P extends AnyPlan>(
     await attempt.endEarly();
     await attempt.thin("faults");
     await attempt.thin("operations");
-    for (const change of simpler.changes) await attempt.try(change);
-    await attempt.closeUp(simpler.movedDown);
-    await attempt.simplifyEach("faults", simpler.faults);
-    await attempt.simplifyEach("operations", simpler.operations);
+    for (const change of shrinkSteps.changes) await attempt.try(change);
+    await attempt.closeUp(shrinkSteps.withLowerNodeIndexes);
+    await attempt.simplifyEach("faults", shrinkSteps.faults);
+    await attempt.simplifyEach("operations", shrinkSteps.operations);
   } while (attempt.plan !== before && attempt.mayGoOn);
   return { plan: attempt.plan, result: attempt.result, runs: attempt.runs };
 }
@@ -61,13 +61,13 @@ export async function shrink<P extends AnyPlan>(
 class Attempt<P extends AnyPlan> {
   runs = 1;
   readonly #invariant: string;
-  readonly #run: Run<P>;
+  readonly #run: PlanRunner<P>;
   readonly #mostRuns: number;
 
   constructor(
     public plan: P,
     public result: RunResult,
-    run: Run<P>,
+    run: PlanRunner<P>,
     mostRuns: number,
   ) {
     this.#invariant = result.violation?.invariant ?? "";
@@ -80,7 +80,7 @@ class Attempt<P extends AnyPlan> {
   }
 
   /** Another failure than the one that is looked into does not count. */
-  async try(change: Change<P>): Promise<boolean> {
+  async try(change: ShrinkStep<P>): Promise<boolean> {
     const smaller = change(this.plan);
     if (smaller === undefined || !this.mayGoOn) return false;
     this.runs += 1;
@@ -116,16 +116,16 @@ class Attempt<P extends AnyPlan> {
   }
 
   /** Nodes can only be taken from the end: who is needed there moves down. */
-  async closeUp(movedDown: Simpler<P>["movedDown"]): Promise<void> {
-    for (const moved of movedDown(this.plan)) if (await this.try(() => moved)) return;
+  async closeUp(withLowerNodeIndexes: ShrinkSteps<P>["withLowerNodeIndexes"]): Promise<void> {
+    for (const moved of withLowerNodeIndexes(this.plan)) if (await this.try(() => moved)) return;
   }
 
   async simplifyEach<K extends "faults" | "operations">(
     what: K,
-    simpler: (each: P[K][number]) => readonly P[K][number][],
+    shrinkSteps: (each: P[K][number]) => readonly P[K][number][],
   ): Promise<void> {
     for (let index = 0; index < this.plan[what].length; index += 1) {
-      for (const other of simpler(this.plan[what][index] as P[K][number])) {
+      for (const other of shrinkSteps(this.plan[what][index] as P[K][number])) {
         const list = this.plan[what].map((one, at) => (at === index ? other : one));
         if (await this.try((plan) => ({ ...plan, [what]: list }))) break;
       }
@@ -139,18 +139,18 @@ function without<P extends AnyPlan>(plan: P, what: "faults" | "operations", star
 }
 
 /** Everything comes to rest this early. */
-export function restAt<P extends AnyPlan>(plan: P, restAtMs: number): P | undefined {
+export function withEarlierQuiescence<P extends AnyPlan>(plan: P, restAtMs: number): P | undefined {
   return restAtMs < plan.restAtMs ? { ...plan, restAtMs } : undefined;
 }
 
 /** When the last thing that was planned is over. */
-export function lastOf({ operations, faults }: AnyPlan): number {
+export function lastActionEndMs({ operations, faults }: AnyPlan): number {
   const ends = faults.map((fault) => fault.atMs + forOf(fault));
   return Math.max(0, ...operations.map(({ atMs }) => atMs), ...ends) + 1;
 }
 
 /** The same for less long. Nothing that is over at once is shorter. */
-export function shorter<T extends object>(fault: T): readonly T[] {
+export function withShorterDurations<T extends object>(fault: T): readonly T[] {
   const forMs = forOf(fault);
   if (forMs <= 1) return [];
   return [Math.floor(forMs / 4), Math.floor((forMs * 3) / 4)].map((less) => ({ ...fault, forMs: less }));

@@ -1,9 +1,9 @@
-import type { Broken, RunResult } from "./run.ts";
+import type { RunResult, ViolationData } from "./run.ts";
 
 /** Failing seeds that are told of one by one; the rest are counted. */
 const VIOLATIONS_KEPT = 100;
 
-export interface FailedSeed extends Broken {
+export interface FailedSeed extends ViolationData {
   readonly seed: string;
 }
 
@@ -32,7 +32,7 @@ export interface FaultCount {
 }
 
 /** Adds results up. */
-export class Tally {
+export class SummaryBuilder {
   #seeds = 0;
   #events = 0;
   readonly #faults = new Map<string, FaultCount>();

@@ -3,14 +3,15 @@ import { type ChannelPlan, generateChannels, parseChannelPlan, SIMPLER_CHANNELS 
 import { EXPECTED_CHANNEL_MARKS } from "./channels/rules.ts";
 import { runChannels } from "./channels/run.ts";
 import { CLUSTER_LEGEND } from "./cluster-legend.ts";
+import { EXPECTED_COVERAGE_POINTS } from "./coverage-points.ts";
 import { generateLeases } from "./leases/generate.ts";
 import { LEASE_LEGEND } from "./leases/legend.ts";
 import { EXPECTED_LEASE_MARKS } from "./leases/marks.ts";
 import { type LeasePlan, parseLeasePlan } from "./leases/plan.ts";
 import { runLeases } from "./leases/run.ts";
 import { SIMPLER_LEASES } from "./leases/simpler.ts";
-import type { Tell } from "./machine/trace-lines.ts";
-import { EXPECTED_MARKS } from "./marks.ts";
+import type { Tracer } from "./machine/trace-lines.ts";
+import { generateForMachines } from "./machine-scenarios.ts";
 import { generateObjects } from "./objects/generate.ts";
 import { OBJECT_LEGEND } from "./objects/legend.ts";
 import { EXPECTED_OBJECT_MARKS } from "./objects/marks.ts";
@@ -23,13 +24,12 @@ import { generateForShells } from "./shell/generate.ts";
 import { generateForNetworks } from "./shell/generate-network.ts";
 import { EXPECTED_SHELL_MARKS } from "./shell/marks.ts";
 import { runShellSeed } from "./shell/run.ts";
-import { SIMPLER } from "./simpler.ts";
-import { generateForMachines } from "./stories.ts";
+import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
 import type { Tier } from "./tier.ts";
 
 /** How deep into the product a plan for the cluster goes. */
-export const DEPTHS = ["machine", "shell", "network"] as const;
-export type TierName = (typeof DEPTHS)[number] | "leases" | "objects" | "channels";
+export const CLUSTER_TIERS = ["machine", "shell", "network"] as const;
+export type TierName = (typeof CLUSTER_TIERS)[number] | "leases" | "objects" | "channels";
 
 interface Tiers extends Readonly<Record<TierName, unknown>> {
   /** The rules alone, without a promise. */
@@ -46,7 +46,7 @@ interface Tiers extends Readonly<Record<TierName, unknown>> {
   readonly channels: Tier<ChannelPlan>;
 }
 
-const OF_CLUSTER = { parse: parsePlan, simpler: SIMPLER, legend: CLUSTER_LEGEND } as const;
+const OF_CLUSTER = { parse: parsePlan, shrinkSteps: CLUSTER_SHRINK_STEPS, legend: CLUSTER_LEGEND } as const;
 
 export const TIERS: Tiers = {
   machine: {
@@ -55,8 +55,8 @@ export const TIERS: Tiers = {
     options: ["--tier", "machine"],
     run: (plan, tell) => runSeed(plan, { tell }),
     generate: generateForMachines,
-    expectedMarks: EXPECTED_MARKS,
-    seedsForAllMarks: 10_000,
+    expectedCoveragePoints: EXPECTED_COVERAGE_POINTS,
+    seedsForFullCoverage: 10_000,
   },
   shell: {
     ...OF_CLUSTER,
@@ -64,8 +64,8 @@ export const TIERS: Tiers = {
     options: ["--tier", "shell"],
     run: runShells,
     generate: generateForShells,
-    expectedMarks: EXPECTED_SHELL_MARKS,
-    seedsForAllMarks: 1_000,
+    expectedCoveragePoints: EXPECTED_SHELL_MARKS,
+    seedsForFullCoverage: 1_000,
   },
   network: {
     ...OF_CLUSTER,
@@ -73,8 +73,8 @@ export const TIERS: Tiers = {
     options: ["--tier", "network"],
     run: runShells,
     generate: generateForNetworks,
-    expectedMarks: ["a large table is fetched", "a node starts while a peer is reachable"],
-    seedsForAllMarks: 100,
+    expectedCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
+    seedsForFullCoverage: 100,
   },
   leases: {
     name: "leases",
@@ -82,10 +82,10 @@ export const TIERS: Tiers = {
     run: runLeases,
     generate: generateLeases,
     parse: parseLeasePlan,
-    simpler: SIMPLER_LEASES,
+    shrinkSteps: SIMPLER_LEASES,
     legend: LEASE_LEGEND,
-    expectedMarks: EXPECTED_LEASE_MARKS,
-    seedsForAllMarks: 1_000,
+    expectedCoveragePoints: EXPECTED_LEASE_MARKS,
+    seedsForFullCoverage: 1_000,
   },
   objects: {
     name: "objects",
@@ -93,10 +93,10 @@ export const TIERS: Tiers = {
     run: runObjects,
     generate: generateObjects,
     parse: parseObjectPlan,
-    simpler: SIMPLER_OBJECTS,
+    shrinkSteps: SIMPLER_OBJECTS,
     legend: OBJECT_LEGEND,
-    expectedMarks: EXPECTED_OBJECT_MARKS,
-    seedsForAllMarks: 1_000,
+    expectedCoveragePoints: EXPECTED_OBJECT_MARKS,
+    seedsForFullCoverage: 1_000,
   },
   channels: {
     name: "channels",
@@ -104,15 +104,15 @@ export const TIERS: Tiers = {
     run: runChannels,
     generate: generateChannels,
     parse: parseChannelPlan,
-    simpler: SIMPLER_CHANNELS,
+    shrinkSteps: SIMPLER_CHANNELS,
     legend: { ...OBJECT_LEGEND, isNoise: () => false },
-    expectedMarks: EXPECTED_CHANNEL_MARKS,
-    seedsForAllMarks: 1_000,
+    expectedCoveragePoints: EXPECTED_CHANNEL_MARKS,
+    seedsForFullCoverage: 1_000,
   },
 };
 
 /** Does something with a tier, whatever kind of plan it runs. */
-export function onTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>) => T): T {
+export function withTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>) => T): T {
   if (name === "channels") return use(TIERS.channels);
   if (name === "objects") return use(TIERS.objects);
   return name === "leases" ? use(TIERS.leases) : use(TIERS[name]);
@@ -127,7 +127,7 @@ const FELT_AS: Partial<Record<Fault["kind"], string>> = {
   repeat: "repeated",
 };
 
-async function runShells(plan: Plan, tell?: Tell): Promise<RunResult> {
+async function runShells(plan: Plan, tell?: Tracer): Promise<RunResult> {
   const { events, hash, marks, injected, effects, violation } = await runShellSeed(plan, { tell });
   const felt = [...injected.keys()].filter((kind) => {
     const effect = FELT_AS[kind];

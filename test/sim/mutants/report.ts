@@ -1,4 +1,4 @@
-import { replayOf } from "../../../tools/sim/report.ts";
+import { replayCommand } from "../../../tools/sim/report.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 import type { Finding } from "./hunt.ts";
 import type { Mutant } from "./mutant.ts";
@@ -38,6 +38,6 @@ export function failuresOf({ mutant, found, failures, tried, unsound }: Finding)
 /** Of who only measures how rare a find is: that it was found is not asked. */
 export function unsoundOf(seeds: Finding["unsound"], { tier = "machine" }: Mutant): readonly string[] {
   return seeds.map(
-    (seed) => `seed ${seed} fails without any mutant: ${replayOf(TIERS[tier], `mutants:${seed}`)}`,
+    (seed) => `seed ${seed} fails without any mutant: ${replayCommand(TIERS[tier], `mutants:${seed}`)}`,
   );
 }

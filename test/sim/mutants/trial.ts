@@ -1,5 +1,5 @@
-import { NOTHING_THROWS } from "../../../tools/sim/run.ts";
-import { onTier, type TierName } from "../../../tools/sim/tiers.ts";
+import { NO_THROW_RULE } from "../../../tools/sim/run.ts";
+import { type TierName, withTier } from "../../../tools/sim/tiers.ts";
 
 export interface Failure {
   readonly seed: number;
@@ -8,16 +8,16 @@ export interface Failure {
 }
 
 /** What anything that is thrown counts as, save a violation. */
-export const THROWS = NOTHING_THROWS;
+export const THROWS = NO_THROW_RULE;
 
 /** Runs one seed. Undefined: nothing was amiss. */
 export async function trySeed(seed: number, tier: TierName = "machine"): Promise<Failure | undefined> {
-  const { violation } = await onTier(tier, async ({ generate, run }) => run(generate(`mutants:${seed}`)));
+  const { violation } = await withTier(tier, async ({ generate, run }) => run(generate(`mutants:${seed}`)));
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };
 }
 
 /** Runs one plan. @returns the rule that it breaks, if it does */
 export async function tryPlan(text: string, tier: TierName = "machine"): Promise<string | undefined> {
-  const { violation } = await onTier(tier, async ({ parse, run }) => run(parse(text)));
+  const { violation } = await withTier(tier, async ({ parse, run }) => run(parse(text)));
   return violation?.invariant;
 }

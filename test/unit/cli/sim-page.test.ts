@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { isBad, summaryText } from "../../../tools/sim/cli/page.ts";
+import { isFailure, summaryText } from "../../../tools/sim/cli/summary-text.ts";
 import type { Summary } from "../../../tools/sim/summary.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 
@@ -23,19 +23,19 @@ const FAILED: Summary = {
 
 test.each(Object.values(TIERS))("marks are asked of enough seeds of tier $name, and not of fewer", (tier) => {
   const tame = { ...GOOD, unreached: ["a clash of 3"] };
-  expect(isBad({ ...tame, seeds: tier.seedsForAllMarks - 1 }, tier)).toBe(false);
-  expect(isBad({ ...tame, seeds: tier.seedsForAllMarks }, tier)).toBe(true);
-  expect(isBad({ ...GOOD, seeds: tier.seedsForAllMarks }, tier)).toBe(false);
+  expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
+  expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
+  expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
   const few = summaryText({ ...tame, seeds: 5 }, tier);
   expect(few).toContain("marks not reached: a clash of 3");
-  expect(few).toContain(`only asked of ${tier.seedsForAllMarks} seeds or more`);
+  expect(few).toContain(`only asked of ${tier.seedsForFullCoverage} seeds or more`);
   expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only asked of");
 });
 
 test.each(Object.values(TIERS))(
   "a broken rule of tier $name is told with the command that runs it again",
   (tier) => {
-    expect(isBad(FAILED, tier)).toBe(true);
+    expect(isFailure(FAILED, tier)).toBe(true);
     const text = summaryText(FAILED, tier);
     expect(text).toContain("1 seeds broke a rule");
     expect(text).toContain("no ghosts: x is held by the dead");

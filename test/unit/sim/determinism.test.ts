@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
+import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
 import { generate } from "../../../tools/sim/generate.ts";
-import { guarded, LeakError } from "../../../tools/sim/guard.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
@@ -105,9 +105,9 @@ describe("nothing leaks into a run", () => {
     ["AbortSignal.timeout", () => AbortSignal.timeout(1)],
     ["fetch", () => fetch("http://127.0.0.1:1")],
   ])("%s throws, and is back afterwards", (_name, leak) => {
-    expect(() => guarded(leak)).toThrow(LeakError);
+    expect(() => withDeterminismGuard(leak)).toThrow(NondeterminismError);
     const before = globalThis.setTimeout;
-    guarded(() => undefined);
+    withDeterminismGuard(() => undefined);
     expect(globalThis.setTimeout).toBe(before);
     expect(Date.now()).toBeGreaterThan(0);
     expect(crypto.randomUUID()).toHaveLength(36);
@@ -115,7 +115,9 @@ describe("nothing leaks into a run", () => {
 
   test("chance that cannot be repeated throws", () => {
     const chance: () => number = Reflect.get(Math, "random");
-    expect(() => guarded(() => (Reflect.get(Math, "random") as typeof chance)())).toThrow(LeakError);
+    expect(() => withDeterminismGuard(() => (Reflect.get(Math, "random") as typeof chance)())).toThrow(
+      NondeterminismError,
+    );
     expect(Reflect.get(Math, "random")).toBe(chance);
   });
 

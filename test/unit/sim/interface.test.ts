@@ -6,10 +6,10 @@ import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
+import { generateForMachines } from "../../../tools/sim/machine-scenarios.ts";
 import type { Operation } from "../../../tools/sim/plan.ts";
 import { generateForShells } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
-import { generateForMachines } from "../../../tools/sim/stories.ts";
 
 /** What users call, by the word that the docs have for it. */
 const PUBLIC = {

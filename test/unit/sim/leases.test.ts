@@ -1,14 +1,19 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { svgOf } from "../../../tools/sim/diagram-svg.ts";
-import { Draw } from "../../../tools/sim/draw.ts";
+import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
 import { generate } from "../../../tools/sim/generate.ts";
 import { generateLeases } from "../../../tools/sim/leases/generate.ts";
 import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../tools/sim/leases/plan.ts";
 import { runLeases } from "../../../tools/sim/leases/run.ts";
 import { lastAnswer, lateRelease, type Story, tokenUnderWay } from "../../../tools/sim/leases/stories.ts";
 import { parsePlan } from "../../../tools/sim/plan.ts";
-import { type Report, reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import { RandomPicker } from "../../../tools/sim/random-picker.ts";
+import {
+  buildFailureReport,
+  type FailureReport,
+  formatPlan,
+  formatReport,
+} from "../../../tools/sim/report.ts";
 import type { Tier } from "../../../tools/sim/tier.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
@@ -66,7 +71,7 @@ describe("simulated leases", () => {
       const plan = generateLeases(`unit ${seed}`);
       const first = runLeases(plan);
       expect(first.hash).toMatch(/^[0-9a-f]{16}$/);
-      const again = parseLeasePlan(textOfPlan(plan));
+      const again = parseLeasePlan(formatPlan(plan));
       expect(again).toEqual(plan);
       expect(runLeases(again)).toEqual(first);
       expect(runLeases(plan, () => undefined)).toEqual(first);
@@ -95,12 +100,12 @@ describe("a story is told", () => {
     ["of a token under way", tokenUnderWay, ["servers forget: lost", "a floor is given"]],
     ["of a last answer that takes its time", lastAnswer, ["granted", "lost"]],
   ])("%s, whatever is left to chance", (_what, story, marks) => {
-    const draw = new Draw(new SeededRandom("stories"));
+    const draw = new RandomPicker(new SeededRandom("stories"));
     for (let count = 0; count < repeated(8); count += 1) {
       const servers = draw.pick([3, 5]);
       const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
       const plan: LeasePlan = { ...CALM, ...shape, ...story(draw, shape, CALM.settings), seed: `${count}` };
-      expect(parseLeasePlan(textOfPlan(plan))).toEqual(plan);
+      expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
       const result = runLeases(plan);
       expect(result.violation).toBeUndefined();
       expect(result.marks).toEqual(expect.arrayContaining(marks));
@@ -197,11 +202,11 @@ describe("a plan of leases from a file", () => {
 });
 
 describe("a failing plan of leases", () => {
-  let report: Report<LeasePlan> | undefined;
+  let report: FailureReport<LeasePlan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await reportOf(SLOW, TIERS.leases);
-    text = report === undefined ? "" : textOfReport(report);
+    report = await buildFailureReport(SLOW, TIERS.leases);
+    text = report === undefined ? "" : formatReport(report);
   });
 
   test("shrinks to what it needs, and to the lowest places", () => {
@@ -224,7 +229,7 @@ describe("a failing plan of leases", () => {
         violation: plan.faults.some(({ kind }) => kind === "pause") ? sings : undefined,
       }),
     };
-    const shrunk = await reportOf({ ...SLOW, servers: 5 }, tier);
+    const shrunk = await buildFailureReport({ ...SLOW, servers: 5 }, tier);
     expect(shrunk?.plan).toMatchObject({ servers: 3, nodes: 1, operations: [] });
     expect(shrunk?.plan.faults).toMatchObject([{ kind: "pause", node: 0 }]);
   });
@@ -232,10 +237,10 @@ describe("a failing plan of leases", () => {
   test("is told with the rule, the plan, and how to run it again", () => {
     expect(text).toContain("breaks a rule: no two hold a name");
     expect(text).toContain("npm run sim -- --workload leases --seed calm\n");
-    expect(report && textOfReport(report, "found.json")).toContain(
+    expect(report && formatReport(report, "found.json")).toContain(
       "npm run sim -- --workload leases --plan found.json",
     );
-    expect(report && parseLeasePlan(textOfPlan(report.plan))).toEqual(report?.plan);
+    expect(report && parseLeasePlan(formatPlan(report.plan))).toEqual(report?.plan);
   });
 
   test("is told with a lane for each node and each server", () => {
@@ -250,14 +255,14 @@ describe("a failing plan of leases", () => {
   });
 
   test("is drawn", () => {
-    const svg = report === undefined ? "" : svgOf(report.diagram);
+    const svg = report === undefined ? "" : diagramToSvg(report.diagram);
     expect(svg).toMatch(/^<svg [\s\S]*>s2<\/text>[\s\S]*<\/svg>$/);
   });
 
   test("shows who stands still and which server keeps out", async () => {
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
-      simpler: { changes: [], movedDown: () => [], faults: () => [], operations: () => [] },
+      shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
       run: (plan, tell) => {
         const result = runLeases(plan, tell);
         const isAll = plan.faults.length === 4 && plan.operations.length === 2;
@@ -271,7 +276,7 @@ describe("a failing plan of leases", () => {
       { kind: "crash", atMs: 2_200, forMs: 0, node: 2 },
       { kind: "serverPause", atMs: 2_300, forMs: 100, server: 0 },
     ];
-    const shown = await reportOf({ ...CALM, faults }, tier);
+    const shown = await buildFailureReport({ ...CALM, faults }, tier);
     const lanes = shown?.diagram.lanes;
     const at = (atMs: number) => [0, 1, 2, 100, 101, 102].map((place) => lanes?.stateAt(place, atMs));
     expect(at(1_000)).toEqual(["up", "up", "up", "up", "up", "up"]);

@@ -1,10 +1,10 @@
 import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import {
-  explain,
+  findLinearizabilityViolation,
   type NameAction,
   type NameOperation,
-  TooTangledError,
+  SearchLimitError,
 } from "../../../tools/sim/linearizable.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
@@ -72,8 +72,8 @@ describe("histories that have an order", () => {
       [at(0, 1, registered(1)), at(2, 4, released(1)), at(3, 5, taken(1)), at(6, 7, free)],
     ],
   ])("%s", (_what, history) => {
-    expect(explain(history)).toBeUndefined();
-    expect(explain([...history].reverse())).toBeUndefined();
+    expect(findLinearizabilityViolation(history)).toBeUndefined();
+    expect(findLinearizabilityViolation([...history].reverse())).toBeUndefined();
   });
 });
 
@@ -119,13 +119,16 @@ describe("histories that have none", () => {
       ],
     ],
   ])("%s", (_what, history) => {
-    expect(explain(history)).toBeDefined();
-    expect(explain([...history].reverse())).toBeDefined();
+    expect(findLinearizabilityViolation(history)).toBeDefined();
+    expect(findLinearizabilityViolation([...history].reverse())).toBeDefined();
   });
 
   test("it is told how far an order could be found, and what does not fit", () => {
     const history = [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, found(9))];
-    expect(explain(history)).toEqual({ explained: history.slice(0, 2), stuckAt: history.slice(2) });
+    expect(findLinearizabilityViolation(history)).toEqual({
+      explained: history.slice(0, 2),
+      stuckAt: history.slice(2),
+    });
   });
 });
 
@@ -155,7 +158,7 @@ describe("histories at random", () => {
 
   test("what was done in some order is found to have one, however much it overlaps", () => {
     fc.assert(
-      fc.property(sound, (history) => explain(history) === undefined),
+      fc.property(sound, (history) => findLinearizabilityViolation(history) === undefined),
       { numRuns: 300 },
     );
   });
@@ -173,7 +176,7 @@ describe("histories at random", () => {
         const history = drawn.map(([began, took, isOpen, each]) =>
           at(began, isOpen ? NEVER : began + took, each),
         );
-        expect(explain(history) === undefined).toBe(hasOrder(history, 0));
+        expect(findLinearizabilityViolation(history) === undefined).toBe(hasOrder(history, 0));
       }),
       { numRuns: 1_000 },
     );
@@ -184,7 +187,7 @@ describe("histories at random", () => {
       at(0, 100, registered(token + 1)),
       at(0, 100, released(token + 1)),
     ]).flat();
-    expect(() => explain([...many, at(200, 201, found(999))])).toThrow(TooTangledError);
+    expect(() => findLinearizabilityViolation([...many, at(200, 201, found(999))])).toThrow(SearchLimitError);
   });
 });
 

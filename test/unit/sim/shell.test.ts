@@ -3,16 +3,16 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
-import { svgOf } from "../../../tools/sim/diagram-svg.ts";
+import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
 import { generate } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
-import { reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import { isLosslessPlan } from "../../../tools/sim/plan-predicates.ts";
+import { buildFailureReport, formatPlan, formatReport } from "../../../tools/sim/report.ts";
 import { generateForShells } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 import type { Said } from "../../../tools/sim/shell/said.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
-import { isCalm } from "../../../tools/sim/undisturbed.ts";
 import { repeated } from "../marathon.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
@@ -76,14 +76,14 @@ describe("plans on real nodes", () => {
       expect(faults).toEqual(expect.arrayContaining(plan.faults));
       // Some that are calm else are about what becomes of messages while the bus is away.
       const others = faults.filter(({ kind }) => kind !== "disconnect" && kind !== "busRestart");
-      if (isCalm(plan)) expect(isCalm({ ...more, faults: others })).toBe(true);
+      if (isLosslessPlan(plan)) expect(isLosslessPlan({ ...more, faults: others })).toBe(true);
     }
   });
 
   test("can be written to a file and read again, as they are drawn", () => {
     for (let seed = 1; seed <= repeated(50); seed += 1) {
       const plan = generateForShells(`short ${seed}`);
-      expect(parsePlan(textOfPlan(plan))).toEqual(plan);
+      expect(parsePlan(formatPlan(plan))).toEqual(plan);
     }
   });
 
@@ -235,20 +235,20 @@ describe("a seed that fails on real nodes", () => {
   });
 
   test("is told as one on machines is: the smallest plan, how to run it again, and a diagram", async () => {
-    const report = await reportOf(crowded, TIERS.shell);
+    const report = await buildFailureReport(crowded, TIERS.shell);
     if (report === undefined) throw new Error("it does not fail");
     const { plan } = report;
     expect(plan.operations).toMatchObject([{ kind: "register" }, { kind: "say", times: 2 }]);
     expect(plan).toMatchObject({ processes: 1, faults: [] });
-    const text = textOfReport(report);
+    const text = formatReport(report);
     expect(text).toContain("breaks a rule: no message is lost when nothing goes wrong");
     expect(text).toContain("npm run sim -- --tier shell --seed 'crowded 1'");
-    expect(parsePlan(textOfPlan(plan))).toEqual(plan);
+    expect(parsePlan(formatPlan(plan))).toEqual(plan);
     expect(text).toMatch(/^ +ms {2}n0 +n1$/m);
     expect(text).toMatch(/ │ +● +register x n1\/1$/m);
     expect(text).toMatch(/ ○─+▶ +n0 → n1 {2}send: 1 of n0\/1$/m);
     expect(text).toMatch(/ {2}● +│ +n0\/1 sends 2 to n1\/1$/m);
-    expect(svgOf(report.diagram)).toMatch(/^<svg [^>]*>[\s\S]*register x n1\/1[\s\S]*<\/svg>$/);
+    expect(diagramToSvg(report.diagram)).toMatch(/^<svg [^>]*>[\s\S]*register x n1\/1[\s\S]*<\/svg>$/);
   });
 });
 

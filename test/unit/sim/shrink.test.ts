@@ -1,11 +1,16 @@
 import { beforeAll, describe, expect, test } from "vitest";
-import { svgOf } from "../../../tools/sim/diagram-svg.ts";
+import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
 import { generate } from "../../../tools/sim/generate.ts";
 import type { Invariant } from "../../../tools/sim/invariant.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { World } from "../../../tools/sim/machine/world.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
-import { type Report, reportOf, textOfPlan, textOfReport } from "../../../tools/sim/report.ts";
+import {
+  buildFailureReport,
+  type FailureReport,
+  formatPlan,
+  formatReport,
+} from "../../../tools/sim/report.ts";
 import { type RunOptions, runSeed } from "../../../tools/sim/run.ts";
 import { shrink } from "../../../tools/sim/shrink.ts";
 import type { Tier } from "../../../tools/sim/tier.ts";
@@ -95,7 +100,7 @@ describe("a failing plan shrinks", () => {
     const needsBoth = {
       invariants: [
         (world: World): Invariant => ({
-          atRest() {
+          atQuiescence() {
             const kinds = new Set(world.plan.faults.map(({ kind }) => kind));
             if (kinds.has("cut") && kinds.has("clog")) world.fail("canary", "it sings");
           },
@@ -140,7 +145,8 @@ describe("a failing plan shrinks", () => {
     const other = {
       invariants: [
         (world: World): Invariant => ({
-          atRest: () => world.fail(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
+          atQuiescence: () =>
+            world.fail(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
         }),
       ],
     };
@@ -155,20 +161,20 @@ describe("a failing plan shrinks", () => {
 });
 
 describe("a failing seed is told", () => {
-  let report: Report<Plan> | undefined;
+  let report: FailureReport<Plan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await reportOf(crowded(), ruledBy(PICKY));
-    text = report === undefined ? "" : textOfReport(report);
+    report = await buildFailureReport(crowded(), ruledBy(PICKY));
+    text = report === undefined ? "" : formatReport(report);
   });
 
   test("with the rule, the plan, and how to run it again", () => {
     expect(text).toContain("breaks a rule: canary");
     expect(text).toContain("npm run sim -- --tier machine --seed 'crowded 1'");
-    expect(report && textOfReport(report, "found.json")).toContain(
+    expect(report && formatReport(report, "found.json")).toContain(
       "npm run sim -- --tier machine --plan found.json",
     );
-    expect(report && parsePlan(textOfPlan(report.plan))).toEqual(report?.plan);
+    expect(report && parsePlan(formatPlan(report.plan))).toEqual(report?.plan);
   });
 
   test("with a diagram of what it is about, which a person can read", () => {
@@ -181,7 +187,7 @@ describe("a failing seed is told", () => {
   });
 
   test("once, also when what broke it was thrown", async () => {
-    const thrower = { invariants: [() => ({ atRest: throwing })] };
+    const thrower = { invariants: [() => ({ atQuiescence: throwing })] };
     const { run } = ruledBy(thrower);
     const lines: TraceLine[] = [];
     const { violation, events } = await run({ ...crowded(), operations: [], faults: [] }, (line) =>
@@ -193,7 +199,7 @@ describe("a failing seed is told", () => {
   });
 
   test("and as a picture", () => {
-    const svg = report === undefined ? "" : svgOf(report.diagram);
+    const svg = report === undefined ? "" : diagramToSvg(report.diagram);
     expect(svg).toMatch(/^<svg [^>]*>[\s\S]*<\/svg>$/);
     expect(svg).toContain("canary: x registered on n1");
   });

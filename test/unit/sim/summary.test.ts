@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
+import { EXPECTED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
 import { generate } from "../../../tools/sim/generate.ts";
-import { EXPECTED_MARKS } from "../../../tools/sim/marks.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
 import { runMany } from "../../../tools/sim/run-many.ts";
-import { Tally } from "../../../tools/sim/summary.ts";
+import { SummaryBuilder } from "../../../tools/sim/summary.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const QUIET: Partial<Plan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
@@ -17,14 +17,14 @@ test("many runs add up to the sum of each", async () => {
   expect(summary.events).toBe(each.reduce((sum, { events }) => sum + events, 0));
   for (const [mark, count] of Object.entries(summary.marks))
     expect(each.filter(({ marks }) => marks.includes(mark))).toHaveLength(count);
-  const reached = EXPECTED_MARKS.filter((mark) => each.some(({ marks }) => marks.includes(mark)));
-  expect(summary.unreached).toEqual(EXPECTED_MARKS.filter((mark) => !reached.includes(mark)));
+  const reached = EXPECTED_COVERAGE_POINTS.filter((mark) => each.some(({ marks }) => marks.includes(mark)));
+  expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((mark) => !reached.includes(mark)));
 });
 
 test("shares add up to the whole", async () => {
   const clock = new VirtualClock();
   const whole = await runMany({ from: 0, seeds: 5, tier: TIERS.machine, clock });
-  const shares = new Tally(EXPECTED_MARKS);
+  const shares = new SummaryBuilder(EXPECTED_COVERAGE_POINTS);
   shares.addSummary(await runMany({ from: 0, seeds: 5, stride: 2, tier: TIERS.machine, clock }));
   shares.addSummary(await runMany({ from: 1, seeds: 4, stride: 2, tier: TIERS.machine, clock }));
   expect(shares.summary(0)).toEqual(whole);
@@ -38,12 +38,15 @@ test("a run of many ends early when it is told to", async () => {
   expect(summary.seeds).toBe(0);
 });
 
-test.each(Object.values(TIERS))("no mark is expected twice of tier $name", ({ expectedMarks, name }) => {
-  // Networks run plans of the shell tier, and list only the marks that they add.
-  if (name === "network") expect(expectedMarks).toHaveLength(2);
-  else expect(expectedMarks.length).toBeGreaterThan(5);
-  expect(new Set(expectedMarks).size).toBe(expectedMarks.length);
-});
+test.each(Object.values(TIERS))(
+  "no mark is expected twice of tier $name",
+  ({ expectedCoveragePoints, name }) => {
+    // Networks run plans of the shell tier, and list only the marks that they add.
+    if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);
+    else expect(expectedCoveragePoints.length).toBeGreaterThan(5);
+    expect(new Set(expectedCoveragePoints).size).toBe(expectedCoveragePoints.length);
+  },
+);
 
 test("a fault counts as felt only when somebody felt it", () => {
   const of = (faults: Plan["faults"]) => runSeed({ ...generate("felt"), ...QUIET, faults }).effective;

@@ -1,9 +1,9 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { CHANNELS, parseAs } from "../any-plan.ts";
-import { Draw } from "../draw.ts";
+import { CHANNELS, parseWorkloadPlan } from "../any-plan.ts";
 import { faultSchema, type ObjectFault } from "../objects/plan.ts";
-import { lastOf, restAt, type Simpler, shorter } from "../shrink.ts";
+import { RandomPicker } from "../random-picker.ts";
+import { lastActionEndMs, type ShrinkSteps, withEarlierQuiescence, withShorterDurations } from "../shrink.ts";
 
 export const NODES = 3;
 export const CLIENTS = 4;
@@ -42,18 +42,18 @@ export type ChannelPlan = z.infer<typeof planSchema>;
 
 /** @throws SyntaxError, Error if the text is not such a plan */
 export function parseChannelPlan(text: string): ChannelPlan {
-  return parseAs(text, planSchema, CHANNELS);
+  return parseWorkloadPlan(text, planSchema, CHANNELS);
 }
 
-export const SIMPLER_CHANNELS: Simpler<ChannelPlan> = {
-  changes: [(plan) => restAt(plan, lastOf(plan))],
-  movedDown: () => [],
-  faults: shorter,
+export const SIMPLER_CHANNELS: ShrinkSteps<ChannelPlan> = {
+  changes: [(plan) => withEarlierQuiescence(plan, lastActionEndMs(plan))],
+  withLowerNodeIndexes: () => [],
+  faults: withShorterDurations,
   operations: (each) => ("count" in each && each.count > 1 ? [{ ...each, count: 1 }] : []),
 };
 
 export function generateChannels(seed: string): ChannelPlan {
-  const draw = new Draw(new SeededRandom(seed).fork("plan"));
+  const draw = new RandomPicker(new SeededRandom(seed).fork("plan"));
   const isStored = draw.chance(0.65);
   const restAtMs = draw.between(4_000, 25_000);
   const kinds = draw.pick([["drain"], ["drain", "crash"], FAULTS, FAULTS, FAULTS] as const);
@@ -100,7 +100,7 @@ export function generateChannels(seed: string): ChannelPlan {
 
 /** The same fault hits each node in turn, and so also the owners, while broadcasts and calls are on their way. */
 function drawTour(
-  draw: Draw,
+  draw: RandomPicker,
   restAtMs: number,
   maxDelayMs: number,
 ): Pick<ChannelPlan, "faults" | "operations"> {
@@ -125,7 +125,7 @@ function drawTour(
   return { faults, operations };
 }
 
-function drawOperation(draw: Draw, atMs: number): ChannelOperation {
+function drawOperation(draw: RandomPicker, atMs: number): ChannelOperation {
   const [node, client] = [draw.between(0, NODES - 1), draw.between(0, CLIENTS - 1)];
   const count = draw.pick([1, 1, 1, 2, 6]);
   return draw.pick<ChannelOperation>([
@@ -138,7 +138,7 @@ function drawOperation(draw: Draw, atMs: number): ChannelOperation {
 const FAULTS = ["drain", "crash", "cut", "cut", "pause", "disconnect", "deaf", "clog", "store"] as const;
 const STORE_FAULTS = ["stall", "refuse", "loseAnswers", "slow", "double", "rob"] as const;
 
-function drawFault(draw: Draw, kind: (typeof FAULTS)[number], restAtMs: number): ObjectFault {
+function drawFault(draw: RandomPicker, kind: (typeof FAULTS)[number], restAtMs: number): ObjectFault {
   const forMs = draw.between(1, draw.pick([300, 8_000, 15_000]));
   const lasting = { atMs: draw.between(START_MS, restAtMs), forMs };
   const node = draw.between(0, NODES - 1);

@@ -1,4 +1,4 @@
-import type { Tell } from "../machine/trace-lines.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
 import type { ObjectFaults } from "../objects/faults.ts";
 import type { ObjectFault } from "../objects/plan.ts";
 import { runWorld } from "../objects/run.ts";
@@ -18,7 +18,7 @@ const STORM_CLIENTS = 20;
 const TIMERS = 8;
 
 /** Runs one plan on real nodes. One at a time in an OS process, because it replaces real time. */
-export function runChannels(plan: ChannelPlan, tell?: Tell): Promise<RunResult> {
+export function runChannels(plan: ChannelPlan, tell?: Tracer): Promise<RunResult> {
   return runWorld(new ChannelWorld(plan, tell), (world, faults) => new ChannelRun(world).play(faults));
 }
 

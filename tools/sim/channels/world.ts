@@ -11,7 +11,7 @@ import { randomId } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { OBJECTS } from "../any-plan.ts";
-import type { Tell } from "../machine/trace-lines.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
 import { ObjectWorld } from "../objects/world.ts";
 import { type ChannelPlan, NODES } from "./plan.ts";
 import { AT_MOST_ONCE, CONTIGUOUS, FORWARD, SAVED, SETTLES, WRITER_ORDER } from "./rules.ts";
@@ -72,7 +72,7 @@ export class ChannelWorld extends ObjectWorld {
   #storedTurn = 0n;
   #texts = 0;
 
-  constructor(plan: ChannelPlan, tell: Tell | undefined) {
+  constructor(plan: ChannelPlan, tell: Tracer | undefined) {
     const variant = plan.isStored ? "available" : "memory";
     const fixed = { nodes: NODES, idleMs: BOARD_IDLE_MS, listsShards: true };
     super({ ...plan, ...fixed, workload: OBJECTS, variant, operations: [] }, tell);

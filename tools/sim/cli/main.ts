@@ -6,15 +6,15 @@ import { messageOf } from "../../../src/kernel/errors.ts";
 import { realClock } from "../../../src/kernel/real-clock.ts";
 import type { AnyPlan } from "../any-plan.ts";
 import type { Diagram } from "../diagram.ts";
-import { svgOf } from "../diagram-svg.ts";
-import { reportOf, textOfReport } from "../report.ts";
+import { diagramToSvg } from "../diagram-svg.ts";
+import { buildFailureReport, formatReport } from "../report.ts";
 import { runMany } from "../run-many.ts";
 import type { Summary } from "../summary.ts";
 import type { Tier } from "../tier.ts";
-import { onTier } from "../tiers.ts";
+import { withTier } from "../tiers.ts";
 import { readOptions, type SimOptions, USAGE, UsageError } from "./options.ts";
-import { isBad, progressLine, summaryText } from "./page.ts";
-import { runShares, serveShare } from "./shares.ts";
+import { isFailure, progressLine, summaryText } from "./summary-text.ts";
+import { runInWorkers, serveAsWorker } from "./workers.ts";
 
 /*
  * `npm run sim`: carries out plan after plan of what programs do and what goes wrong, on the core alone, on whole
@@ -30,12 +30,12 @@ async function main(): Promise<number> {
     process.stdout.write(`${USAGE}\n`);
     return 0;
   }
-  return onTier(options.tier, (tier) => carryOut(tier, options));
+  return withTier(options.tier, (tier) => carryOut(tier, options));
 }
 
 async function carryOut<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Promise<number> {
   if (options.isShare) {
-    await serveShare(tier, realClock);
+    await serveAsWorker(tier, realClock);
     return 0;
   }
   if (options.plan !== undefined) return runOne(readPlan(options.plan, tier), tier, options);
@@ -48,11 +48,11 @@ async function runAll<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Pr
   process.once("SIGINT", () => interrupted.abort());
   const { signal } = interrupted;
   const many = { ...options, tier, clock: realClock, onProgress: progressTeller(options.seeds), signal };
-  const summary = await (options.jobs > 1 ? runShares(many) : runMany(many));
+  const summary = await (options.jobs > 1 ? runInWorkers(many) : runMany(many));
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
   process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : summaryText(summary, tier)}\n`);
   if (signal.aborted) return exitCodeOfSignal("SIGINT");
-  return isBad(summary, tier) ? 1 : 0;
+  return isFailure(summary, tier) ? 1 : 0;
 }
 
 function progressTeller(seeds: number): (summary: Summary) => void {
@@ -87,7 +87,7 @@ async function runOne<P extends AnyPlan>(
     return 0;
   }
   process.stderr.write(`Rule broken: ${violation.invariant}. Looking for a smaller plan…\n`);
-  const report = await reportOf(plan, tier);
+  const report = await buildFailureReport(plan, tier);
   if (report === undefined) {
     process.stdout.write(`${violation.invariant}: ${violation.seen}\n`);
     return 1;
@@ -95,7 +95,7 @@ async function runOne<P extends AnyPlan>(
   if (svg !== undefined) writePicture(svg, report.diagram);
   const { seed, invariant, seen, atMs } = report;
   const found = { tier: tier.name, seed, invariant, seen, atMs, plan: report.plan };
-  process.stdout.write(`${json ? JSON.stringify(found, null, 2) : textOfReport(report, file)}\n`);
+  process.stdout.write(`${json ? JSON.stringify(found, null, 2) : formatReport(report, file)}\n`);
   return 1;
 }
 
@@ -115,7 +115,7 @@ function readPlan<P extends AnyPlan>(file: string, { parse }: Tier<P>): P {
 
 function writePicture(file: string, diagram: Diagram): void {
   try {
-    writeFileSync(file, svgOf(diagram));
+    writeFileSync(file, diagramToSvg(diagram));
   } catch (error) {
     // The failure itself is still to be told.
     process.stderr.write(`Cannot write the file of --svg: ${messageOf(error)}\n`);

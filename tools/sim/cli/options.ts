@@ -1,14 +1,14 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/kernel/errors.ts";
 import { CLUSTER, WORKLOADS } from "../any-plan.ts";
-import { DEPTHS, type TierName } from "../tiers.ts";
+import { CLUSTER_TIERS, type TierName } from "../tiers.ts";
 
 export const USAGE = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first (default 0)
   --workload W   cluster, leases (what strict names stand on), objects or channels (default cluster)
-  --tier NAME    of the cluster: machine, shell or network (default ${DEPTHS[0]})
+  --tier NAME    of the cluster: machine, shell or network (default ${CLUSTER_TIERS[0]})
   --seed S       runs one seed, by its name (s8399), and reports on it if it fails
   --plan FILE    runs one plan, and reports on it if it fails
   --svg FILE     with --seed or --plan: draws the failing run into this file
@@ -103,7 +103,7 @@ function readTier(given: string, depth: string | undefined): TierName {
   if (workload !== CLUSTER && depth !== undefined)
     throw usage(`--tier cannot be used with --workload ${workload}.`);
   if (workload !== CLUSTER) return workload;
-  const tier = DEPTHS.find((known) => known === (depth ?? DEPTHS[0]));
+  const tier = CLUSTER_TIERS.find((known) => known === (depth ?? CLUSTER_TIERS[0]));
   if (tier === undefined)
     throw usage(`--tier is ${JSON.stringify(depth)}. It must be machine, shell or network.`);
   return tier;

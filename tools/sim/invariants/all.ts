@@ -1,66 +1,66 @@
 import type { Invariant } from "../invariant.ts";
 import type { World } from "../machine/world.ts";
-import { Agreement } from "./agreement.ts";
-import { ArbitersHaveTheirTime } from "./arbiters.ts";
-import { AtRest } from "./at-rest.ts";
-import { ClashesAreTold } from "./clash-events.ts";
-import { Clashes } from "./clashes.ts";
-import { CrashesAreFound } from "./crashes.ts";
-import { NothingStandsForNobody } from "./given-up.ts";
-import { GivingUpTakesTime } from "./giving-up.ts";
-import { GrantsEnd } from "./grants.ts";
-import { GroupsCount } from "./groups.ts";
-import { OneJudge } from "./judges.ts";
-import { LeaversHaveLeft } from "./leavers.ts";
-import { LosersAreTold } from "./losers.ts";
-import { NamesShowWhatWasSaid } from "./metadata.ts";
+import { ArbitersGetFullTimeout } from "./arbiters.ts";
+import { BuiltInResolversMatchDocs } from "./built-in-resolvers.ts";
+import { WatchersSeeEachClashOnce } from "./clash-events.ts";
+import { ClashLosersAreNotified } from "./clash-losers.ts";
+import { ClashesAreResolvedOnce } from "./clashes.ts";
+import { OneResolverPerClash } from "./concurrent-resolvers.ts";
+import { NodesConverge } from "./convergence.ts";
+import { CrashesAreDetected } from "./crashes.ts";
+import { NodeNamesAreUnique } from "./duplicate-node-names.ts";
+import { ExitReasonsAreAccurate } from "./exit-reasons.ts";
+import { FailedRegistrationsAreUndone } from "./failed-registrations.ts";
+import { ArbitersReleaseGrants } from "./grants.ts";
+import { MembershipsMatchJoins } from "./groups.ts";
+import { NoFalseLeaveEvents } from "./leave-events.ts";
+import { NameMetadataMatchesWrites } from "./metadata.ts";
+import { MonitorsDoNotLeak } from "./monitor-leaks.ts";
 import { MonitorsFire } from "./monitors.ts";
-import { NamesKeepTheirWord } from "./names.ts";
-import { OneNodeHasAName } from "./namesakes.ts";
-import { NodesComeAndGo } from "./nodes.ts";
-import { OpenClashesLookAlike } from "./open-clashes.ts";
-import { ReadsAgree } from "./reads.ts";
-import { ReasonsAreTrue } from "./reasons.ts";
-import { ReleasesAreAskedFor } from "./releases.ts";
-import { ResolversAreForgotten } from "./resolvers.ts";
-import { ShippedResolversDecide } from "./shipped-resolvers.ts";
-import { StampsFollowCause } from "./stamps.ts";
-import { FormerHoldersAreTold } from "./takeovers.ts";
-import { VerdictsAreCarriedOut } from "./verdicts.ts";
-import { ViewsAddUp } from "./views.ts";
-import { WatchersSeeSense } from "./watchers.ts";
-import { NothingIsWatchedForNobody } from "./watches.ts";
+import { NameEventsAreConsistent } from "./name-events.ts";
+import { NameGuaranteesHold } from "./names.ts";
+import { NodeDownWaitsForTimeout } from "./node-down-timeouts.ts";
+import { NodeEventsAreValid } from "./nodes.ts";
+import { OpenClashesShowSameHolder } from "./open-clashes.ts";
+import { NoWorkLeftAtQuiescence } from "./quiescence.ts";
+import { ReadMethodsAgree } from "./reads.ts";
+import { ReleasesWereRequested } from "./releases.ts";
+import { ResolversDoNotLeak } from "./resolver-leaks.ts";
+import { FormerHoldersAreNotified } from "./takeovers.ts";
+import { TimestampsAreCausal } from "./timestamps.ts";
+import { VerdictsAreApplied } from "./verdicts.ts";
+import { WatchEventsMatchTables } from "./watch-events.ts";
 
 /** Everything that holds of the core. */
 export const INVARIANTS: readonly ((world: World) => Invariant)[] = [
-  (world) => new NodesComeAndGo(world),
-  (world) => new OneNodeHasAName(world),
+  (world) => new NodeEventsAreValid(world),
+  (world) => new NodeNamesAreUnique(world),
   (world) => new MonitorsFire(world),
-  (world) => new Clashes(world),
-  (world) => new ClashesAreTold(world),
-  (world) => new NamesKeepTheirWord(world),
-  (world) => new GroupsCount(world),
-  (world) => new LeaversHaveLeft(world),
-  (world) => new GivingUpTakesTime(world),
-  (world) => new CrashesAreFound(world),
-  (world) => new ArbitersHaveTheirTime(world),
-  (world) => new GrantsEnd(world),
-  (world) => new OneJudge(world),
-  (world) => new VerdictsAreCarriedOut(world),
-  (world) => new LosersAreTold(world),
-  (world) => new OpenClashesLookAlike(world),
-  (world) => new ReleasesAreAskedFor(world),
-  (world) => new StampsFollowCause(world),
-  (world) => new WatchersSeeSense(world),
-  (world) => new ReadsAgree(world),
-  (world) => new NothingIsWatchedForNobody(world),
-  (world) => new ReasonsAreTrue(world),
-  (world) => new ViewsAddUp(world),
-  (world) => new NamesShowWhatWasSaid(world),
-  (world) => new FormerHoldersAreTold(world),
-  (world) => new Agreement(world),
-  (world) => new NothingStandsForNobody(world),
-  (world) => new ResolversAreForgotten(world),
-  (world) => new ShippedResolversDecide(world),
-  (world) => new AtRest(world),
+  (world) => new ClashesAreResolvedOnce(world),
+  (world) => new WatchersSeeEachClashOnce(world),
+  (world) => new NameGuaranteesHold(world),
+  (world) => new MembershipsMatchJoins(world),
+  (world) => new NoFalseLeaveEvents(world),
+  (world) => new NodeDownWaitsForTimeout(world),
+  (world) => new CrashesAreDetected(world),
+  (world) => new ArbitersGetFullTimeout(world),
+  (world) => new ArbitersReleaseGrants(world),
+  (world) => new OneResolverPerClash(world),
+  (world) => new VerdictsAreApplied(world),
+  (world) => new ClashLosersAreNotified(world),
+  (world) => new OpenClashesShowSameHolder(world),
+  (world) => new ReleasesWereRequested(world),
+  (world) => new TimestampsAreCausal(world),
+  (world) => new NameEventsAreConsistent(world),
+  (world) => new ReadMethodsAgree(world),
+  (world) => new MonitorsDoNotLeak(world),
+  (world) => new ExitReasonsAreAccurate(world),
+  (world) => new WatchEventsMatchTables(world),
+  (world) => new NameMetadataMatchesWrites(world),
+  (world) => new FormerHoldersAreNotified(world),
+  (world) => new NodesConverge(world),
+  (world) => new FailedRegistrationsAreUndone(world),
+  (world) => new ResolversDoNotLeak(world),
+  (world) => new BuiltInResolversMatchDocs(world),
+  (world) => new NoWorkLeftAtQuiescence(world),
 ];

@@ -19,7 +19,7 @@ interface TakenBack {
 }
 
 /** Whoever wants a name asks nodes that are up, and passes none of them over before its time. */
-export class ArbitersHaveTheirTime implements Invariant {
+export class ArbitersGetFullTimeout implements Invariant {
   readonly #world: World;
   /** When each claim first went to an arbiter, by its number and that node. */
   readonly #askedAtMs = new Map<SimNode, Map<string, number>>();

@@ -14,7 +14,7 @@ interface Told {
 }
 
 /** Whoever watches is told of a clash once, though it was out of reach while that was decided: if the winner still has the name. */
-export class ClashesAreTold implements Invariant {
+export class WatchersSeeEachClashOnce implements Invariant {
   readonly #world: World;
   readonly #watchingSinceMs = new Map<SimNode, number>();
   readonly #heard = new Map<SimNode, Set<string>>();
@@ -25,7 +25,7 @@ export class ClashesAreTold implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#watchingSinceMs.set(node, this.#world.nowMs);
     for (const effect of effects) {
       if (effect.kind !== "nameEvent") continue;
@@ -36,7 +36,7 @@ export class ClashesAreTold implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     const world: World = this.#world;
     for (const [name, { key, winner, atMs }] of this.#standing) {
       if (!world.present.some((node) => node.isRunning(winner))) continue;

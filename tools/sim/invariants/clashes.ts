@@ -3,34 +3,34 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { Judgement, World } from "../machine/world.ts";
-import { isWhole } from "../undisturbed.ts";
+import type { ResolverCall, World } from "../machine/world.ts";
+import { isPartitionFreePlan } from "../plan-predicates.ts";
 
 /**
  * A clash is judged once, by somebody who sees all contenders; nobody else is ended. Without partition or crash there is none.
  */
-export class Clashes implements Invariant {
+export class ClashesAreResolvedOnce implements Invariant {
   readonly #world: World;
   readonly #isWhole: boolean;
   readonly #contenders = new Set<Pid>();
-  readonly #judged = new Map<string, Judgement>();
+  readonly #judged = new Map<string, ResolverCall>();
   #looked = 0;
 
   constructor(world: World) {
     this.#world = world;
-    this.#isWhole = isWhole(world.plan);
+    this.#isWhole = isPartitionFreePlan(world.plan);
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "exit") this.#exit(node, effect);
     }
   }
 
   settled(): void {
-    const { judgements } = this.#world;
-    for (; this.#looked < judgements.length; this.#looked += 1)
-      this.#judgement(judgements[this.#looked] as Judgement);
+    const { resolverCalls } = this.#world;
+    for (; this.#looked < resolverCalls.length; this.#looked += 1)
+      this.#judgement(resolverCalls[this.#looked] as ResolverCall);
   }
 
   #exit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
@@ -45,11 +45,11 @@ export class Clashes implements Invariant {
     const nowMs = clock.now().monotonicMs;
     if (plan.operations.some((one) => one.kind === "unregister" && one.name === name && one.atMs <= nowMs))
       return;
-    if (this.#world.everyone.some((one) => one.isRunning(winner)))
+    if (this.#world.allNodes.some((one) => one.isRunning(winner)))
       this.#world.fail("nobody loses to whom has lost", `${name} of ${pid}, to ${winner}, on ${node.id}`);
   }
 
-  #judgement(judgement: Judgement): void {
+  #judgement(judgement: ResolverCall): void {
     const { clash, node, atMs } = judgement;
     const world: World = this.#world;
     if (this.#isWhole)
@@ -69,7 +69,7 @@ export class Clashes implements Invariant {
       world.wasDisturbed(former.atMs, atMs) ||
       former.winner === undefined ||
       former.winner === "none" ||
-      !world.everyone.some((one) => one.isRunning(former.winner as Pid));
+      !world.allNodes.some((one) => one.isRunning(former.winner as Pid));
     if (excused) world.mark("a clash judged again, with cause");
     else
       world.fail("a clash is judged once", `${key}: at ${former.atMs.toFixed(1)} and ${atMs.toFixed(1)} ms`);

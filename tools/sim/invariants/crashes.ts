@@ -8,7 +8,7 @@ const FOUND_MS = 3_000;
 const QUIET_MS = 3_000;
 
 /** Where one node crashes and all else is well, the others soon know: however many have crashed long before. */
-export class CrashesAreFound implements Invariant {
+export class CrashesAreDetected implements Invariant {
   readonly #world: World;
   #missed: string | undefined;
 
@@ -19,13 +19,13 @@ export class CrashesAreFound implements Invariant {
         world.clock.after(atMs + FOUND_MS, () => this.#look(fault.node, atMs));
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     if (this.#missed !== undefined) this.#world.fail("who crashes alone is soon given up", this.#missed);
   }
 
   #look(place: number, atMs: number): void {
     const world: World = this.#world;
-    const crashed = world.everyone.find((node) => node.place === place && node.endedAtMs === atMs);
+    const crashed = world.allNodes.find((node) => node.place === place && node.endedAtMs === atMs);
     if (crashed === undefined || crashed.startedAtMs > atMs - QUIET_MS) return;
     const troubles = world.disturbances.filter(({ untilMs }) => untilMs >= atMs - QUIET_MS);
     if (troubles.length > 1) return;

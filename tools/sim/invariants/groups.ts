@@ -12,7 +12,7 @@ interface Membership {
 }
 
 /** On its own node a member is what it did: joined so often, less than it left, with the metadata given last; and nothing once it is dead. */
-export class GroupsCount implements Invariant {
+export class MembershipsMatchJoins implements Invariant {
   readonly #world: World;
   /** What each process did, by group. */
   readonly #of = new Map<Pid, Map<string, Membership>>();

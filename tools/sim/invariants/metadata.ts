@@ -5,7 +5,7 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
 /** A name shows what somebody said of it: of the process that has it, or of the name, wherever it has gone. */
-export class NamesShowWhatWasSaid implements Invariant {
+export class NameMetadataMatchesWrites implements Invariant {
   readonly #world: World;
   /** What was said of each name with a registration, and by an update. */
   readonly #said = new Map<string, Set<unknown>>();
@@ -20,7 +20,7 @@ export class NamesShowWhatWasSaid implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "register" || input.kind === "updateName") this.#say(input.name, input.meta.get());
     for (const effect of effects) {
       if (effect.kind === "answer") this.#answer(node, effect);
@@ -30,7 +30,7 @@ export class NamesShowWhatWasSaid implements Invariant {
     if (input.kind === "unregister") this.#note(node, input.request, input.name);
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     // The others agree with it.
     const [first] = this.#world.present;
     for (const { name, meta } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? []) this.#look(name, meta);

@@ -5,7 +5,7 @@ import type { Down } from "../../../src/monitor/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 
 interface Watch {
   readonly target: { readonly pid: Pid } | { readonly node: NodeId };
@@ -21,7 +21,7 @@ export class MonitorsFire implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor")
       this.#of(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
     else if (input.kind === "monitorNode")
@@ -35,7 +35,7 @@ export class MonitorsFire implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     for (const [node, watches] of this.#watches) {
       if (!node.isAlive) continue;
       for (const [monitor, watch] of watches) {
@@ -65,7 +65,10 @@ export class MonitorsFire implements Invariant {
       return;
     }
     const place = world.nodeOf(owner)?.place ?? -1;
-    const mayBeOutOfReach = world.wasDisturbed(world.nowMs - FELT_MS, world.nowMs, [place, node.place]);
+    const mayBeOutOfReach = world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [
+      place,
+      node.place,
+    ]);
     // Of a node that it has never met a watcher can only say that it knows of no such process.
     const isUnknown = down.reason.kind === "noSuchProcess" && !node.machine.isUp(owner);
     if (!mayBeOutOfReach || (down.reason.kind !== "nodeDown" && !isUnknown)) {

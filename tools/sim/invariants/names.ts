@@ -5,10 +5,10 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** What callers and watchers of names may rely on. */
-export class NamesKeepTheirWord implements Invariant {
+export class NameGuaranteesHold implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
   /** Names that only pass from one to the next by being released. */
@@ -17,7 +17,7 @@ export class NamesKeepTheirWord implements Invariant {
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
     const handed = new Set(
       world.plan.operations.flatMap((each) =>
         each.kind === "takeover" || each.kind === "transfer" ? [each.name] : [],
@@ -26,7 +26,7 @@ export class NamesKeepTheirWord implements Invariant {
     this.#isPlain = (name) => !handed.has(name);
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (
       input.kind === "unregister" ||
       input.kind === "transfer" ||
@@ -78,7 +78,7 @@ export class NamesKeepTheirWord implements Invariant {
     world.mark("a registration");
     if (!this.#isCalm || !this.#isPlain(name)) return;
     // It may have ended before its registration was answered.
-    if (!world.everyone.some((one) => one.isRunning(pid))) return;
+    if (!world.allNodes.some((one) => one.isRunning(pid))) return;
     const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined && shown.pid !== pid)
       world.fail("a caller reads its own writes", `${name} is ${shown.pid} on ${node.id}, registered ${pid}`);
@@ -101,7 +101,7 @@ export class NamesKeepTheirWord implements Invariant {
 
   /** Somebody was told that it stands. Where it was in a clash, that may have been an earlier registration. */
   #isCountedOn(name: string, pid: Pid): boolean {
-    const { asked, judgements } = this.#world;
+    const { asked, resolverCalls } = this.#world;
     const isAnswered = asked.some(
       ({ node, what, answer }) =>
         what.kind === "register" &&
@@ -112,11 +112,11 @@ export class NamesKeepTheirWord implements Invariant {
         answer !== "gave up" &&
         answer.kind === "registration",
     );
-    return isAnswered && !judgements.some(({ clash }) => clash.name === name);
+    return isAnswered && !resolverCalls.some(({ clash }) => clash.name === name);
   }
 
   #isHandedOn({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
-    return reason.kind === "takenOver" && this.#world.everyone.some((node) => node.isRunning(reason.by));
+    return reason.kind === "takenOver" && this.#world.allNodes.some((node) => node.isRunning(reason.by));
   }
 
   #note(name: string, kind: string): void {

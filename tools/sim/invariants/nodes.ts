@@ -4,10 +4,10 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 
 /** Nobody who is well is given up, and each comes and goes in order. */
-export class NodesComeAndGo implements Invariant {
+export class NodeEventsAreValid implements Invariant {
   readonly #world: World;
   readonly #seen = new Map<SimNode, Set<NodeId>>();
 
@@ -15,7 +15,7 @@ export class NodesComeAndGo implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#event(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
@@ -35,7 +35,7 @@ export class NodesComeAndGo implements Invariant {
       world.mark(`a dead node is given up: ${event.reason.kind === "nodeDown" ? event.reason.cause : "?"}`);
       return;
     }
-    if (!world.wasDisturbed(world.nowMs - FELT_MS, world.nowMs, [peer.place, node.place])) {
+    if (!world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [peer.place, node.place])) {
       world.fail("nobody who is well is given up", `${id} by ${node.id}: ${JSON.stringify(event.reason)}`);
     }
     world.mark("a living node is given up");

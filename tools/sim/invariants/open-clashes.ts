@@ -6,7 +6,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { Judgement, World } from "../machine/world.ts";
+import type { ResolverCall, World } from "../machine/world.ts";
 
 /** Until all who have met have read of a clash, a lost message included. Some resolvers take longer. */
 const LOOK_MS = 1_500;
@@ -14,7 +14,7 @@ const LOOK_MS = 1_500;
 const ALIKE = "while a clash is open all show the same holder";
 
 /** While a clash is open, those who have read the same show the same holder: the oldest, and one of two that are equally old. */
-export class OpenClashesLookAlike implements Invariant {
+export class OpenClashesShowSameHolder implements Invariant {
   readonly #world: World;
   /** Who was shown first, by the contenders. */
   readonly #shown = new Map<string, Pid | undefined>();
@@ -53,21 +53,21 @@ export class OpenClashesLookAlike implements Invariant {
   }
 
   settled(): void {
-    const { clock, judgements } = this.#world;
-    for (; this.#looked < judgements.length; this.#looked += 1) {
-      const judgement = judgements[this.#looked] as Judgement;
+    const { clock, resolverCalls } = this.#world;
+    for (; this.#looked < resolverCalls.length; this.#looked += 1) {
+      const judgement = resolverCalls[this.#looked] as ResolverCall;
       clock.after(LOOK_MS, () => this.#look(judgement));
     }
   }
 
-  #look({ clash, atMs }: Judgement): void {
+  #look({ clash, atMs }: ResolverCall): void {
     const world: World = this.#world;
     const { nowMs, plan } = world;
     const isTouched = plan.operations.some(
       (each) =>
         "name" in each && each.name === clash.name && each.atMs > atMs - LOOK_MS && each.atMs <= nowMs,
     );
-    const areThere = clash.contenders.every(({ pid }) => world.everyone.some((node) => node.isRunning(pid)));
+    const areThere = clash.contenders.every(({ pid }) => world.allNodes.some((node) => node.isRunning(pid)));
     if (isTouched || !areThere || this.#decidedAtMs >= atMs || world.wasDisturbed(atMs - LOOK_MS, nowMs))
       return;
     // Who has not met a node again, or only just, has not read of what it holds.

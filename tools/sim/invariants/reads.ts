@@ -3,7 +3,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import { FURTHER_SCOPES } from "../machine/operations.ts";
+import { EXTRA_SCOPES } from "../machine/operations.ts";
 import type { World } from "../machine/world.ts";
 
 /** Past this a group keeps its members in another way. */
@@ -16,7 +16,7 @@ const DOWNS_PER_LOOK = 4;
  * Whatever a node knows of names and groups, it says the same however it is asked: the lists, the counts, and what a single
  * process holds. Looked at when a process has ended, at some of the times when a node has gone, and at the end.
  */
-export class ReadsAgree implements Invariant {
+export class ReadMethodsAgree implements Invariant {
   readonly #world: World;
   #downs = 0;
 
@@ -24,7 +24,7 @@ export class ReadsAgree implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
@@ -35,12 +35,12 @@ export class ReadsAgree implements Invariant {
     if (isDue) this.#look(node);
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     for (const node of this.#world.present) {
       let members = this.#look(node);
       const { counters } = node;
       let groups = node.machine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
-      for (const scope of FURTHER_SCOPES.values()) {
+      for (const scope of EXTRA_SCOPES.values()) {
         const further = node.machine.groups(scope);
         for (const group of further?.list() ?? []) {
           groups += 1;

@@ -4,21 +4,21 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
 
 /** Who unregisters a name for one process takes it from no other; and a name is released while somebody waits for that. */
-export class ReleasesAreAskedFor implements Invariant {
+export class ReleasesWereRequested implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     if (!this.#isCalm) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
@@ -29,7 +29,7 @@ export class ReleasesAreAskedFor implements Invariant {
   #unregistered(node: SimNode, { registration: { name, pid }, reason }: Unregistered): void {
     if (reason.kind !== "released" || nodeOfPid(pid) !== node.id) return;
     // Not `world.asked`: a request may be carried out before it is noted there.
-    const asked = this.#world.everyone
+    const asked = this.#world.allNodes
       .flatMap((one) => [...one.asked.values()])
       .filter(({ what }) => "name" in what && what.name === name);
     const isAskedFor = asked.some(

@@ -4,19 +4,19 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** Whose name is taken over is told so, in the same step in which it loses it. */
-export class FormerHoldersAreTold implements Invariant {
+export class FormerHoldersAreNotified implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "nameEvent" || effect.event.kind !== "unregistered") continue;
       const { registration, reason } = effect.event;
@@ -45,7 +45,7 @@ export class FormerHoldersAreTold implements Invariant {
 
   /** Somebody asked for its release, or gave up asking for it. */
   #isGivenUp(name: string): boolean {
-    return this.#world.everyone
+    return this.#world.allNodes
       .flatMap((one) => [...one.asked.values()])
       .some(
         ({ node, what, answer }) =>

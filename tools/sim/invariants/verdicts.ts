@@ -10,14 +10,14 @@ import type { World } from "../machine/world.ts";
 const TIMELY_MS = 4_000;
 
 /** Watchers are told what the resolver came to; where that failed, the oldest contender has the name. */
-export class VerdictsAreCarriedOut implements Invariant {
+export class VerdictsAreApplied implements Invariant {
   readonly #world: World;
 
   constructor(world: World) {
     this.#world = world;
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects)
       if (effect.kind === "nameEvent" && effect.event.kind === "clash") this.#look(node, effect.event);
   }
@@ -27,7 +27,7 @@ export class VerdictsAreCarriedOut implements Invariant {
     const shown = keyOf(contenders);
     const mayBeLate = world.plan.resolverMs[1] > TIMELY_MS;
     const allowed = new Set<Pid | "none" | undefined>();
-    for (const { clash, winner } of world.judgements) {
+    for (const { clash, winner } of world.resolverCalls) {
       if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
       if (winner !== undefined) allowed.add(winner);
       if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);

@@ -1,7 +1,7 @@
 import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { LEASES } from "../any-plan.ts";
-import { Draw } from "../draw.ts";
+import { RandomPicker } from "../random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
 import { type Deeds, type Shape, STORIES } from "./stories.ts";
 
@@ -16,7 +16,7 @@ const STORIES_IN = 0.2;
 
 export function generateLeases(seed: string): LeasePlan {
   const random = new SeededRandom(`leases ${seed}`);
-  const shape = new Draw(random.fork("shape"));
+  const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pick([3, 3, 3, 5]);
   const nodes = shape.between(2, 4);
   const isStory = shape.chance(STORIES_IN);
@@ -24,7 +24,7 @@ export function generateLeases(seed: string): LeasePlan {
   const restAtMs = shape.between(4_000, 12_000);
   const common = { servers, nodes, restAtMs };
   const deeds = isStory
-    ? drawStory(new Draw(random.fork("story")), common)
+    ? drawStory(new RandomPicker(random.fork("story")), common)
     : drawDeeds(random, shape, common, areClocksSound);
   return {
     format: 1,
@@ -36,24 +36,24 @@ export function generateLeases(seed: string): LeasePlan {
   };
 }
 
-function drawDeeds(random: Random, shape: Draw, common: Shape, areClocksSound: boolean): Deeds {
-  const draw = new Draw(random.fork("faults"));
+function drawDeeds(random: Random, shape: RandomPicker, common: Shape, areClocksSound: boolean): Deeds {
+  const draw = new RandomPicker(random.fork("faults"));
   const kinds = KINDS.filter(() => shape.chance(0.45));
   const faults = Array.from({ length: shape.between(0, 14) }, () =>
     drawFault(draw, kinds, common, areClocksSound),
   );
-  const losses = shape.chance(0.5) ? drawLosses(new Draw(random.fork("losses")), common) : [];
+  const losses = shape.chance(0.5) ? drawLosses(new RandomPicker(random.fork("losses")), common) : [];
   const names = NAMES.slice(0, shape.between(1, NAMES.length));
-  const race = drawRace(new Draw(random.fork("race")), losses, names, common);
-  const slow = areClocksSound ? [] : drawSlowClock(new Draw(random.fork("clock")), names, common);
-  const operations = drawOperations(new Draw(random.fork("operations")), common, names, [10, 60]);
+  const race = drawRace(new RandomPicker(random.fork("race")), losses, names, common);
+  const slow = areClocksSound ? [] : drawSlowClock(new RandomPicker(random.fork("clock")), names, common);
+  const operations = drawOperations(new RandomPicker(random.fork("operations")), common, names, [10, 60]);
   return {
     operations: [...operations, ...race.operations, ...slow.filter(isOperation)],
     faults: [...faults.flat(), ...losses, ...race.faults, ...slow.filter(isFault)],
   };
 }
 
-function drawStory(draw: Draw, common: Shape): Deeds {
+function drawStory(draw: RandomPicker, common: Shape): Deeds {
   const { faults, operations } = draw.pick(STORIES)(draw, common, SETTINGS);
   const besides = Array.from({ length: draw.between(0, 2) }, () => drawFault(draw, KINDS, common, true));
   return {
@@ -68,7 +68,7 @@ const KINDS = [
 ] as const;
 
 function drawOperations(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, restAtMs }: Shape,
   names: readonly string[],
   [least, most]: readonly [number, number],
@@ -87,7 +87,7 @@ function drawOperations(
 }
 
 function drawFault(
-  draw: Draw,
+  draw: RandomPicker,
   kinds: readonly (typeof KINDS)[number][],
   { nodes, restAtMs, servers }: Shape,
   areClocksSound: boolean,
@@ -149,7 +149,7 @@ function drawFault(
 }
 
 /** No more than a minority within the time that one keeps out. */
-function drawLosses(draw: Draw, { restAtMs, servers }: Shape): LeaseFault[] {
+function drawLosses(draw: RandomPicker, { restAtMs, servers }: Shape): LeaseFault[] {
   const losses: LeaseFault[] = [];
   const minority = (servers - 1) / 2;
   for (
@@ -168,7 +168,7 @@ function drawLosses(draw: Draw, { restAtMs, servers }: Shape): LeaseFault[] {
 
 /** A holder whose clock is far too slow is cut off, and somebody else waits for its name. */
 function drawSlowClock(
-  draw: Draw,
+  draw: RandomPicker,
   names: readonly string[],
   { restAtMs, servers }: Shape,
 ): readonly (LeaseOperation | LeaseFault)[] {
@@ -198,7 +198,7 @@ function isFault(each: LeaseOperation | LeaseFault): each is LeaseFault {
  * to chance alone this is rare, and all that tokens stand on when servers forget is about it.
  */
 function drawRace(
-  draw: Draw,
+  draw: RandomPicker,
   losses: readonly LeaseFault[],
   names: readonly string[],
   { nodes, servers }: Shape,

@@ -1,4 +1,4 @@
-import { explain, type NameOperation, TooTangledError } from "../linearizable.ts";
+import { findLinearizabilityViolation, type NameOperation, SearchLimitError } from "../linearizable.ts";
 
 interface Registered {
   readonly beganMs: number;
@@ -39,12 +39,12 @@ export class LeaseHistory {
   *unexplained(): Iterable<readonly [string, string]> {
     for (const name of this.#operations.keys()) {
       try {
-        const unexplained = explain(this.#complete(name));
+        const unexplained = findLinearizabilityViolation(this.#complete(name));
         if (unexplained === undefined) continue;
         const last = unexplained.explained.slice(-4).map(written);
         yield [name, `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(written).join(", ")} fits`];
       } catch (error) {
-        if (!(error instanceof TooTangledError)) throw error;
+        if (!(error instanceof SearchLimitError)) throw error;
       }
     }
   }

@@ -1,8 +1,8 @@
-import type { Legend } from "../diagram.ts";
-import type { Lanes } from "../lanes.ts";
+import type { DiagramLegend } from "../diagram.ts";
+import type { Lanes } from "../diagram-lanes.ts";
 import type { LaneState, TraceLine } from "../machine/trace-lines.ts";
 import type { LeasePlan } from "./plan.ts";
-import { headOf } from "./trace-lines.ts";
+import { laneTitle } from "./trace-lines.ts";
 
 const LIFE = ["fault", "start", "standstill", "warning"];
 /** Of the first use of the servers nobody wants to read. */
@@ -24,10 +24,10 @@ class ToldLanes implements Lanes {
 }
 
 /** A lane for each node and for each lease server: of `┊` while a server keeps out. */
-export const LEASE_LEGEND: Legend<LeasePlan> = {
-  headOf,
+export const LEASE_LEGEND: DiagramLegend<LeasePlan> = {
+  laneTitle,
   lanesOf: (lines) => new ToldLanes(lines),
-  isLife: ({ kind, text, atMs }) =>
+  isLifecycleEvent: ({ kind, text, atMs }) =>
     LIFE.includes(kind) ||
     (atMs >= 0 && LIFE_AFTER_FIRST_USE.includes(kind)) ||
     (atMs >= 0 && text.startsWith("recover")) ||

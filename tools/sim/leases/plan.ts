@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import { LEASES, parseAs } from "../any-plan.ts";
+import { LEASES, parseWorkloadPlan } from "../any-plan.ts";
 
 /**
  * Everything that a simulated run of leases does, as plain JSON. Nodes and servers are named by their places; who comes when one
@@ -105,5 +105,5 @@ export type LeasePlan = z.infer<typeof leasePlanSchema>;
 
 /** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
 export function parseLeasePlan(text: string): LeasePlan {
-  return parseAs(text, leasePlanSchema, LEASES);
+  return parseWorkloadPlan(text, leasePlanSchema, LEASES);
 }

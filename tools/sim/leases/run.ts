@@ -1,8 +1,8 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
-import { guarded } from "../guard.ts";
-import type { Tell } from "../machine/trace-lines.ts";
-import { type Broken, NOTHING_THROWS, type RunResult } from "../run.ts";
-import { TraceHash } from "../trace.ts";
+import { withDeterminismGuard } from "../determinism-guard.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
+import { NO_THROW_RULE, type RunResult, type ViolationData } from "../run.ts";
+import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
 import { LeaseFaults } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
@@ -25,8 +25,8 @@ const TELLING_REPLIES: ReadonlySet<string> = new Set(["noSession", "stale"]);
  *
  * @param tell for a reader: a line for each thing that happens
  */
-export function runLeases(plan: LeasePlan, tell?: Tell): RunResult {
-  return guarded(() => {
+export function runLeases(plan: LeasePlan, tell?: Tracer): RunResult {
+  return withDeterminismGuard(() => {
     const run = new LeaseRun(plan, tell);
     const violation = attempt(run);
     const { events, injected } = run;
@@ -42,7 +42,7 @@ export function runLeases(plan: LeasePlan, tell?: Tell): RunResult {
   });
 }
 
-function attempt(run: LeaseRun): Broken | undefined {
+function attempt(run: LeaseRun): ViolationData | undefined {
   try {
     run.run();
     return undefined;
@@ -50,7 +50,7 @@ function attempt(run: LeaseRun): Broken | undefined {
     const { atMs } = run;
     if (error instanceof Violation) return { invariant: error.invariant, seen: error.seen, atMs };
     const seen = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    return { invariant: NOTHING_THROWS, seen, atMs };
+    return { invariant: NO_THROW_RULE, seen, atMs };
   }
 }
 
@@ -78,7 +78,7 @@ class LeaseRun {
     { readonly operation: LeaseOperation | undefined; readonly beganMs: number }
   >();
 
-  constructor(plan: LeasePlan, tell: Tell | undefined) {
+  constructor(plan: LeasePlan, tell: Tracer | undefined) {
     this.#plan = plan;
     this.#world = new LeaseWorld(plan);
     this.#world.onEffect = (node, effect) => this.#effect(node, effect);

@@ -1,8 +1,14 @@
-import { type Change, lastOf, restAt, type Simpler, shorter } from "../shrink.ts";
+import {
+  lastActionEndMs,
+  type ShrinkStep,
+  type ShrinkSteps,
+  withEarlierQuiescence,
+  withShorterDurations,
+} from "../shrink.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
 
 /** Nodes and servers are taken from the end: the places of the others stay what they are. */
-const CHANGES: readonly Change<LeasePlan>[] = [
+const CHANGES: readonly ShrinkStep<LeasePlan>[] = [
   (plan) => (plan.nodes > 2 ? withNodes(plan, 2) : undefined),
   (plan) => (plan.nodes > 1 ? withNodes(plan, plan.nodes - 1) : undefined),
   (plan) => (plan.servers > 3 ? withServers(plan, 3) : undefined),
@@ -12,8 +18,8 @@ const CHANGES: readonly Change<LeasePlan>[] = [
     plan.areClocksSound || plan.faults.some(({ kind }) => kind === "drift")
       ? undefined
       : { ...plan, areClocksSound: true },
-  (plan) => restAt(plan, lastOf(plan)),
-  (plan) => restAt(plan, Math.ceil((lastOf(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
 ];
 
 function withNodes(plan: LeasePlan, nodes: number): LeasePlan {
@@ -36,7 +42,7 @@ function nodesOf(fault: LeaseFault): readonly number[] {
 }
 
 /** The last node that anything is done with changes places with one before it that is not needed. */
-function movedDown(plan: LeasePlan): readonly LeasePlan[] {
+function withLowerNodeIndexes(plan: LeasePlan): readonly LeasePlan[] {
   const named = new Set([...plan.operations.map(({ node }) => node), ...plan.faults.flatMap(nodesOf)]);
   const last = Math.max(0, ...named);
   const free = Array.from({ length: last }, (_, place) => place).filter((place) => !named.has(place));
@@ -56,7 +62,7 @@ function withPlaces(plan: LeasePlan, move: (place: number) => number): LeasePlan
 }
 
 function simplerFault(fault: LeaseFault): LeaseFault[] {
-  const simpler = [...shorter(fault)];
+  const simpler = [...withShorterDurations(fault)];
   if (fault.kind === "restart" && fault.data !== "lost") simpler.push({ ...fault, data: "lost" });
   if (fault.kind === "crash" && fault.forMs > 0) simpler.push({ ...fault, forMs: 0 });
   return simpler;
@@ -72,9 +78,9 @@ function simplerOperation(operation: LeaseOperation): LeaseOperation[] {
 }
 
 /** What may be tried on a plan of leases. */
-export const SIMPLER_LEASES: Simpler<LeasePlan> = {
+export const SIMPLER_LEASES: ShrinkSteps<LeasePlan> = {
   changes: CHANGES,
-  movedDown,
+  withLowerNodeIndexes,
   faults: simplerFault,
   operations: simplerOperation,
 };

@@ -1,5 +1,5 @@
 import { type LeaseSettings, leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
-import type { Draw } from "../draw.ts";
+import type { RandomPicker } from "../random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
 
 /*
@@ -14,7 +14,7 @@ export interface Deeds {
 }
 
 export type Shape = Pick<LeasePlan, "servers" | "nodes" | "restAtMs">;
-export type Story = (draw: Draw, shape: Shape, settings: LeaseSettings) => Deeds;
+export type Story = (draw: RandomPicker, shape: Shape, settings: LeaseSettings) => Deeds;
 
 const NAME = "x";
 /** Within these, messages are there in the stories: their plans have short delays. */
@@ -30,7 +30,7 @@ interface Roles {
   readonly rest: readonly number[];
 }
 
-function drawRoles(draw: Draw, { nodes, servers }: Shape): Roles {
+function drawRoles(draw: RandomPicker, { nodes, servers }: Shape): Roles {
   const asker = draw.between(0, nodes - 1);
   const first = draw.between(0, servers - 1);
   const others = Array.from({ length: servers - 1 }, (_, index) => (first + index + 1) % servers);

@@ -1,6 +1,6 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { type LeaseReply, type LeaseRequest, ownerOf } from "../../../src/lease/requests.ts";
-import type { LaneState, Tell } from "../machine/trace-lines.ts";
+import type { LaneState, Tracer } from "../machine/trace-lines.ts";
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation } from "./plan.ts";
 
@@ -11,17 +11,17 @@ export function placeOfServer(server: number): number {
   return FIRST_SERVER + server;
 }
 
-export function headOf(place: number): string {
+export function laneTitle(place: number): string {
   return place < FIRST_SERVER ? `n${place}` : `s${place - FIRST_SERVER}`;
 }
 
 /** Makes of what happens in a world of leases lines for a reader. */
 export class LeaseTeller {
-  readonly #tell: Tell;
+  readonly #tell: Tracer;
   readonly #nowMs: () => number;
   readonly #ready = new Map<number, boolean>();
 
-  constructor(tell: Tell, nowMs: () => number) {
+  constructor(tell: Tracer, nowMs: () => number) {
     this.#tell = tell;
     this.#nowMs = nowMs;
   }

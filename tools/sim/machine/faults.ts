@@ -6,7 +6,7 @@ import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
 /** Brings about what goes wrong, and notes for how long it can be felt. */
-export class Faults {
+export class FaultInjector {
   readonly #world: World;
 
   constructor(world: World) {

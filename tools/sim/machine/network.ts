@@ -3,7 +3,7 @@ import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault } from "../plan.ts";
 
 /** What the network needs to know of a node, and tells it. */
-export interface Station {
+export interface NetworkEndpoint {
   /** Where it stands in the plan: its links outlast a restart. */
   readonly place: number;
   /** False from the end of its OS process on. */
@@ -52,7 +52,7 @@ export class Network {
     this.#felt = felt;
   }
 
-  reaches(from: Station, to: Station): boolean {
+  reaches(from: NetworkEndpoint, to: NetworkEndpoint): boolean {
     return this.#reaches(from.place, to.place);
   }
 
@@ -78,7 +78,7 @@ export class Network {
   }
 
   /** @param lost is called in place of `arrive` when a fault took it away */
-  send(from: Station, to: Station, arrive: () => void, lost?: () => void): void {
+  send(from: NetworkEndpoint, to: NetworkEndpoint, arrive: () => void, lost?: () => void): void {
     const way = this.#way(from.place, to.place);
     const loser = this.#loserNow(from, to, way);
     if (loser !== undefined) this.#lose(loser, lost);
@@ -95,7 +95,7 @@ export class Network {
   }
 
   /** The fault that takes away what is sent now. */
-  #loserNow(from: Station, to: Station, way: Way): Fault["kind"] | undefined {
+  #loserNow(from: NetworkEndpoint, to: NetworkEndpoint, way: Way): Fault["kind"] | undefined {
     if (!from.connected) return from.droppedBy;
     if (!to.isAlive) return undefined;
     if (!to.connected) return to.droppedBy;
@@ -109,18 +109,18 @@ export class Network {
   }
 
   /** Whether anybody listens at `to`. "No responders" comes after the last words of who has gone. */
-  probe(from: Station, to: Station | undefined, place: number, absent: () => void): void {
+  probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, place: number, absent: () => void): void {
     if (!this.seesSubscriber(from, to, place))
       this.reply(from, absent, this.#way(place, from.place).lastAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
-  seesSubscriber(from: Station, to: Station | undefined, place: number): boolean {
+  seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, place: number): boolean {
     return this.#reaches(from.place, place) ? to?.isAlive === true && to.connected : this.#blackHoles > 0;
   }
 
   /** Delivers a reply of the node's own server. */
-  reply(to: Station, arrive: () => void, notBeforeMs = 0): void {
+  reply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
     if (!to.connected) return;
     const { drops } = to;
     this.#later(this.#way(-1, to.place), notBeforeMs, () => {

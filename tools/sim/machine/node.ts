@@ -8,12 +8,12 @@ import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../s
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault, Plan } from "../plan.ts";
-import type { Station } from "./network.ts";
+import type { NetworkEndpoint } from "./network.ts";
 
 type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
 /** What a node asked its machine for. */
-export interface Asked {
+export interface TrackedRequest {
   readonly node: SimNode;
   readonly request: number;
   readonly what: Extract<NodeInput, { request: number }>;
@@ -55,7 +55,7 @@ export interface NodeWorld {
 }
 
 /** One incarnation of a node: the machine that production runs, with a stand-in for its shell. */
-export class SimNode implements Station {
+export class SimNode implements NetworkEndpoint {
   readonly machine: NodeMachine;
   readonly clock: SkewedClock;
   /** Every process that it ever had, and why it ended. */
@@ -64,7 +64,7 @@ export class SimNode implements Station {
   readonly pids: Pid[] = [];
   /** Those that the present ones took the place of. */
   readonly formerPids: Pid[] = [];
-  readonly asked = new Map<number, Asked>();
+  readonly asked = new Map<number, TrackedRequest>();
   connected = true;
   drops = 0;
   droppedBy: Fault["kind"] = "disconnect";
@@ -176,10 +176,10 @@ export class SimNode implements Station {
     this.#replace(pid);
   }
 
-  ask(make: (request: number) => Extract<NodeInput, { request: number }>): Asked {
+  ask(make: (request: number) => Extract<NodeInput, { request: number }>): TrackedRequest {
     this.#requests += 1;
     const what = make(this.#requests);
-    const asked: Asked = {
+    const asked: TrackedRequest = {
       node: this,
       request: this.#requests,
       what,
@@ -279,7 +279,7 @@ export class SimNode implements Station {
     this.#setTick();
   }
 
-  #giveUp(asked: Asked): void {
+  #giveUp(asked: TrackedRequest): void {
     if (asked.answer !== undefined || !this.isAlive) return;
     if (this.isPaused) {
       // Its timers are late too, and come after what it reads first.

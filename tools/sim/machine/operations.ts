@@ -7,7 +7,7 @@ import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
 /** Scopes that only some nodes have open, by the group that is theirs. */
-export const FURTHER_SCOPES: ReadonlyMap<string, string> = new Map([
+export const EXTRA_SCOPES: ReadonlyMap<string, string> = new Map([
   ["g", "aside"],
   ["h", "further aside"],
 ]);
@@ -15,7 +15,7 @@ export const FURTHER_SCOPES: ReadonlyMap<string, string> = new Map([
 const META = { name: "metadataBytes", bytes: 8_192 };
 
 /** Does what programs do. What cannot be done, because the node is not there, is left out. */
-export class Operations {
+export class OperationRunner {
   readonly #world: World;
 
   constructor(world: World) {
@@ -144,7 +144,7 @@ export class Operations {
   /** Opens that scope first, if need be. */
   #aside(node: SimNode, { as, of, process }: Extract<Operation, { kind: "aside" }>): void {
     const pid = node.pids[process];
-    const scope = FURTHER_SCOPES.get(of);
+    const scope = EXTRA_SCOPES.get(of);
     if (as !== "member" || scope === undefined) return;
     if (pid === undefined || !node.isRunning(pid) || node.isLeaving) return;
     if (node.machine.groups(scope) === undefined)

@@ -26,12 +26,12 @@ export interface TraceLine {
   readonly lane?: LaneState | undefined;
 }
 
-export type Tell = (line: TraceLine) => void;
+export type Tracer = (line: TraceLine) => void;
 
 /** A line for each thing that a step was about, and one for each that it brought about. */
-export function tellStep(
+export function traceStep(
   world: TellingWorld,
-  tell: Tell,
+  tell: Tracer,
   node: SimNode,
   input: NodeInput,
   effects: readonly NodeEffect[],
@@ -39,7 +39,7 @@ export function tellStep(
   const common = { atMs: world.nowMs, place: node.place };
   if (input.kind === "frame") {
     const from = world.nodeOf(input.from)?.place;
-    tellMessages(input.messages, (text, about) => tell({ ...common, kind: "receive", text, about, from }));
+    traceMessages(input.messages, (text, about) => tell({ ...common, kind: "receive", text, about, from }));
   } else if (!QUIET_INPUTS.has(input.kind)) {
     tell({ ...common, kind: "input", ...words(input.kind, input) });
   }
@@ -50,7 +50,7 @@ export function tellStep(
 }
 
 /** What of a frame is worth a line. */
-export function tellMessages(
+export function traceMessages(
   messages: readonly ClusterMessage[],
   line: (text: string, about: readonly string[]) => void,
 ): void {
@@ -62,7 +62,7 @@ export function tellMessages(
 }
 
 /** What goes wrong, and where. */
-export function wordsOfFault(fault: Fault): string {
+export function describeFault(fault: Fault): string {
   switch (fault.kind) {
     case "cut":
       return `cut ${fault.sides.map((side) => side.join(",")).join(" | ")}, for ${fault.forMs} ms`;

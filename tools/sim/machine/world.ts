@@ -10,12 +10,12 @@ import type { Clash } from "../../../src/resolve/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../invariant.ts";
 import type { Fault, Plan } from "../plan.ts";
-import { TraceHash } from "../trace.ts";
+import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
 import { Network } from "./network.ts";
-import { type Asked, SimNode } from "./node.ts";
-import { type Tell, tellMessages, tellStep } from "./trace-lines.ts";
-import { decide } from "./user-code.ts";
+import { SimNode, type TrackedRequest } from "./node.ts";
+import { simulateResolver } from "./simulated-resolver.ts";
+import { type Tracer, traceMessages, traceStep } from "./trace-lines.ts";
 
 /** No run of a sound core comes near this many events. */
 const LIVELOCK_EVENTS = 200_000;
@@ -35,7 +35,7 @@ const UNTOLD_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
 ]);
 
 /** A clash that a node was shown. */
-export interface Judgement {
+export interface ResolverCall {
   readonly node: SimNode;
   readonly clash: Clash;
   readonly atMs: number;
@@ -60,7 +60,7 @@ export interface WorldHooks {
   /** For runs that are long on purpose: after so many events one counts as a livelock. */
   readonly mostEvents?: number | undefined;
   /** For a reader: a line for each thing that happens. */
-  readonly tell?: Tell | undefined;
+  readonly tell?: Tracer | undefined;
 }
 
 type Hook<K extends keyof Invariant> = NonNullable<Invariant[K]>;
@@ -72,11 +72,11 @@ export class World {
   readonly network: Network;
   readonly trace = new TraceHash();
   /** Every incarnation there was. */
-  readonly everyone: SimNode[] = [];
-  readonly judgements: Judgement[] = [];
+  readonly allNodes: SimNode[] = [];
+  readonly resolverCalls: ResolverCall[] = [];
   readonly disturbances: Disturbance[] = [];
   /** Every request, in order. */
-  readonly asked: Asked[] = [];
+  readonly asked: TrackedRequest[] = [];
   /** How often each kind of fault was injected. */
   readonly injected = new Map<Fault["kind"], number>();
   /** The kinds that somebody felt: a message was lost or late, work was left undone, time went by wrongly. */
@@ -87,7 +87,7 @@ export class World {
   readonly #byId = new Map<NodeId, SimNode>();
   readonly #invariants: readonly Invariant[];
   readonly #onStep: readonly Hook<"stepped">[];
-  readonly #onTold: readonly Hook<"told">[];
+  readonly #onTold: readonly Hook<"steppedVisibly">[];
   readonly #onSettled: readonly Hook<"settled">[];
   readonly #onSent: readonly Hook<"sent">[];
   readonly #hooks: WorldHooks;
@@ -106,7 +106,7 @@ export class World {
     this.#tell = hooks.tell;
     this.#invariants = hooks.invariants.map((make) => make(this));
     this.#onStep = hooksOf(this.#invariants, "stepped");
-    this.#onTold = hooksOf(this.#invariants, "told");
+    this.#onTold = hooksOf(this.#invariants, "steppedVisibly");
     this.#onSettled = hooksOf(this.#invariants, "settled");
     this.#onSent = hooksOf(this.#invariants, "sent");
   }
@@ -129,8 +129,8 @@ export class World {
   }
 
   /** The faults have long been over. */
-  atRest(): void {
-    for (const invariant of this.#invariants) invariant.atRest?.();
+  atQuiescence(): void {
+    for (const invariant of this.#invariants) invariant.atQuiescence?.();
   }
 
   fail(invariant: string, seen: string): never {
@@ -161,7 +161,7 @@ export class World {
       isTold ||= !UNTOLD_EFFECTS.has(effect.kind);
     }
     // First, so that a reader sees the step that broke a rule.
-    if (this.#tell !== undefined) tellStep(this, this.#tell, node, input, effects);
+    if (this.#tell !== undefined) traceStep(this, this.#tell, node, input, effects);
     // A third of all steps: the clock goes on, and nobody learns anything.
     if (input.kind === "tick" && effects.length === 0) return;
     for (const hook of this.#onStep) hook(node, input, effects);
@@ -197,7 +197,7 @@ export class World {
     const lost =
       tell &&
       (() =>
-        tellMessages(messages, (text, about) =>
+        traceMessages(messages, (text, about) =>
           tell({ atMs: this.nowMs, place: to.place, kind: "lost", text, about, from: from.place }),
         ));
     this.network.send(from, to, () => to.receive(from, stamp, messages), lost);
@@ -238,10 +238,11 @@ export class World {
   resolve(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
     const draw = fraction(this.#userRandom);
-    const decided = this.#hooks.resolver?.(effect.details) ?? decide(resolver, effect.details, draw);
+    const decided =
+      this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, draw);
     this.mark(`clash shown to a resolver that is ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
-    this.judgements.push({ node, clash: effect.details, atMs: this.nowMs, winner });
+    this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
     if (decided === undefined) return;
     const [least, most] = resolverMs;
     this.clock.after(least + fraction(this.#userRandom) * (most - least), () =>
@@ -278,7 +279,7 @@ export class World {
     const node = new SimNode(this, id, place, times);
     this.#present.set(place, node);
     this.#byId.set(id, node);
-    this.everyone.push(node);
+    this.allNodes.push(node);
     node.feed({
       kind: "start",
       serverId: node.serverId,

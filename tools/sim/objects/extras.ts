@@ -1,13 +1,13 @@
 import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
-import { Draw } from "../draw.ts";
+import { RandomPicker } from "../random-picker.ts";
 import { LIST } from "./definition.ts";
 import { REPORTED_MS } from "./hangs.ts";
 import { CALLBACKS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
 import { addTo } from "./scenes.ts";
 import { MOVES_ON_MS } from "./singletons.ts";
 
-type Extra = (draw: Draw, plan: ObjectPlan) => ObjectPlan;
+type Extra = (draw: RandomPicker, plan: ObjectPlan) => ObjectPlan;
 
 /** Three keys of one shard. */
 const NEIGHBOURS: readonly string[] = Array.from({ length: 10_000 }, (_, index) => `g${index}`)
@@ -32,7 +32,7 @@ const EXTRAS: Readonly<Record<string, readonly [chance: number, add: Extra]>> = 
 export function withExtras(random: Random, drawn: ObjectPlan): ObjectPlan {
   let plan = drawn;
   for (const [name, [chance, add]] of Object.entries(EXTRAS)) {
-    const draw = new Draw(random.fork(name));
+    const draw = new RandomPicker(random.fork(name));
     if (draw.chance(chance)) plan = add(draw, plan);
   }
   return plan;
@@ -50,11 +50,11 @@ function adding(plan: ObjectPlan, operations: ObjectOperation[], faults: ObjectF
   };
 }
 
-function anywhere(draw: Draw, { nodes, restAtMs }: ObjectPlan): { atMs: number; node: number } {
+function anywhere(draw: RandomPicker, { nodes, restAtMs }: ObjectPlan): { atMs: number; node: number } {
   return { atMs: draw.between(0, restAtMs), node: draw.between(0, nodes - 1) };
 }
 
-function singleton(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function singleton(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const operations = Array.from({ length: draw.between(5, 40) }, () => ({
     kind: draw.chance(0.3) ? ("resign" as const) : ("note" as const),
     ...anywhere(draw, plan),
@@ -65,7 +65,7 @@ function singleton(draw: Draw, plan: ObjectPlan): ObjectPlan {
   };
 }
 
-function locks(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function locks(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const operations = Array.from({ length: draw.between(2, 12) }, () => ({
     kind: "lock" as const,
     ...anywhere(draw, plan),
@@ -78,7 +78,7 @@ function locks(draw: Draw, plan: ObjectPlan): ObjectPlan {
 }
 
 /** A node is away until others have taken its singleton and its strict names. */
-function absence(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function absence(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const hasNames = plan.singleton !== undefined || plan.operations.some(({ kind }) => kind === "lock");
   if (!hasNames || plan.variant === "memory") return plan;
   const away = { ...anywhere(draw, plan), forMs: draw.between(12_000, 16_000) };
@@ -89,7 +89,7 @@ function absence(draw: Draw, plan: ObjectPlan): ObjectPlan {
 }
 
 /** Alarms fail after `self.save()`, and calls throw after `self.end({ forget: true })`. */
-function failures(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function failures(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const ways = plan.variant === "memory" ? (["throw"] as const) : (["throw", "throw", "crash"] as const);
   const operations = plan.operations.map((each): ObjectOperation => {
     if (each.kind === "alarm" && draw.chance(0.5)) return { ...each, afterSave: draw.pick(ways) };
@@ -99,7 +99,7 @@ function failures(draw: Draw, plan: ObjectPlan): ObjectPlan {
 }
 
 /** A node drains while one object works for long, and the others in its shard are called. */
-function longCall(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function longCall(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const [busy = "", ...idle] = NEIGHBOURS;
   const atMs = draw.between(3_000, 8_000);
   const node = draw.between(0, plan.nodes - 1);
@@ -114,11 +114,11 @@ function longCall(draw: Draw, plan: ObjectPlan): ObjectPlan {
 }
 
 /** Some rules hold only where nothing else goes wrong. */
-function perhapsWithoutFaults(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function perhapsWithoutFaults(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   return draw.chance(0.5) ? { ...plan, faults: [] } : plan;
 }
 
-function hang(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function hang(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const { atMs, node } = anywhere(draw, plan);
   if (plan.singleton === undefined) {
     const callback = draw.pick(CALLBACKS.slice(2));
@@ -143,14 +143,14 @@ function hang(draw: Draw, plan: ObjectPlan): ObjectPlan {
 }
 
 /** An object ends with its alarm set, and is not called again. */
-function endBeforeAlarm(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function endBeforeAlarm(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = anywhere(draw, plan);
   const alarm = { kind: "alarm", atMs, node, key: "j", afterMs: draw.between(3_000, 8_000) } as const;
   return adding(perhapsWithoutFaults(draw, plan), [alarm, addTo("j", node, atMs + 100, 0, "end")]);
 }
 
-function slowStore(draw: Draw, plan: ObjectPlan): ObjectPlan {
+function slowStore(draw: RandomPicker, plan: ObjectPlan): ObjectPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = anywhere(draw, plan);
   if (draw.chance(0.5))

@@ -1,6 +1,6 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { OBJECTS } from "../any-plan.ts";
-import { Draw } from "../draw.ts";
+import { RandomPicker } from "../random-picker.ts";
 import { withExtras } from "./extras.ts";
 import { CALM_CLOG_MS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
 import { drawRareScene, drawScene } from "./scenes.ts";
@@ -32,24 +32,24 @@ const FAR_ALARM_MS = 20_000;
 /** Draws a plan: mostly few objects that are asked for a lot, while owners come and go. */
 export function generateObjects(seed: string): ObjectPlan {
   const random = new SeededRandom(seed);
-  const draw = new Draw(random.fork("shape"));
+  const draw = new RandomPicker(random.fork("shape"));
   const nodes = draw.between(2, 4);
   const variant = draw.pick(["available", "strict", "memory"] as const);
   const restAtMs = draw.between(3_000, variant === "strict" ? 25_000 : 15_000);
   const keys = KEYS.slice(0, draw.between(1, KEYS.length));
-  const asks = new Draw(random.fork("operations"));
+  const asks = new RandomPicker(random.fork("operations"));
   const count = asks.between(5, 80);
   const operations = Array.from({ length: count }, () => drawOperation(asks, nodes, keys, restAtMs)).flat();
-  const wrongs = new Draw(random.fork("faults"));
+  const wrongs = new RandomPicker(random.fork("faults"));
   const faults = Array.from({ length: wrongs.pick([0, 1, 1, 2, 3, 5]) }, () =>
     drawFault(wrongs, nodes, variant, restAtMs),
   );
-  const scenes = new Draw(random.fork("scenes"));
+  const scenes = new RandomPicker(random.fork("scenes"));
   const hasScene = variant !== "memory" && scenes.chance(SCENES);
   const key = KEYS[keys.length] ?? scenes.pick(keys);
   const isStrict = variant === "strict";
   const played = hasScene ? [drawScene(scenes, { nodes, key, isStrict, restAtMs })] : [];
-  const rare = new Draw(random.fork("rare scenes"));
+  const rare = new RandomPicker(random.fork("rare scenes"));
   if (isStrict && rare.chance(RARE_SCENES)) played.push(drawRareScene(rare, { nodes, key, restAtMs }));
   return withExtras(random.fork("extras"), {
     format: 1,
@@ -70,7 +70,7 @@ export function generateObjects(seed: string): ObjectPlan {
 }
 
 function drawOperation(
-  draw: Draw,
+  draw: RandomPicker,
   nodes: number,
   keys: readonly string[],
   restAtMs: number,
@@ -108,7 +108,12 @@ function drawOperation(
   ];
 }
 
-function drawFault(draw: Draw, nodes: number, variant: ObjectPlan["variant"], restAtMs: number): ObjectFault {
+function drawFault(
+  draw: RandomPicker,
+  nodes: number,
+  variant: ObjectPlan["variant"],
+  restAtMs: number,
+): ObjectFault {
   // Leases last for 10 s: only who is away for longer comes back to find another owner.
   const longestMs = variant === "strict" ? draw.pick([8_000, 20_000]) : 8_000;
   const lasting = { atMs: draw.between(0, restAtMs), forMs: draw.between(1, longestMs) };

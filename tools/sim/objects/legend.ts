@@ -1,10 +1,10 @@
 import type { AnyPlan } from "../any-plan.ts";
-import type { Legend } from "../diagram.ts";
+import type { DiagramLegend } from "../diagram.ts";
 
 /** A lane for each node. */
-export const OBJECT_LEGEND: Legend<AnyPlan> = {
-  headOf: (place) => `n${place}`,
+export const OBJECT_LEGEND: DiagramLegend<AnyPlan> = {
+  laneTitle: (place) => `n${place}`,
   lanesOf: () => ({ stateAt: () => "up" }),
-  isLife: ({ kind, place }) => kind !== "seen" || place === -1,
+  isLifecycleEvent: ({ kind, place }) => kind !== "seen" || place === -1,
   isNoise: ({ about }) => about.length === 0,
 };

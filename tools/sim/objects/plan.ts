@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { OBJECTS, parseAs } from "../any-plan.ts";
+import { OBJECTS, parseWorkloadPlan } from "../any-plan.ts";
 
 const ms = z.number().min(0);
 const place = z.number().int().min(0);
@@ -156,5 +156,5 @@ export function keysOf(operation: ObjectOperation): readonly string[] {
 
 /** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
 export function parseObjectPlan(text: string): ObjectPlan {
-  return parseAs(text, objectPlanSchema, OBJECTS);
+  return parseWorkloadPlan(text, objectPlanSchema, OBJECTS);
 }

@@ -1,6 +1,6 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
-import type { Tell } from "../machine/trace-lines.ts";
-import { NOTHING_THROWS, type RunResult } from "../run.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
+import { NO_THROW_RULE, type RunResult } from "../run.ts";
 import { Violation } from "../violation.ts";
 import { stackOf } from "./context.ts";
 import { ObjectFaults } from "./faults.ts";
@@ -10,7 +10,7 @@ import { checkAtRest, REST_MS } from "./rest.ts";
 import { ObjectWorld } from "./world.ts";
 
 /** Carries one plan out, on real nodes. One at a time in one OS process: it takes real time's place. */
-export function runObjects(plan: ObjectPlan, tell?: Tell): Promise<RunResult> {
+export function runObjects(plan: ObjectPlan, tell?: Tracer): Promise<RunResult> {
   return runWorld(new ObjectWorld(plan, tell), carryOut);
 }
 
@@ -21,13 +21,13 @@ export async function runWorld<W extends ObjectWorld>(
 ): Promise<RunResult> {
   const faults = new ObjectFaults(world);
   const guard = new DeterminismGuard((problem, cause) =>
-    world.fail(NOTHING_THROWS, `${problem}: ${stackOf(cause)}`),
+    world.fail(NO_THROW_RULE, `${problem}: ${stackOf(cause)}`),
   );
   guard.install();
   try {
     await play(world, faults);
   } catch (error) {
-    if (!(error instanceof Violation)) world.fail(NOTHING_THROWS, stackOf(error));
+    if (!(error instanceof Violation)) world.fail(NO_THROW_RULE, stackOf(error));
   } finally {
     guard.remove();
     for (const { name } of world.nodes.present) world.nodes.kill(name);

@@ -1,4 +1,4 @@
-import type { Draw } from "../draw.ts";
+import type { RandomPicker } from "../random-picker.ts";
 import type { ObjectFault, ObjectOperation } from "./plan.ts";
 
 /** A few things that happen one after another in programs, and hardly ever by chance. */
@@ -37,7 +37,7 @@ export function addTo(
   return { kind: "add", atMs, node, key, named: false, workMs, last };
 }
 
-export function drawScene(draw: Draw, stage: Stage): Scene {
+export function drawScene(draw: RandomPicker, stage: Stage): Scene {
   const scenes = [
     rush,
     leftAlone,
@@ -49,7 +49,7 @@ export function drawScene(draw: Draw, stage: Stage): Scene {
 }
 
 /** One program asks an object for much, as a node leaves. */
-function rush(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
+function rush(draw: RandomPicker, { key, nodes, restAtMs }: Stage): Scene {
   const atMs = draw.between(1_000, restAtMs);
   const node = draw.between(0, nodes - 1);
   const everyMs = draw.pick([1, 5, 30]);
@@ -63,7 +63,7 @@ function rush(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
 }
 
 /** An object sets its alarm, and nobody asks for it again. It may end at once, or move. */
-function leftAlone(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
+function leftAlone(draw: RandomPicker, { key, nodes, restAtMs }: Stage): Scene {
   const atMs = draw.between(500, draw.pick([3_000, restAtMs]));
   const node = draw.between(0, nodes - 1);
   const afterMs = draw.between(500, 28_000);
@@ -76,7 +76,7 @@ function leftAlone(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
 }
 
 /** An object sets its alarm where it runs, just before it goes to a node that has come back. */
-function handedBack(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
+function handedBack(draw: RandomPicker, { key, nodes, restAtMs }: Stage): Scene {
   const atMs = draw.between(3_000, restAtMs);
   const node = draw.between(0, nodes - 1);
   const other = (node + 1) % nodes;
@@ -93,7 +93,7 @@ function handedBack(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
 }
 
 /** An object works when its alarm is due, and the next call puts that off. */
-function postponed(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
+function postponed(draw: RandomPicker, { key, nodes, restAtMs }: Stage): Scene {
   const atMs = draw.between(1_000, restAtMs);
   const node = draw.between(0, nodes - 1);
   const operations: ObjectOperation[] = [
@@ -105,7 +105,7 @@ function postponed(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
 }
 
 /** A node stands still for longer than its leases last, with calls in line, while others go on with the same object. */
-function standstill(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
+function standstill(draw: RandomPicker, { key, nodes, restAtMs }: Stage): Scene {
   const atMs = draw.between(3_000, Math.max(3_000, restAtMs - LONG_PAUSE_MS[1]));
   const forMs = draw.between(...LONG_PAUSE_MS);
   const node = draw.between(0, nodes - 1);
@@ -120,12 +120,12 @@ function standstill(draw: Draw, { key, nodes, restAtMs }: Stage): Scene {
 }
 
 /** What plans with strict objects have now and then, whatever else is played in them. */
-export function drawRareScene(draw: Draw, stage: Omit<Stage, "isStrict">): Scene {
+export function drawRareScene(draw: RandomPicker, stage: Omit<Stage, "isStrict">): Scene {
   return draw.pick([outage, rollingRestart])(draw, stage);
 }
 
 /** Each node is replaced within seconds, and what the owners before it asked the store for comes once more. */
-function rollingRestart(draw: Draw, { key, nodes, restAtMs }: Omit<Stage, "isStrict">): Scene {
+function rollingRestart(draw: RandomPicker, { key, nodes, restAtMs }: Omit<Stage, "isStrict">): Scene {
   const atMs = draw.between(3_000, restAtMs);
   const everyMs = draw.between(500, 1_000);
   const forMs = (nodes + 1) * everyMs;
@@ -144,7 +144,7 @@ function rollingRestart(draw: Draw, { key, nodes, restAtMs }: Omit<Stage, "isStr
 }
 
 /** A node of strict objects is alone for so long that it knows of nobody to send a call to until the time of that is up. */
-function outage(draw: Draw, { key, nodes, restAtMs }: Omit<Stage, "isStrict">): Scene {
+function outage(draw: RandomPicker, { key, nodes, restAtMs }: Omit<Stage, "isStrict">): Scene {
   const atMs = draw.between(1_000, restAtMs);
   const node = draw.between(0, nodes - 1);
   const operations = [addTo(key, node, atMs + draw.between(...ALONE_MS))];

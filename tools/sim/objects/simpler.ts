@@ -1,13 +1,19 @@
-import { type Change, lastOf, restAt, type Simpler, shorter } from "../shrink.ts";
+import {
+  lastActionEndMs,
+  type ShrinkStep,
+  type ShrinkSteps,
+  withEarlierQuiescence,
+  withShorterDurations,
+} from "../shrink.ts";
 import { nodesOf, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
 
-const CHANGES: readonly Change<ObjectPlan>[] = [
+const CHANGES: readonly ShrinkStep<ObjectPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodes(plan, plan.nodes - 1) : undefined),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.idleMs < 60_000 ? { ...plan, idleMs: 60_000 } : undefined),
   (plan) => (plan.variant === "strict" ? { ...plan, variant: "available" } : undefined),
   (plan) => (plan.singleton === undefined ? undefined : { ...plan, singleton: undefined }),
-  (plan) => restAt(plan, lastOf(plan)),
+  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
 ];
 
 /** Nodes are taken from the end: the places of the others stay what they are. */
@@ -34,16 +40,16 @@ function simplerOperation(operation: ObjectOperation): ObjectOperation[] {
 }
 
 function simplerFault(fault: ObjectFault): ObjectFault[] {
-  const simpler = [...shorter(fault)];
+  const simpler = [...withShorterDurations(fault)];
   if (fault.kind === "deploy") simpler.push({ ...fault, kind: "drain" });
   if (fault.kind === "clock" && fault.stepMs !== 0) simpler.push({ ...fault, stepMs: 0 });
   return simpler;
 }
 
 /** What may be tried on a plan of objects. */
-export const SIMPLER_OBJECTS: Simpler<ObjectPlan> = {
+export const SIMPLER_OBJECTS: ShrinkSteps<ObjectPlan> = {
   changes: CHANGES,
-  movedDown: () => [],
+  withLowerNodeIndexes: () => [],
   faults: simplerFault,
   operations: simplerOperation,
 };

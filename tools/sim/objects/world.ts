@@ -3,9 +3,9 @@ import { pause } from "../../../src/kernel/clock.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
-import type { Tell } from "../machine/trace-lines.ts";
-import { NOTHING_THROWS } from "../run.ts";
-import { TraceHash } from "../trace.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
+import { NO_THROW_RULE } from "../run.ts";
+import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
 import type { RunContext } from "./context.ts";
 import { defineList, LIST, type ListType } from "./definition.ts";
@@ -51,7 +51,7 @@ export class ObjectWorld implements RunContext {
   #disturbances = 0;
   #calmFromMs = BEGUN_MS;
 
-  constructor(plan: ObjectPlan, tell: Tell | undefined) {
+  constructor(plan: ObjectPlan, tell: Tracer | undefined) {
     this.plan = plan;
     const line =
       tell &&
@@ -164,7 +164,7 @@ export class ObjectWorld implements RunContext {
 
   #look(): void {
     if (this.violation !== undefined) throw this.violation;
-    if (this.nodes.events > LIVELOCK_EVENTS) throw this.fail(NOTHING_THROWS, "it never comes to rest");
+    if (this.nodes.events > LIVELOCK_EVENTS) throw this.fail(NO_THROW_RULE, "it never comes to rest");
   }
 
   /** The node is started again at once. */

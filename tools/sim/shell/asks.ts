@@ -2,7 +2,7 @@ import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/ker
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Fault, Operation } from "../plan.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import type { Hands } from "./hands.ts";
 import type { Program } from "./program.ts";
 import type { Promises } from "./promises.ts";
@@ -173,7 +173,7 @@ export class Asks {
       if (!isGivenUp || asking.withinMs < AMPLE_MS || !this.#programs.isRunning(callee)) continue;
       if (this.wasKeptBusy(callee, atMs, asking.withinMs, ask)) continue;
       const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
-      if (record.wasDisturbed(atMs - FELT_MS, atMs + asking.withinMs, names)) continue;
+      if (record.wasDisturbed(atMs - FAULT_EFFECT_MS, atMs + asking.withinMs, names)) continue;
       const rule = hasBegun
         ? "a caller is told why there is no answer"
         : "a call begins while its caller waits";

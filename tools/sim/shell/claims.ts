@@ -2,7 +2,7 @@ import { NameTakenError, TimeoutError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Operation } from "../plan.ts";
-import { isWhole } from "../undisturbed.ts";
+import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { CountedSignal } from "./counted-signal.ts";
 import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
@@ -104,7 +104,7 @@ export class Claims {
     const others = this.#all.filter(
       (other) => other !== claim && other.pid !== pid && this.#holds(other, name) && !other.mayBeReleased,
     );
-    if (others.length > 0 && isWhole(this.#record.plan))
+    if (others.length > 0 && isPartitionFreePlan(this.#record.plan))
       this.#record.fail("one at a time holds a name", `${name}: ${pid}, and ${others[0]?.pid}`);
     claim.state = "held";
     claim.mayBeReleased = this.#releases.some(

@@ -1,7 +1,7 @@
 import { fraction } from "../../../src/kernel/random.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { wordsOfFault } from "../machine/trace-lines.ts";
-import { isSurvivable } from "../network.ts";
+import { describeFault } from "../machine/trace-lines.ts";
+import { isSurvivable } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
 import type { Programs } from "./programs.ts";
 import { nameOfPlace, type RunRecord } from "./record.ts";
@@ -22,7 +22,7 @@ export class Faults {
     if (fault.kind === "successor") return;
     const record = this.#record;
     record.injected.set(fault.kind, (record.injected.get(fault.kind) ?? 0) + 1);
-    record.observe("node" in fault ? nameOfPlace(fault.node) : "world", wordsOfFault(fault), "fault");
+    record.observe("node" in fault ? nameOfPlace(fault.node) : "world", describeFault(fault), "fault");
     const { network } = record.world;
     switch (fault.kind) {
       case "cut": {

@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { Draw } from "../draw.ts";
 import { byTime } from "../generate.ts";
-import { survivableMs } from "../network.ts";
+import { survivableMs } from "../network-bounds.ts";
 import type { Fault, Operation, Plan } from "../plan.ts";
+import { RandomPicker } from "../random-picker.ts";
 import { generateForShells } from "./generate.ts";
 
 type Network = NonNullable<Plan["network"]>;
@@ -22,7 +22,7 @@ const MAX_ANSWER_BYTES = 3_000;
 export function generateForNetworks(seed: string): Plan {
   const { frameBytes: _, ...base } = generateForShells(seed);
   const random = new SeededRandom(seed).fork("network plan");
-  const draw = (part: string): Draw => new Draw(random.fork(part));
+  const draw = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const later = <T extends { readonly atMs: number }>(each: T): T => ({ ...each, atMs: each.atMs + LEAD_MS });
   const plan = { ...base, network: drawNetwork(draw("shape")), restAtMs: LEAD_MS + base.restAtMs + TAIL_MS };
   // Other faults excuse much, so most plans have none.
@@ -43,7 +43,7 @@ export function generateForNetworks(seed: string): Plan {
   };
 }
 
-function drawNetwork(draw: Draw): Network {
+function drawNetwork(draw: RandomPicker): Network {
   const servers = draw.pick([1, 2, 2, 2, 3, 3]);
   const links: Network["links"] = [];
   for (let right = 1; right < servers; right += 1) {
@@ -57,7 +57,7 @@ function drawNetwork(draw: Draw): Network {
 }
 
 /** In half of the plans, the first node runs before the others start. */
-function drawStarts(draw: Draw, { nodes }: Plan): Fault[] {
+function drawStarts(draw: RandomPicker, { nodes }: Plan): Fault[] {
   if (draw.chance(0.5)) return [];
   return Array.from({ length: nodes - 1 }, (_, index) => ({
     kind: "restart",
@@ -67,7 +67,7 @@ function drawStarts(draw: Draw, { nodes }: Plan): Fault[] {
 }
 
 /** Fills the first node's table, so that fetching it takes a while. */
-function drawTable(draw: Draw): Operation[] {
+function drawTable(draw: RandomPicker): Operation[] {
   return Array.from({ length: draw.pick([0, 20, 100]) }, (_, index) => ({
     kind: "bulk",
     atMs: 10 * index,
@@ -79,7 +79,7 @@ function drawTable(draw: Draw): Operation[] {
   }));
 }
 
-function drawLinkFaults(draw: Draw, plan: Plan & { readonly network: Network }): Fault[] {
+function drawLinkFaults(draw: RandomPicker, plan: Plan & { readonly network: Network }): Fault[] {
   const { links } = plan.network;
   return Array.from({ length: links.length === 0 ? 0 : draw.pick([0, 1, 1, 2]) }, () => {
     const kind = draw.pick(["stall", "break"] as const);
@@ -91,7 +91,7 @@ function drawLinkFaults(draw: Draw, plan: Plan & { readonly network: Network }):
 }
 
 /** A node joins when the tables are full. */
-function drawNewcomer(draw: Draw, { nodes, restAtMs }: Plan): Fault[] {
+function drawNewcomer(draw: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
   const atMs = draw.between(LEAD_MS + 1_000, restAtMs);
   // The places before these are for the newcomers of other faults.
   return [{ kind: "restart", atMs, node: nodes + draw.between(3, 5) }];

@@ -1,9 +1,9 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { Draw } from "../draw.ts";
 import { byTime, generate } from "../generate.ts";
-import { type Fault, HEARERS, type Operation, type Plan } from "../plan.ts";
-import { isCalm, isWhole } from "../undisturbed.ts";
-import { drawSplit } from "../workloads.ts";
+import { type Fault, type Operation, type Plan, SUBSCRIBER_KINDS } from "../plan.ts";
+import { isLosslessPlan, isPartitionFreePlan } from "../plan-predicates.ts";
+import { RandomPicker } from "../random-picker.ts";
+import { generateSplitBrain } from "../scenarios.ts";
 import { drawPursuits } from "./pursuits.ts";
 import { drawAgain, drawStories, drawThirdHand } from "./stories.ts";
 
@@ -28,26 +28,29 @@ export function generateForShells(seed: string): Plan {
   const plan = generate(seed);
   const random = new SeededRandom(seed).fork("shells");
   const hasCut = plan.faults.some(({ kind }) => kind === "cut");
-  const mayPart = !isWhole(plan) && !hasCut;
-  const sleeper = mayPart ? drawSleeper(new Draw(random.fork("sleeper")), plan) : undefined;
-  const split = mayPart && sleeper === undefined ? drawSplit(new Draw(random.fork("split")), plan) : sleeper;
-  const again = drawAgain(new Draw(random.fork("again")), plan, split?.operations ?? []);
-  const presences = drawPresences(new Draw(random.fork("presences")), plan);
-  const relays = drawRelays(new Draw(random.fork("relays")), plan, plan.faults);
-  const talks = drawTalks(new Draw(random.fork("talks")), plan);
-  const asks = drawAsks(new Draw(random.fork("asks")), plan);
-  const bulk = drawBulk(new Draw(random.fork("bulk")), plan);
-  const torn = drawTorn(new Draw(random.fork("torn")), plan);
-  const rare = drawRare(new Draw(random.fork("rare")), plan);
-  const onlookers = drawOnlookers(new Draw(random.fork("onlookers")), plan);
-  const tally = drawTally(new Draw(random.fork("tally")), plan);
-  const asides = drawAsides(new Draw(random.fork("asides")), plan);
-  const unheard = drawUnheard(new Draw(random.fork("unheard")), plan);
-  const news = drawNews(new Draw(random.fork("news")), plan);
-  const outage = drawOutage(new Draw(random.fork("outage")), plan);
-  const thirdHand = drawThirdHand(new Draw(random.fork("third hand")), plan);
-  const story = drawStories(new Draw(random.fork("stories")), plan);
-  const busy = new Draw(random.fork("busy"));
+  const mayPart = !isPartitionFreePlan(plan) && !hasCut;
+  const sleeper = mayPart ? drawSleeper(new RandomPicker(random.fork("sleeper")), plan) : undefined;
+  const split =
+    mayPart && sleeper === undefined
+      ? generateSplitBrain(new RandomPicker(random.fork("split")), plan)
+      : sleeper;
+  const again = drawAgain(new RandomPicker(random.fork("again")), plan, split?.operations ?? []);
+  const presences = drawPresences(new RandomPicker(random.fork("presences")), plan);
+  const relays = drawRelays(new RandomPicker(random.fork("relays")), plan, plan.faults);
+  const talks = drawTalks(new RandomPicker(random.fork("talks")), plan);
+  const asks = drawAsks(new RandomPicker(random.fork("asks")), plan);
+  const bulk = drawBulk(new RandomPicker(random.fork("bulk")), plan);
+  const torn = drawTorn(new RandomPicker(random.fork("torn")), plan);
+  const rare = drawRare(new RandomPicker(random.fork("rare")), plan);
+  const onlookers = drawOnlookers(new RandomPicker(random.fork("onlookers")), plan);
+  const tally = drawTally(new RandomPicker(random.fork("tally")), plan);
+  const asides = drawAsides(new RandomPicker(random.fork("asides")), plan);
+  const unheard = drawUnheard(new RandomPicker(random.fork("unheard")), plan);
+  const news = drawNews(new RandomPicker(random.fork("news")), plan);
+  const outage = drawOutage(new RandomPicker(random.fork("outage")), plan);
+  const thirdHand = drawThirdHand(new RandomPicker(random.fork("third hand")), plan);
+  const story = drawStories(new RandomPicker(random.fork("stories")), plan);
+  const busy = new RandomPicker(random.fork("busy"));
   // One of them: whoever calls a process besides must not have to wait for long.
   const atBusy = busy.chance(0.5) ? drawWayBack(busy, plan) : drawAnswered(busy, plan);
   const added = [
@@ -71,9 +74,9 @@ export function generateForShells(seed: string): Plan {
       ...drawPursuits(random, plan),
     ],
   ];
-  const looks = new Draw(random.fork("looks"));
+  const looks = new RandomPicker(random.fork("looks"));
   const places = Array.from({ length: plan.nodes + 3 }, (_, index) => index);
-  const drains = new Draw(random.fork("drains"));
+  const drains = new RandomPicker(random.fork("drains"));
   const frameBytes = torn.frameBytes ?? bulk.frameBytes;
   return {
     ...plan,
@@ -90,7 +93,7 @@ export function generateForShells(seed: string): Plan {
 }
 
 /** A process joins a group, and says something in the same turn: whoever hears that is to know of the former. */
-function drawNews(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawNews(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 4) }, (_, index): Operation[] => {
     const common = {
       atMs: draw.between(600, restAtMs),
@@ -109,7 +112,7 @@ function drawNews(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[]
 
 /** One stands still until it is given up. What it was asked meanwhile it reads when it goes on: nobody waits for that any more. */
 function drawSleeper(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Pick<Plan, "operations" | "faults"> | undefined {
   if (restAtMs < 12_000 || draw.chance(0.8)) return undefined;
@@ -132,8 +135,8 @@ function drawSleeper(
 }
 
 /** Where all else is well one node, or everybody, loses the bus for a while, and its processes go on talking: none of that may be lost. */
-function drawOutage(draw: Draw, plan: Plan): Pick<Plan, "operations" | "faults"> {
-  if (!isCalm(plan) || draw.chance(0.6)) return { operations: [], faults: [] };
+function drawOutage(draw: RandomPicker, plan: Plan): Pick<Plan, "operations" | "faults"> {
+  if (!isLosslessPlan(plan) || draw.chance(0.6)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const node = draw.between(0, nodes - 1);
   const atMs = draw.between(700, restAtMs - 300);
@@ -163,7 +166,7 @@ function drawOutage(draw: Draw, plan: Plan): Pick<Plan, "operations" | "faults">
 }
 
 /** Several update the metadata of one name at once: most find that somebody else was faster. */
-function drawTally(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawTally(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.6)) return [];
   const node = draw.between(0, nodes - 1);
   const process = draw.between(0, processes - 1);
@@ -179,7 +182,7 @@ function drawTally(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[
 }
 
 /** While a link loses everything, somebody writes behind it, and waits until the others know. */
-function drawUnheard(draw: Draw, { faults, processes, restAtMs }: Plan): Operation[] {
+function drawUnheard(draw: RandomPicker, { faults, processes, restAtMs }: Plan): Operation[] {
   return faults.flatMap((fault) => {
     if (fault.kind !== "deaf" || draw.chance(0.3)) return [];
     const atMs = Math.min(restAtMs, fault.atMs + draw.between(0, fault.forMs));
@@ -193,7 +196,7 @@ function drawUnheard(draw: Draw, { faults, processes, restAtMs }: Plan): Operati
 }
 
 /** Some meet in a second scope, under names that the first one has too, and speak to each other there. */
-function drawAsides(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawAsides(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.5)) return [];
   const fromMs = draw.between(600, Math.max(600, restAtMs - 800));
   const common = (atMs: number) => ({
@@ -217,7 +220,7 @@ function drawAsides(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation
 }
 
 /** Who looks on where others do too, most of them for a while only, and some slowly. */
-function drawOnlookers(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
+function drawOnlookers(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 5) }, () => ({
     kind: "look",
     atMs: draw.between(400, restAtMs),
@@ -234,7 +237,7 @@ const NAMES = ["x", "y", "z"];
 const PATIENCE_MS = [30, 200, 1_000, 3_000];
 
 /** What programs do now and then, of which no rule must be without an example. */
-function drawRare(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawRare(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 24) }, (): Operation => {
     const common = { atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) };
     const process = draw.between(0, processes - 1);
@@ -252,7 +255,7 @@ function drawRare(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[]
 }
 
 /** Callers with little patience, half of them just before something goes wrong; some answers are larger than frames may be. */
-function drawAsks(draw: Draw, plan: Plan): Operation[] {
+function drawAsks(draw: RandomPicker, plan: Plan): Operation[] {
   const { nodes, processes, restAtMs, faults } = plan;
   if (draw.chance(0.4)) return [];
   const ofNodes = faults.flatMap((fault) => {
@@ -292,7 +295,7 @@ function drawAsks(draw: Draw, plan: Plan): Operation[] {
 }
 
 /** One node has many callers at once, whose patience ends one after another, and not in the order in which they came. */
-function drawImpatience(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawImpatience(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.6)) return [];
   const common = {
     kind: "ask",
@@ -312,7 +315,7 @@ function drawImpatience(draw: Draw, { nodes, processes, restAtMs }: Plan): Opera
 }
 
 /** Of many who call from one node some are answered at once, and the others give up, in no order: its deadlines come and go. */
-function drawAnswered(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawAnswered(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (nodes < 3 || draw.chance(0.3)) return [];
   const fromMs = draw.between(400, restAtMs - 100);
   const node = draw.between(0, nodes - 1);
@@ -329,7 +332,7 @@ function drawAnswered(draw: Draw, { nodes, processes, restAtMs }: Plan): Operati
  * A process is asked, has another one asked meanwhile, and that one asks it back: a circle, as far as anybody can tell, until it
  * has gone on to its next message.
  */
-function drawWayBack(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
+function drawWayBack(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.3)) return [];
   const here = { owner: draw.between(0, nodes - 1), process: 0 };
   const there = { owner: (here.owner + draw.between(1, nodes - 1)) % nodes, process: 0 };
@@ -348,7 +351,7 @@ function drawWayBack(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
 
 /** Several wait for answers of a process that takes its time, and ends meanwhile, or its node does. */
 function drawLastCalls(
-  draw: Draw,
+  draw: RandomPicker,
   nodes: number,
   processes: number,
   end: { readonly atMs: number; readonly node: number },
@@ -371,7 +374,7 @@ function drawLastCalls(
 
 /** Entries as large as they may be, on a bus that carries little, or less than it did. */
 function drawBulk(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Pick<Plan, "frameBytes" | "operations" | "faults"> {
   if (draw.chance(0.5)) return { operations: [], faults: [] };
@@ -394,8 +397,8 @@ function drawBulk(
 }
 
 /** Frames are small, and of those that a large message takes single ones are lost: it has to be sent again, whole. */
-function drawTorn(draw: Draw, plan: Plan): Pick<Plan, "frameBytes" | "operations" | "faults"> {
-  if (isWhole(plan) || draw.chance(0.8)) return { operations: [], faults: [] };
+function drawTorn(draw: RandomPicker, plan: Plan): Pick<Plan, "frameBytes" | "operations" | "faults"> {
+  if (isPartitionFreePlan(plan) || draw.chance(0.8)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const from = draw.between(0, nodes - 1);
   const to = (from + draw.between(1, nodes - 1)) % nodes;
@@ -409,7 +412,7 @@ function drawTorn(draw: Draw, plan: Plan): Pick<Plan, "frameBytes" | "operations
 }
 
 /** Some processes come, change and go in a few topics, under few keys: so that several stand under one, and one under several. */
-function drawPresences(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawPresences(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   return Array.from(
     { length: draw.between(5, 40) },
@@ -427,7 +430,7 @@ function drawPresences(draw: Draw, { nodes, processes, restAtMs }: Plan): Operat
 }
 
 /** Processes and listeners come to topics and go, while others speak there: now and then more at once than a slow one can take. */
-function drawTalks(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawTalks(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   const common = (fromMs = 400) => ({
     atMs: draw.between(fromMs, restAtMs),
@@ -438,7 +441,7 @@ function drawTalks(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[
   const comings = Array.from({ length: draw.between(4, 20) }, () => ({
     kind: "subscribe" as const,
     ...common(),
-    as: draw.pick(HEARERS),
+    as: draw.pick(SUBSCRIBER_KINDS),
   }));
   const goings = comings
     .filter(() => draw.chance(0.4))
@@ -459,7 +462,7 @@ function drawTalks(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[
 }
 
 /** A name goes from one process to the next, by takeover and transfer; half of the time while a node comes, goes or fails. */
-function drawRelays(draw: Draw, plan: Plan, faults: readonly Fault[]): Operation[] {
+function drawRelays(draw: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
   if (draw.chance(0.3)) return [];
   return Array.from({ length: draw.between(1, 3) }, (_, index) => {
     const at = faults.length > 0 && draw.chance(0.5) ? draw.pick(faults).atMs - STEP_MS : undefined;
@@ -469,7 +472,7 @@ function drawRelays(draw: Draw, plan: Plan, faults: readonly Fault[]): Operation
 }
 
 function drawRelay(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
   name: string,
   fromMs: number,

@@ -4,9 +4,9 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { decide } from "../machine/user-code.ts";
-import { FELT_MS } from "../times.ts";
-import { isWhole } from "../undisturbed.ts";
+import { simulateResolver } from "../machine/simulated-resolver.ts";
+import { isPartitionFreePlan } from "../plan-predicates.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import { placeOf, type RunRecord } from "./record.ts";
 
 /** From then on a resolver may be late, and its verdict void. */
@@ -112,7 +112,7 @@ export class Judge {
         );
       if (hasOwn) this.#record.mark("a scope's own resolver decides");
       this.#isItsTurn(member(), clash, own);
-      const outcome = decide(resolver, clash, fraction(this.#random));
+      const outcome = simulateResolver(resolver, clash, fraction(this.#random));
       this.#note(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
       const [least, most] = resolverMs;
       const ms = least + fraction(this.#random) * (most - least);
@@ -139,7 +139,7 @@ export class Judge {
     for (const [name, { atMs, by, meta, winner }] of this.#metas) {
       const found = names.whereis(name);
       // A write that waited for a link between servers may take effect much later.
-      const writingMs = plan.network === undefined ? 3_000 : FELT_MS;
+      const writingMs = plan.network === undefined ? 3_000 : FAULT_EFFECT_MS;
       const isWritten = plan.operations.some(
         (each) =>
           (("name" in each && each.name === name) || ("of" in each && each.of === name)) &&
@@ -187,7 +187,7 @@ export class Judge {
     record.mark(`clash shown to a resolver that is ${record.plan.resolver}`);
     record.mark(`a clash of ${Math.min(pids.length, 3)}`);
     for (const pid of pids) this.#heard.add(pid);
-    if (isWhole(record.plan))
+    if (isPartitionFreePlan(record.plan))
       record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
     if (pids.length < 2) record.fail("a clash has two contenders", `${clash.name}: ${pids.join()}`);
     const key = `${clash.name} in ${clash.scope}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;

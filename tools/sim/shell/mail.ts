@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import { FELT_MS, greetedWithinMs } from "../times.ts";
+import { FAULT_EFFECT_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 import type { RunRecord } from "./record.ts";
 import { isSaid, type Said } from "./said.ts";
 
@@ -58,7 +58,7 @@ export class Mail {
     const { nowMs } = this.#record.world;
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
     if (!this.#isRunning(from) || this.isExcused(nodeOfPid(from), node.id, nowMs)) return;
-    if (this.#record.wasDisturbed(nowMs - FELT_MS, nowMs, names)) return;
+    if (this.#record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names)) return;
     for (const group of this.#groupsThen.get(`${from} ${number}`) ?? []) {
       if (this.#leftAtMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
@@ -135,7 +135,12 @@ export class Mail {
       record.diesSoonAfter(atMs) ||
       atMs < sender.startedAtMs + MARGIN_MS ||
       atMs < receiver.startedAtMs + MARGIN_MS ||
-      record.wasDisturbed(atMs - FELT_MS, atMs + FELT_MS, [sender.name, receiver.name], sender.name)
+      record.wasDisturbed(
+        atMs - FAULT_EFFECT_MS,
+        atMs + FAULT_EFFECT_MS,
+        [sender.name, receiver.name],
+        sender.name,
+      )
     );
   }
 
@@ -167,7 +172,7 @@ export class Mail {
   #isGivenUpForNamesake(from: NodeId, to: NodeId): boolean {
     const { members, namesakes, plan, world } = this.#record;
     const endedAtMs = namesakes.get(from);
-    if (endedAtMs === undefined || world.nowMs > endedAtMs + greetedWithinMs(plan)) return false;
+    if (endedAtMs === undefined || world.nowMs > endedAtMs + rediscoveryDeadlineMs(plan)) return false;
     const known = members.get(to)?.node?.nodes() ?? [];
     return !known.some(({ id }) => id === from);
   }

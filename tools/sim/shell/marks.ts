@@ -1,7 +1,7 @@
 import { RESOLVERS } from "../plan.ts";
 
 /*
- * What runs on whole nodes have to come by, as far as programs can see it or nodes count it. As in `../marks.ts`, a mark that
+ * What runs on whole nodes have to come by, as far as programs can see it or nodes count it. As in `../coverage-points.ts`, a mark that
  * none reaches says that the plans have become too tame for some rule.
  */
 

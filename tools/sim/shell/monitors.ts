@@ -2,7 +2,7 @@ import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Down } from "../../../src/monitor/types.ts";
 import type { Monitor } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
 import type { RunRecord } from "./record.ts";
@@ -106,7 +106,7 @@ export class Monitors {
     const mustKnow =
       isKnown &&
       endedAtMs >= atMs + BEGUN_MS &&
-      !this.#record.wasDisturbed(endedAtMs - FELT_MS, nowMs, names);
+      !this.#record.wasDisturbed(endedAtMs - FAULT_EFFECT_MS, nowMs, names);
     this.#programs.ends.told(name, pid, reason, mustKnow);
   }
 
@@ -141,7 +141,7 @@ export class Monitors {
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
     const fits = down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
-    if (!fits || !record.wasDisturbed(nowMs - FELT_MS, nowMs, names))
+    if (!fits || !record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names))
       record.fail("no down before a cause", `${shown(target)} runs: ${down.reason.kind}`);
   }
 }

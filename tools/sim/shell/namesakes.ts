@@ -1,5 +1,5 @@
 import { DuplicateNodeError } from "../../../src/kernel/errors.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import type { Program } from "./program.ts";
 import type { RunRecord } from "./record.ts";
 
@@ -13,7 +13,7 @@ export function startNamesake(record: RunRecord, { member, node }: Program): voi
   record.namesakes.set(node.id, Number.POSITIVE_INFINITY);
   const end = (): void => void record.namesakes.set(node.id, world.nowMs);
   const isExcused = (): boolean =>
-    member.state !== "running" || record.wasDisturbed(atMs - FELT_MS, world.nowMs, [member.name]);
+    member.state !== "running" || record.wasDisturbed(atMs - FAULT_EFFECT_MS, world.nowMs, [member.name]);
   world.startNamesake(member.name).then(
     (namesake) => {
       if (!isExcused()) record.fail("one node has a name", `${namesake.id} has started beside ${node.id}`);

@@ -1,7 +1,7 @@
 import { AlreadyTrackedError, NotTrackedError } from "../../../src/kernel/errors.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Process } from "../../../src/runtime/types.ts";
-import { differenceOf } from "../difference.ts";
+import { firstDifference } from "../map-difference.ts";
 import type { Operation } from "../plan.ts";
 import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
@@ -104,7 +104,7 @@ export class Presences {
       };
       return [phx_ref, `${key} ${meta}`];
     });
-    const differing = differenceOf(new Map(expected), new Map(found));
+    const differing = firstDifference(new Map(expected), new Map(found));
     if (differing !== undefined)
       this.#record.fail(
         "a presence is what was said last",
@@ -117,7 +117,7 @@ export class Presences {
     if (member.state !== "running") return;
     const truth = new Map(saidByMembers(node, UNWATCHED));
     const listed = new Map(presenceEntries(UNWATCHED, presence.list(UNWATCHED)));
-    const differing = differenceOf(truth, listed);
+    const differing = firstDifference(truth, listed);
     if (truth.size > 1) this.#record.mark("a topic that nobody watches is listed");
     if (differing !== undefined)
       this.#record.fail(

@@ -7,7 +7,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEvent } from "../../../src/monitor/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import { Asks, isAsked } from "./asks.ts";
 import { Ends } from "./ends.ts";
 import { Hands } from "./hands.ts";
@@ -315,7 +315,7 @@ export class Programs {
       return;
     }
     const { nowMs } = record.world;
-    const worst = record.worstFault(nowMs - FELT_MS, [member.name, peer.name]);
+    const worst = record.worstFault(nowMs - FAULT_EFFECT_MS, [member.name, peer.name]);
     if (worst === "fault") record.mark("a living node is given up");
     else
       record.fail(

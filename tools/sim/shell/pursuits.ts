@@ -1,7 +1,7 @@
 import type { Random } from "../../../src/kernel/random.ts";
-import { Draw } from "../draw.ts";
 import type { Operation, Plan } from "../plan.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
+import { RandomPicker } from "../random-picker.ts";
 
 /** A topic whose presences nobody watches. */
 export const UNWATCHED = "yard";
@@ -12,17 +12,17 @@ export const KNOWN_MS = 2_100;
 /** What programs do with the options that few of them use. Each has a stream of its own. */
 export function drawPursuits(random: Random, plan: Plan): Operation[] {
   return [
-    ...drawWorkers(new Draw(random.fork("workers")), plan),
-    ...drawUnwatched(new Draw(random.fork("unwatched")), plan),
-    ...drawExcess(new Draw(random.fork("excess")), plan),
-    ...drawNamesakes(new Draw(random.fork("namesakes")), plan),
-    ...drawClaims(new Draw(random.fork("claims")), plan),
-    ...drawCircular(new Draw(random.fork("circulars")), plan),
+    ...drawWorkers(new RandomPicker(random.fork("workers")), plan),
+    ...drawUnwatched(new RandomPicker(random.fork("unwatched")), plan),
+    ...drawExcess(new RandomPicker(random.fork("excess")), plan),
+    ...drawNamesakes(new RandomPicker(random.fork("namesakes")), plan),
+    ...drawClaims(new RandomPicker(random.fork("claims")), plan),
+    ...drawCircular(new RandomPicker(random.fork("circulars")), plan),
   ];
 }
 
 /** Processes come and go where nobody watches; some go from everywhere at once. */
-function drawUnwatched(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawUnwatched(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.5)) return [];
   const fromMs = draw.between(400, restAtMs - 300);
   return Array.from({ length: draw.between(4, 20) }, (): Operation => {
@@ -44,20 +44,20 @@ function drawUnwatched(draw: Draw, { nodes, processes, restAtMs }: Plan): Operat
 }
 
 /** A program that wants more of everything than there is. */
-function drawExcess(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
+function drawExcess(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.8)) return [];
   return [{ kind: "useUp", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
 }
 
 /** Somebody starts a program twice. Where one may be out of reach, the second might take its place. */
-function drawNamesakes(draw: Draw, plan: Plan): Operation[] {
-  if (!isCalm(plan) || draw.chance(0.4)) return [];
+function drawNamesakes(draw: RandomPicker, plan: Plan): Operation[] {
+  if (!isLosslessPlan(plan) || draw.chance(0.4)) return [];
   const { nodes, restAtMs } = plan;
   return [{ kind: "namesake", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
 }
 
 /** Some want the same names one after another, as if they were locks; some of them wait, and not all for long enough. */
-function drawClaims(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawClaims(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   const fromMs = draw.between(400, Math.max(400, restAtMs - 1_500));
   return Array.from({ length: draw.between(2, 8) }, (): Operation => {
@@ -78,7 +78,7 @@ function drawClaims(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation
 }
 
 /** Calls to several at once, some of whom have ended before. */
-function drawCircular(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawCircular(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   const anyone = () => ({ owner: draw.between(0, nodes - 1), process: draw.between(0, processes - 1) });
   return Array.from({ length: draw.between(0, 3) }, (): Operation[] => {
     const atMs = draw.between(Math.min(KNOWN_MS, restAtMs), restAtMs);
@@ -89,7 +89,7 @@ function drawCircular(draw: Draw, { nodes, processes, restAtMs }: Plan): Operati
 }
 
 /** Processes that get more to do than they can take, and some that end over it. */
-function drawWorkers(draw: Draw, { nodes, processes, restAtMs }: Plan): Operation[] {
+function drawWorkers(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   return Array.from({ length: draw.between(1, 2) }, (): Operation => {
     const tasks = Array.from({ length: draw.between(4, 14) }, () => ({

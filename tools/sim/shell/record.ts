@@ -1,11 +1,11 @@
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
-import type { Tell } from "../machine/trace-lines.ts";
-import { networkDelayMs, serverOfPlace } from "../network.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
+import { networkDelayMs, serverOfPlace } from "../network-bounds.ts";
 import type { Fault, Plan } from "../plan.ts";
-import { TraceHash } from "../trace.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
+import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
 import { Repeats } from "./repeats.ts";
 import { Teller } from "./trace-lines.ts";
@@ -53,11 +53,11 @@ export class RunRecord {
   readonly #teller: Teller | undefined;
 
   /** @param tell for a reader: a line for each thing that happens */
-  constructor(plan: Plan, tell?: Tell) {
+  constructor(plan: Plan, tell?: Tracer) {
     this.plan = plan;
     const teller = tell && new Teller(plan, tell, () => this.world.nowMs);
     this.#teller = teller;
-    this.isCalm = isCalm(plan);
+    this.isCalm = isLosslessPlan(plan);
     this.networkMs = networkDelayMs(plan);
     const { network } = plan;
     this.traffic = network && new Traffic(this);

@@ -1,7 +1,7 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Scope } from "../../../src/node/types.ts";
-import { differenceOf } from "../difference.ts";
-import { leftHalfDone } from "../nothing-left.ts";
+import { firstDifference } from "../map-difference.ts";
+import { listUnfinishedWork } from "../unfinished-work.ts";
 import { TOPICS } from "./generate.ts";
 import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
@@ -100,7 +100,7 @@ function nothingLeft(record: RunRecord, { node }: Program): void {
     malformed: stats.messages.malformed + stats.frames.dropped.malformed,
   };
   const left = Object.entries(ofShell).flatMap(([key, count]) => (count === 0 ? [] : [`${key} is ${count}`]));
-  for (const what of [...left, ...leftHalfDone(stats.cluster)])
+  for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
     record.fail("nothing is left half done", `${what} on ${node.id}`);
   for (const [counter, mark] of COUNTED) if ((stats.cluster[counter] ?? 0) > 0) record.mark(mark);
   if (stats.frames.dropped.replayed > 0) record.mark("a copy of a frame was dropped");
@@ -119,7 +119,7 @@ function same(
   other: Program,
   found: ReadonlyMap<string, string>,
 ): void {
-  const differing = differenceOf(expected, found);
+  const differing = firstDifference(expected, found);
   if (differing === undefined) return;
   const { key, left, right } = differing;
   record.fail(what, `${key}: ${left} on ${first.node.id}, ${right} on ${other.node.id}`);
@@ -138,7 +138,7 @@ function unionOfTheTruth(record: RunRecord, programs: Programs, seen: ReadonlyMa
       }
     }
   }
-  const differing = differenceOf(seen, truth);
+  const differing = firstDifference(seen, truth);
   if (differing === undefined) return;
   const { key, left, right } = differing;
   record.fail("groups are the union of what their nodes say", `${key}: ${left}, in truth ${right}`);

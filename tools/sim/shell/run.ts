@@ -1,5 +1,5 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
-import type { Tell } from "../machine/trace-lines.ts";
+import type { Tracer } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { Violation } from "../violation.ts";
 import { Faults } from "./faults.ts";
@@ -32,7 +32,7 @@ export interface ShellResult {
 /** Runs a plan on real nodes, by their public interface. One at a time in one OS process: it takes real time's place. */
 export async function runShellSeed(
   plan: Plan,
-  options: { readonly tell?: Tell | undefined } = {},
+  options: { readonly tell?: Tracer | undefined } = {},
 ): Promise<ShellResult> {
   const record = new RunRecord(plan, options.tell);
   const programs = new Programs(record);

@@ -4,8 +4,8 @@ import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
-import { FELT_MS } from "../times.ts";
-import { isWhole } from "../undisturbed.ts";
+import { isPartitionFreePlan } from "../plan-predicates.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
 import type { RunRecord } from "./record.ts";
@@ -133,8 +133,11 @@ export class Settling {
         )
           continue;
         // Where nobody ever parts, what is lost for a moment is no excuse.
-        const mayHaveParted = record.wasDisturbed(nowMs - FELT_MS, nowMs, [member.name, other.member.name]);
-        if (mayHaveParted && !isWhole(record.plan)) continue;
+        const mayHaveParted = record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, [
+          member.name,
+          other.member.name,
+        ]);
+        if (mayHaveParted && !isPartitionFreePlan(record.plan)) continue;
         const missing = [
           ...(tables[0]?.(other.node) ?? []),
           ...((other.aside && tables[1]?.(other.aside)) ?? []),

@@ -1,6 +1,6 @@
-import type { Draw } from "../draw.ts";
 import type { Fault, Operation, Plan } from "../plan.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
+import type { RandomPicker } from "../random-picker.ts";
 import { KNOWN_MS } from "./pursuits.ts";
 
 /** What programs do in a row, and what goes wrong meanwhile: left to chance, it would be too rare for the rules about it. */
@@ -18,8 +18,8 @@ const SLOW_MS = 90;
 const TWO_HANDED = 2;
 
 /** One in each plan; most of them in weather in which nobody is parted, as what they are about may fail otherwise. */
-export function drawStories(draw: Draw, plan: Plan): Story {
-  if (!isCalm(plan)) return drawUnreadEnd(draw, plan);
+export function drawStories(draw: RandomPicker, plan: Plan): Story {
+  if (!isLosslessPlan(plan)) return drawUnreadEnd(draw, plan);
   return draw.pick([drawTwoAtOnce, drawSlowRelease, drawLastWords, drawLastWords])(draw, plan);
 }
 
@@ -27,7 +27,7 @@ export function drawStories(draw: Draw, plan: Plan): Story {
  * A process is asked by two at once, and asks one of them something on behalf of the other: that one can answer when it has its own
  * answer. There is no circle.
  */
-function drawTwoAtOnce(draw: Draw, { nodes, processes, restAtMs }: Plan): Story {
+function drawTwoAtOnce(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Story {
   if (processes <= TWO_HANDED) return NOTHING;
   const waiting = { owner: draw.between(0, nodes - 1), process: 0 };
   const busy = { owner: (waiting.owner + 1) % nodes, process: TWO_HANDED };
@@ -49,7 +49,7 @@ function drawTwoAtOnce(draw: Draw, { nodes, processes, restAtMs }: Plan): Story 
 }
 
 /** A name is released from afar, and a third node is slow to read so. Whoever released it waits until all know. */
-function drawSlowRelease(draw: Draw, { nodes, restAtMs }: Plan): Story {
+function drawSlowRelease(draw: RandomPicker, { nodes, restAtMs }: Plan): Story {
   if (nodes < 3) return NOTHING;
   const node = draw.between(0, nodes - 1);
   const [owner, third] = [(node + 1) % nodes, (node + 2) % nodes];
@@ -69,7 +69,7 @@ function drawSlowRelease(draw: Draw, { nodes, restAtMs }: Plan): Story {
  * A node loses the bus, and its processes go on talking. It waits until the bus has all that, and dies: from when it is back, or
  * from before, and then the bus may go once more before it has everything.
  */
-function drawLastWords(draw: Draw, { delayMs, nodes, processes, restAtMs }: Plan): Story {
+function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs }: Plan): Story {
   const node = draw.between(0, nodes - 1);
   const forMs = draw.between(50, 300);
   const latestMs = restAtMs - forMs - 200;
@@ -101,7 +101,7 @@ function drawLastWords(draw: Draw, { delayMs, nodes, processes, restAtMs }: Plan
  * A process ends that is in a group of the second scope, while single frames of its node are lost: whoever watches it may hear of
  * its end, and not read what that took away.
  */
-function drawUnreadEnd(draw: Draw, { processes, restAtMs }: Plan): Story {
+function drawUnreadEnd(draw: RandomPicker, { processes, restAtMs }: Plan): Story {
   const [node, watcher] = draw.chance(0.5) ? [0, 1] : [1, 0];
   if (draw.chance(0.5)) return NOTHING;
   const atMs = draw.between(900, restAtMs - 1_000);
@@ -117,7 +117,11 @@ function drawUnreadEnd(draw: Draw, { processes, restAtMs }: Plan): Story {
 }
 
 /** What is registered on one side of a cut is so once more before that heals, or another process of that node takes it over. */
-export function drawAgain(draw: Draw, { processes }: Plan, claims: readonly Operation[]): Operation[] {
+export function drawAgain(
+  draw: RandomPicker,
+  { processes }: Plan,
+  claims: readonly Operation[],
+): Operation[] {
   return claims.flatMap((claim): Operation[] => {
     if (claim.kind !== "register" || claim.owner !== claim.node || draw.chance(0.5)) return [];
     const atMs = claim.atMs + draw.between(50, 600);
@@ -127,7 +131,7 @@ export function drawAgain(draw: Draw, { processes }: Plan, claims: readonly Oper
 }
 
 /** A node has a second one hand a name to a third, which has written more than that, and waits until all know. */
-export function drawThirdHand(draw: Draw, { nodes, restAtMs }: Plan): Operation[] {
+export function drawThirdHand(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (nodes < 3 || draw.chance(0.5)) return [];
   const node = draw.between(0, nodes - 1);
   const [from, to] = [(node + 1) % nodes, (node + 2) % nodes];

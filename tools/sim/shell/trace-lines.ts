@@ -12,7 +12,7 @@ import {
 } from "../../../src/wire/frame.ts";
 import { preludes, userMessages } from "../../../src/wire/message-wire.ts";
 import { ownMessage, readPayload } from "../../../src/wire/payload.ts";
-import { type Tell, tellMessages } from "../machine/trace-lines.ts";
+import { type Tracer, traceMessages } from "../machine/trace-lines.ts";
 import type { Plan } from "../plan.ts";
 import { isSaid } from "./said.ts";
 
@@ -20,12 +20,12 @@ const PID = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
 
 /** Makes of what whole nodes do, and of the frames between them, lines for a reader. */
 export class Teller {
-  readonly #tell: Tell;
+  readonly #tell: Tracer;
   readonly #nowMs: () => number;
   /** What a line may be about, besides processes. */
   readonly #known: ReadonlySet<string>;
 
-  constructor(plan: Plan, tell: Tell, nowMs: () => number) {
+  constructor(plan: Plan, tell: Tracer, nowMs: () => number) {
     this.#tell = tell;
     this.#nowMs = nowMs;
     this.#known = new Set(
@@ -64,7 +64,7 @@ export class Teller {
     const frame = readFrame(data);
     const segments = typeof frame === "string" ? undefined : readSegments(frame.body);
     for (const segment of segments ?? []) {
-      if (segment.family === STATE_FAMILY) tellMessages(clusterMessages.decodeAll(segment.content), line);
+      if (segment.family === STATE_FAMILY) traceMessages(clusterMessages.decodeAll(segment.content), line);
       else tellTalk(segment, line);
     }
   }

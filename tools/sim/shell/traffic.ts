@@ -2,7 +2,7 @@ import { clusterMessages } from "../../../src/machine/protocol.ts";
 import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import { readFrame, readSegments, STATE_FAMILY } from "../../../src/wire/frame.ts";
-import { FELT_MS } from "../times.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 
 /** How long the traffic of the idle cluster is counted. */
 export const IDLE_MS = 5_000;
@@ -71,7 +71,10 @@ export class Traffic {
     for (const { family, content } of readSegments(frame.body) ?? []) {
       if (family !== STATE_FAMILY) continue;
       for (const message of clusterMessages.decodeAll(content)) {
-        if (message.kind !== "snapshot" || record.worstFault(nowMs - FELT_MS, [from, to]) !== undefined)
+        if (
+          message.kind !== "snapshot" ||
+          record.worstFault(nowMs - FAULT_EFFECT_MS, [from, to]) !== undefined
+        )
           continue;
         const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.world.at(to)?.startedAtMs} ms`;
         const fetched = this.#fetched.get(key) ?? { distinct: new Set(), entries: 0 };

@@ -8,8 +8,8 @@ import type { NodeEvent, NodeView } from "../../../src/monitor/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { endOf, outcomeOf } from "../coverage.ts";
-import { differenceOf } from "../difference.ts";
+import { describeUnregisterReason, describeVerdict } from "../coverage-recorder.ts";
+import { firstDifference } from "../map-difference.ts";
 import type { Ends } from "./ends.ts";
 import { TOPICS } from "./generate.ts";
 import { placeOf, type RunRecord } from "./record.ts";
@@ -116,7 +116,7 @@ export class Views {
   }
 
   #same(what: string, truth: ReadonlyMap<string, string>, seen: ReadonlyMap<string, string>): void {
-    const differing = differenceOf(truth, seen);
+    const differing = firstDifference(truth, seen);
     if (differing === undefined) return;
     const { key, left, right } = differing;
     this.#record.fail(
@@ -182,7 +182,7 @@ export class Views {
         return;
       }
       case "unregistered": {
-        this.#record.mark(`a name ends: ${endOf(event.reason)}`);
+        this.#record.mark(`a name ends: ${describeUnregisterReason(event.reason)}`);
         this.#ends.told(this.#member.name, event.registration.pid, event.reason);
         const [name, entry] = nameEntry(event.registration);
         const before = this.names.get(name);
@@ -195,7 +195,7 @@ export class Views {
         return;
       }
       case "clash":
-        this.#record.mark(`a verdict is told: ${outcomeOf(event.verdict)}`);
+        this.#record.mark(`a verdict is told: ${describeVerdict(event.verdict)}`);
         return;
     }
   }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { Draw } from "../../../../tools/sim/draw.ts";
+import { RandomPicker } from "../../../../tools/sim/random-picker.ts";
 import { programOf } from "../../../programs/program.ts";
 import { pause } from "../../../support/eventually.ts";
 import { Ledger } from "../../../support/ledger.ts";
@@ -37,7 +37,7 @@ test.concurrent.each([
 ] as const)(
   `O1, O2: objects on %s lose and double nothing while nodes are killed and stopped and the store is restarted (STORM_SEED=${SEED})`,
   async (_, start) => {
-    const draw = new Draw(new SeededRandom(SEED));
+    const draw = new RandomPicker(new SeededRandom(SEED));
     await using nats = await NatsServer.start();
     await using store = await start();
     const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, store.url]);

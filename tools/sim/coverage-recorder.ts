@@ -8,7 +8,7 @@ import type { SimNode } from "./machine/node.ts";
 import type { World } from "./machine/world.ts";
 
 /** Asks for nothing, and marks what a run came by. The list of what all runs together have to come by is in `marks.ts`. */
-export class Coverage implements Invariant {
+export class CoverageRecorder implements Invariant {
   readonly #world: World;
   /** The claims that each node has sent, to whom first: another asked is one passed over. */
   readonly #firstAsked = new Map<string, string>();
@@ -89,9 +89,9 @@ export class Coverage implements Invariant {
 
   #nameEvent(event: NameEvent): void {
     if (event.kind === "unregistered") {
-      this.#world.mark(`a name ends: ${endOf(event.reason)}`);
+      this.#world.mark(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#world.mark(`a verdict is told: ${outcomeOf(event.verdict)}`);
+      this.#world.mark(`a verdict is told: ${describeVerdict(event.verdict)}`);
     }
   }
 
@@ -146,11 +146,11 @@ export class Coverage implements Invariant {
   }
 }
 
-export function endOf(reason: UnregisterReason): string {
+export function describeUnregisterReason(reason: UnregisterReason): string {
   return reason.kind === "nodeDown" ? `nodeDown, ${reason.cause}` : reason.kind;
 }
 
-export function outcomeOf(verdict: Verdict): string {
+export function describeVerdict(verdict: Verdict): string {
   return "losers" in verdict ? `keep one, ${verdict.losers}` : "keep none";
 }
 

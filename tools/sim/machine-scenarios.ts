@@ -1,8 +1,8 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { Draw } from "./draw.ts";
 import { byTime, generate } from "./generate.ts";
 import type { Fault, Operation, Plan } from "./plan.ts";
-import { isWhole } from "./undisturbed.ts";
+import { isPartitionFreePlan } from "./plan-predicates.ts";
+import { RandomPicker } from "./random-picker.ts";
 
 type Shape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
 
@@ -16,12 +16,16 @@ const NONE: Story = { operations: [], faults: [] };
 /** What machines alone are given besides, in rough weather: whole nodes have stories of their own. */
 export function generateForMachines(seed: string): Plan {
   const plan = generate(seed, drawSuccession);
-  if (isWhole(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
+  if (isPartitionFreePlan(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   const random = new SeededRandom(seed).fork("machines");
-  const twins = drawTwins(new Draw(random.fork("twins")), plan);
-  const aside = drawFurtherScopes(new Draw(random.fork("further scopes")), plan);
+  const twins = drawTwins(new RandomPicker(random.fork("twins")), plan);
+  const aside = drawFurtherScopes(new RandomPicker(random.fork("further scopes")), plan);
   // Twice: few plans have any.
-  const slips = drawSlips(new Draw(random.fork("slips")), [...plan.operations, ...aside, ...aside], plan);
+  const slips = drawSlips(
+    new RandomPicker(random.fork("slips")),
+    [...plan.operations, ...aside, ...aside],
+    plan,
+  );
   return {
     ...plan,
     operations: [...plan.operations, ...twins.operations, ...aside].sort(byTime),
@@ -33,7 +37,7 @@ export function generateForMachines(seed: string): Plan {
  * A node is out of reach, another is started in its place, and the first comes back: in a few plans, in which nothing else goes
  * wrong. Some were away for so long that they give way, and some of the successors are gone by then.
  */
-function drawSuccession(draw: Draw, { nodes, restAtMs }: Shape): readonly Fault[] | undefined {
+function drawSuccession(draw: RandomPicker, { nodes, restAtMs }: Shape): readonly Fault[] | undefined {
   if (!draw.chance(0.06)) return undefined;
   const node = draw.between(0, nodes - 1);
   const isPaused = draw.chance(0.3);
@@ -56,7 +60,7 @@ const FIRST_MS = 350;
  * Nodes that do not hear each other at first, each of which writes the same things at the same moments. When they meet, neither age
  * nor number tells one registration from the other.
  */
-function drawTwins(draw: Draw, { nodes, processes }: Shape): Story {
+function drawTwins(draw: RandomPicker, { nodes, processes }: Shape): Story {
   if (!draw.chance(0.04)) return NONE;
   const sides = Array.from({ length: nodes }, (_, node) => [node]);
   const names = Array.from({ length: draw.between(1, 3) }, (_, index) => `twin ${index}`);
@@ -74,7 +78,11 @@ function drawTwins(draw: Draw, { nodes, processes }: Shape): Story {
  * Single links lose what is sent on them for no longer than it takes to say one thing: each time another one, and what comes before
  * and after it arrives.
  */
-function drawSlips(draw: Draw, operations: readonly Operation[], { nodes, restAtMs }: Shape): Fault[] {
+function drawSlips(
+  draw: RandomPicker,
+  operations: readonly Operation[],
+  { nodes, restAtMs }: Shape,
+): Fault[] {
   if (operations.length === 0 || !draw.chance(0.2)) return [];
   return Array.from({ length: draw.between(1, 6) }, (): Fault => {
     const { node, atMs } = draw.pick(operations);
@@ -85,7 +93,7 @@ function drawSlips(draw: Draw, operations: readonly Operation[], { nodes, restAt
 }
 
 /** Some nodes open one more scope, or two, and a process of each is in a group there. */
-function drawFurtherScopes(draw: Draw, { nodes, processes, restAtMs }: Shape): Operation[] {
+function drawFurtherScopes(draw: RandomPicker, { nodes, processes, restAtMs }: Shape): Operation[] {
   if (!draw.chance(0.2)) return [];
   return Array.from({ length: draw.between(2, 2 * nodes) }, (): Operation => {
     const common = { atMs: draw.between(FIRST_MS, restAtMs), node: draw.between(0, nodes - 1) };

@@ -14,7 +14,7 @@ interface Known {
 }
 
 /** A node is given up only when it has been out of reach for as long as that takes; and monitors follow that, and nothing else. */
-export class GivingUpTakesTime implements Invariant {
+export class NodeDownWaitsForTimeout implements Invariant {
   readonly #world: World;
   readonly #known = new Map<SimNode, Map<NodeId, Known>>();
 

@@ -16,7 +16,7 @@ interface Hearing {
 }
 
 /** While a resolver makes up its mind, nobody else decides about those that it was shown; and it has a limited time for that. */
-export class OneJudge implements Invariant {
+export class OneResolverPerClash implements Invariant {
   readonly #world: World;
   readonly #open = new Map<string, Hearing>();
 
@@ -24,7 +24,7 @@ export class OneJudge implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") {
       this.#resolved(node, this.#open.get(input.clash), effects);
       this.#open.delete(input.clash);

@@ -1,7 +1,7 @@
 import { fraction, type Random } from "../../src/kernel/random.ts";
 
 /** A stream of choices. */
-export class Draw {
+export class RandomPicker {
   readonly #random: Random;
 
   constructor(random: Random) {

@@ -1,6 +1,6 @@
-import { replayOf } from "../report.ts";
+import { replayCommand } from "../report.ts";
 import type { Summary } from "../summary.ts";
-import type { Terms } from "../tier.ts";
+import type { TierInfo } from "../tier.ts";
 
 /** Failing seeds that are printed; all that were kept stand in the JSON. */
 const SHOWN = 10;
@@ -17,13 +17,13 @@ function failedOf({ failures }: Summary): number {
 }
 
 /** Whether the run shows that something is wrong: a rule broken, or so tame a weather that rules went untried. */
-export function isBad(summary: Summary, { seedsForAllMarks }: Terms): boolean {
-  return failedOf(summary) > 0 || (summary.seeds >= seedsForAllMarks && summary.unreached.length > 0);
+export function isFailure(summary: Summary, { seedsForFullCoverage }: TierInfo): boolean {
+  return failedOf(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0);
 }
 
 /** The whole summary, for a person. */
-export function summaryText(summary: Summary, tier: Terms): string {
-  const { seedsForAllMarks } = tier;
+export function summaryText(summary: Summary, tier: TierInfo): string {
+  const { seedsForFullCoverage } = tier;
   const { seeds, events, elapsedMs, seedsPerSecond, faults, marks, unreached } = summary;
   const each = seeds > 0 ? Math.round(events / seeds) : 0;
   const lines = [
@@ -41,15 +41,15 @@ export function summaryText(summary: Summary, tier: Terms): string {
       .map(([mark, count]) => `${column(count)}  ${mark}`),
     "",
     unreached.length === 0 ? "every mark was reached" : `marks not reached: ${unreached.join("; ")}`,
-    seeds < seedsForAllMarks && unreached.length > 0
-      ? `(they are only asked of ${seedsForAllMarks} seeds or more)`
+    seeds < seedsForFullCoverage && unreached.length > 0
+      ? `(they are only asked of ${seedsForFullCoverage} seeds or more)`
       : "",
     ...violations(summary, tier),
   ];
   return lines.filter((line, index) => line !== "" || lines[index - 1] !== "").join("\n");
 }
 
-function violations(summary: Summary, tier: Terms): readonly string[] {
+function violations(summary: Summary, tier: TierInfo): readonly string[] {
   const failed = failedOf(summary);
   if (failed === 0) return ["no rule was broken"];
   return [
@@ -59,7 +59,7 @@ function violations(summary: Summary, tier: Terms): readonly string[] {
       .slice(0, SHOWN)
       .flatMap(({ seed, invariant, seen }) => [
         `  ${invariant}: ${seen.slice(0, SEEN_LENGTH)}`,
-        `    ${replayOf(tier, seed)}`,
+        `    ${replayCommand(tier, seed)}`,
       ]),
   ];
 }

@@ -13,10 +13,10 @@ const LEAKS: readonly NondeterministicApi[] = [
 ];
 
 /** A run reached for something that differs from run to run. */
-export class LeakError extends Error {}
+export class NondeterminismError extends Error {}
 
 /** Runs it, synchronously, while every leak throws; and puts all back as it was. */
-export function guarded<T>(run: () => T): T {
+export function withDeterminismGuard<T>(run: () => T): T {
   const undo: (() => void)[] = [];
   try {
     for (const leak of LEAKS) undo.push(replaceProperty(leak, () => refuse(leak)));
@@ -27,5 +27,5 @@ export function guarded<T>(run: () => T): T {
 }
 
 function refuse({ displayName: shown }: NondeterministicApi): never {
-  throw new LeakError(`${shown} was used in a simulated run, which would not repeat`);
+  throw new NondeterminismError(`${shown} was used in a simulated run, which would not repeat`);
 }

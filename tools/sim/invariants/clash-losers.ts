@@ -10,7 +10,7 @@ interface Loser {
 }
 
 /** Whose name goes to another contender is ended, or told so; unless the verdict was to tell nobody. */
-export class LosersAreTold implements Invariant {
+export class ClashLosersAreNotified implements Invariant {
   readonly #world: World;
   readonly #untold = new Map<string, Loser>();
 
@@ -18,7 +18,7 @@ export class LosersAreTold implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#event(node, effect.event);
     }
@@ -29,7 +29,7 @@ export class LosersAreTold implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     const { resolver } = this.#world.plan;
     if (resolver === "none" || resolver === "moody") return;
     for (const { node, name, pid } of this.#untold.values()) {

@@ -5,7 +5,7 @@ import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { Disturbance, World } from "../machine/world.ts";
-import { FELT_MS, greetedWithinMs } from "../times.ts";
+import { FAULT_EFFECT_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 
 /** By how much a node may misjudge how long it was away. */
 const INEXACT_MS = 1_000;
@@ -14,7 +14,7 @@ const INEXACT_MS = 1_000;
  * Of two nodes of one name the earlier stays, unless it was away for so long that the others had to give it up: then it gives way to
  * the one that was started in its place, if that is there.
  */
-export class OneNodeHasAName implements Invariant {
+export class NodeNamesAreUnique implements Invariant {
   readonly #world: World;
   #missed: string | undefined;
 
@@ -22,7 +22,7 @@ export class OneNodeHasAName implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
       const other = this.#world.nodeOf(effect.error.other);
@@ -32,7 +32,7 @@ export class OneNodeHasAName implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     if (this.#missed !== undefined) this.#world.fail("who is back is soon known again", this.#missed);
     const names = new Map<string, SimNode>();
     for (const node of this.#world.present) {
@@ -66,10 +66,13 @@ export class OneNodeHasAName implements Invariant {
   #expectBack(node: SimNode): void {
     const { clock, plan } = this.#world;
     const begunMs = this.#world.nowMs;
-    const withinMs = greetedWithinMs(plan);
+    const withinMs = rediscoveryDeadlineMs(plan);
     clock.after(withinMs, () => {
       for (const other of this.#world.present) {
-        if (other === node || this.#world.wasDisturbed(begunMs - FELT_MS, begunMs + withinMs, [other.place]))
+        if (
+          other === node ||
+          this.#world.wasDisturbed(begunMs - FAULT_EFFECT_MS, begunMs + withinMs, [other.place])
+        )
           continue;
         if (node.isAlive && !other.machine.isUp(node.id))
           this.#missed ??= `${node.id} on ${other.id}, ${withinMs} ms after its namesake has closed`;

@@ -12,7 +12,7 @@ const NOTHING_LEFT = [
 ] as const;
 
 /** What is left half done, where nothing should be. */
-export function leftHalfDone(counters: Readonly<Record<string, number>>): readonly string[] {
+export function listUnfinishedWork(counters: Readonly<Record<string, number>>): readonly string[] {
   const left = NOTHING_LEFT.flatMap((counter) => {
     const count = counters[counter] ?? 0;
     return count === 0 ? [] : [`${counter} is ${count}`];

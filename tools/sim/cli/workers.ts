@@ -2,8 +2,8 @@ import { type ChildProcess, fork } from "node:child_process";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import type { AnyPlan } from "../any-plan.ts";
 import { runMany } from "../run-many.ts";
-import { type Summary, Tally } from "../summary.ts";
-import type { Terms, Tier } from "../tier.ts";
+import { type Summary, SummaryBuilder } from "../summary.ts";
+import type { Tier, TierInfo } from "../tier.ts";
 
 /** What a process with a share is told. */
 interface Share {
@@ -22,19 +22,19 @@ interface SharesOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
-  readonly tier: Terms;
+  readonly tier: TierInfo;
   readonly clock: Clock;
   readonly onProgress: (summary: Summary) => void;
   readonly signal: AbortSignal;
 }
 
 /** Runs the seeds in OS processes of their own: one after another in turn goes to each, for some plans take longer. */
-export async function runShares(options: SharesOptions): Promise<Summary> {
+export async function runInWorkers(options: SharesOptions): Promise<Summary> {
   const { jobs, from, seeds, tier, clock, onProgress, signal } = options;
   const begunMs = clock.now().monotonicMs;
   const latest = new Map<number, Summary>();
   const together = (): Summary => {
-    const tally = new Tally(tier.expectedMarks);
+    const tally = new SummaryBuilder(tier.expectedCoveragePoints);
     for (const summary of latest.values()) tally.addSummary(summary);
     return tally.summary(clock.now().monotonicMs - begunMs);
   };
@@ -51,7 +51,7 @@ export async function runShares(options: SharesOptions): Promise<Summary> {
 
 function runShare(
   share: Share,
-  { options }: Terms,
+  { options }: TierInfo,
   signal: AbortSignal,
   hear: (summary: Summary) => void,
 ): Promise<void> {
@@ -80,7 +80,7 @@ function end(child: ChildProcess, forget: () => void): void {
 }
 
 /** The other end: runs the share that it is told, until it is done, or told to stop, or alone. */
-export async function serveShare<P extends AnyPlan>(tier: Tier<P>, clock: Clock): Promise<void> {
+export async function serveAsWorker<P extends AnyPlan>(tier: Tier<P>, clock: Clock): Promise<void> {
   const ended = new AbortController();
   const share = await new Promise<Share>((resolve) => {
     process.on("message", (word: Share | "stop") => (word === "stop" ? ended.abort() : resolve(word)));

@@ -5,13 +5,13 @@ import type { Down } from "../../../src/monitor/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
 type Left = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
 /** Why something is over is the same for everybody who is told: that with which the process ended, or that its node went. */
-export class ReasonsAreTrue implements Invariant {
+export class ExitReasonsAreAccurate implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
   /** Why each node gave up each other. */
@@ -21,10 +21,10 @@ export class ReasonsAreTrue implements Invariant {
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "leave") for (const pid of input.pids) this.#leavers.add(`${input.group} ${pid}`);
     const gone: NodeId[] = [];
     for (const effect of effects) {

@@ -62,10 +62,10 @@ function lives(lines: readonly TraceLine[]): readonly Span[] {
 }
 
 /** Puts short names for long ones into a text. */
-export type Shorten = (text: string) => string;
+export type IdShortener = (text: string) => string;
 
 /** `n1` for the first incarnation that stands in the lines, `n1′` for the next. */
-export function shorten(lines: readonly TraceLine[]): Shorten {
+export function createIdShortener(lines: readonly TraceLine[]): IdShortener {
   const incarnations = new Map<string, string[]>();
   const replace = (text: string): string =>
     text.replace(/\b(n\d+)@([0-9a-z]{17})/g, (_whole, node: string, incarnation: string) => {

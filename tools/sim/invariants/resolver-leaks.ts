@@ -5,7 +5,7 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
 /** What a name was registered with, to decide about its clashes, is forgotten when the registration is over. */
-export class ResolversAreForgotten implements Invariant {
+export class ResolversDoNotLeak implements Invariant {
   readonly #world: World;
   readonly #forgotten = new Map<SimNode, Set<number>>();
 
@@ -21,7 +21,7 @@ export class ResolversAreForgotten implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     const kept = new Set<string>();
     for (const { node, what } of this.#world.asked) {
       if (what.kind !== "register" || what.resolver === 0 || !node.isAlive) continue;

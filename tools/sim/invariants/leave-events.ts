@@ -4,7 +4,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
-import type { Asked, SimNode } from "../machine/node.ts";
+import type { SimNode, TrackedRequest } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
 type Left = Extract<GroupEvent, { kind: "left" }>;
@@ -16,7 +16,7 @@ const RULE = "who is said to have left has left";
  * Nobody is said to have left a group more often than it did, or to have released a name that it has had all along: not even to who
  * has missed much, and reads anew who is there.
  */
-export class LeaversHaveLeft implements Invariant {
+export class NoFalseLeaveEvents implements Invariant {
   readonly #world: World;
   /** How often each member's own node saw it go, by group and pid; and each holder's, by name and pid. */
   readonly #went = new Map<string, number>();
@@ -28,7 +28,7 @@ export class LeaversHaveLeft implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#left(node, effect.event);
       else if (effect.kind === "nameEvent") this.#name(node, effect.event);
@@ -66,7 +66,7 @@ export class LeaversHaveLeft implements Invariant {
     const holder = this.#world.nodeOf(owner)?.machine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
     // Where names clash, a holder may be hidden on its own node, and so may be its end.
-    const hasClashed = this.#world.judgements.some(
+    const hasClashed = this.#world.resolverCalls.some(
       ({ atMs, clash }) =>
         atMs >= sinceMs && clash.name === name && clash.contenders.some((each) => each.pid === pid),
     );
@@ -80,7 +80,7 @@ export class LeaversHaveLeft implements Invariant {
    * before n1 has given way.
    */
   #wasReleasedByAnother(name: string, pid: Pid, sinceMs: number): boolean {
-    const asked = this.#world.everyone
+    const asked = this.#world.allNodes
       .flatMap((node) => [...node.asked.values()])
       .filter(({ what }) => "name" in what && what.name === name);
     return asked.some((taken) => {
@@ -108,7 +108,7 @@ export class LeaversHaveLeft implements Invariant {
 }
 
 /** For whom it takes a name, whoever has that. */
-function takerOf({ what }: Asked): Pid | undefined {
+function takerOf({ what }: TrackedRequest): Pid | undefined {
   if (what.kind === "transfer") return what.to;
   return what.kind === "register" && what.takeover ? what.pid : undefined;
 }

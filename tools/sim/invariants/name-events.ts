@@ -5,7 +5,7 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** No log lags behind others for longer, where nothing is lost. */
 const LAG_MS = 1_000;
@@ -20,17 +20,17 @@ interface Seen {
 }
 
 /** What a node shows of names makes sense to who watches it. */
-export class WatchersSeeSense implements Invariant {
+export class NameEventsAreConsistent implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
   readonly #seen = new Map<SimNode, Seen>();
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
   }
 
-  told(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     const owners = new Set<NodeId>();
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#event(node, effect.event, owners);
@@ -79,7 +79,7 @@ export class WatchersSeeSense implements Invariant {
     // It may have been released or handed on before word of it came here.
     if (!this.#isOnlyRegistered(name)) return;
     // It may have lost a clash elsewhere before word of it came here.
-    if (this.#world.judgements.some(({ clash }) => clash.name === name)) return;
+    if (this.#world.resolverCalls.some(({ clash }) => clash.name === name)) return;
     const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
     // Where nodes were parted, it may lose a clash before it is answered.
     if (shown === pid || (shown !== undefined && !this.#isCalm)) return;
@@ -101,7 +101,7 @@ export class WatchersSeeSense implements Invariant {
    */
   #hasSomeoneJustLeft(): boolean {
     const sinceMs = this.#world.nowMs - LAG_MS;
-    return this.#world.everyone.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
+    return this.#world.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
   }
 
   #of(node: SimNode): Seen {

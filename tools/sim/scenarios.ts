@@ -1,5 +1,5 @@
-import type { Draw } from "./draw.ts";
 import type { Fault, Operation, Plan } from "./plan.ts";
+import type { RandomPicker } from "./random-picker.ts";
 
 type Shape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
 
@@ -13,8 +13,8 @@ const DECIDING_MS = 800;
  * A long cut in which each side registers the same names. Left to chance alone that is rare, and most rules about clashes are
  * about what goes wrong while one is decided: so half of these are disturbed again just after the heal.
  */
-export function drawSplit(
-  draw: Draw,
+export function generateSplitBrain(
+  draw: RandomPicker,
   shape: Shape,
   likely = 1,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
@@ -44,7 +44,7 @@ export function drawSplit(
 }
 
 function drawClaim(
-  draw: Draw,
+  draw: RandomPicker,
   { nodes, processes }: Shape,
   name: string,
   side: readonly number[],
@@ -58,11 +58,11 @@ function drawClaim(
 }
 
 /** Whoever decides, or is asked to promise, goes away or is cut off at that. */
-function drawTrouble(draw: Draw, shape: Shape, healedAtMs: number): Fault[] {
+function drawTrouble(draw: RandomPicker, shape: Shape, healedAtMs: number): Fault[] {
   return Array.from({ length: draw.between(1, 3) }, () => drawOneTrouble(draw, shape, healedAtMs));
 }
 
-function drawOneTrouble(draw: Draw, { nodes, restAtMs }: Shape, healedAtMs: number): Fault {
+function drawOneTrouble(draw: RandomPicker, { nodes, restAtMs }: Shape, healedAtMs: number): Fault {
   const atMs = healedAtMs + draw.between(0, DECIDING_MS);
   const node = draw.between(0, nodes - 1);
   const forMs = Math.min(restAtMs - atMs, draw.between(200, 4_000));
@@ -85,8 +85,8 @@ function drawOneTrouble(draw: Draw, { nodes, restAtMs }: Shape, healedAtMs: numb
  * A node comes or goes while what one says to another takes long, and while that one and a third ask for the same names: so that
  * what the first asked of the former arbiter, or wrote, is under way still when the next arbiter is asked.
  */
-export function drawJams(
-  draw: Draw,
+export function generateSlowLinkRaces(
+  draw: RandomPicker,
   moves: readonly Fault[],
   { nodes, processes, restAtMs }: Shape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
@@ -116,8 +116,8 @@ export function drawJams(
  * One asks for names and stands still before it can write them; another, which wants to have them from it, waits, and crashes.
  * Whoever gives the names out must not keep them for that one.
  */
-export function drawWaiters(
-  draw: Draw,
+export function generateCrashedWaiter(
+  draw: RandomPicker,
   { nodes, processes, restAtMs, slowestMs }: Shape & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (nodes < 3 || !draw.chance(0.1)) return { operations: [], faults: [] };
@@ -146,8 +146,8 @@ export function drawWaiters(
  * One has another node register a name, and never hears that it did: when the two have met again it takes that back. But somebody
  * else has asked for the same meanwhile, and counts on it.
  */
-export function drawUnanswered(
-  draw: Draw,
+export function generateLostReply(
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Shape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (!draw.chance(0.1)) return { operations: [], faults: [] };
@@ -176,8 +176,8 @@ export function drawUnanswered(
  * A link loses what is sent on it for a moment, just when somebody there registers a name, and whoever has not heard of that asks
  * for the same name: no clash may come of it. In a few plans, in which nothing else goes wrong.
  */
-export function drawHiccups(
-  draw: Draw,
+export function generateBriefLosses(
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Shape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
   if (!draw.chance(0.15)) return undefined;
@@ -206,19 +206,19 @@ export function drawHiccups(
 }
 
 /** All that single links may lose in a plan in which nobody is taken for gone, and no arbiter is passed over. */
-export const HICCUP_MS = 2_000;
+export const MAX_BRIEF_LOSS_MS = 2_000;
 
 /**
  * Somebody is given names, and what it writes then is lost for everybody. Neither whoever gives names out has read of that when
  * others ask for the same, nor have they.
  */
-export function drawUnread(
-  draw: Draw,
+export function generateLostRegistrations(
+  draw: RandomPicker,
   hiccups: readonly Fault[],
   { nodes, processes, restAtMs, slowestMs }: Shape & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const lostMs = hiccups.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  const forMs = Math.min(200, Math.floor((HICCUP_MS - lostMs) / (nodes - 1)));
+  const forMs = Math.min(200, Math.floor((MAX_BRIEF_LOSS_MS - lostMs) / (nodes - 1)));
   if (hiccups.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
   const from = draw.between(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);
@@ -241,8 +241,8 @@ export function drawUnread(
  * A node with long tables and a newcomer to which it sends them in many frames, of which single ones are lost: those before and
  * after arrive.
  */
-export function drawGaps(
-  draw: Draw,
+export function generateSnapshotGaps(
+  draw: RandomPicker,
   { nodes, processes, restAtMs }: Shape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (restAtMs < 6_000 || !draw.chance(0.2)) return { operations: [], faults: [] };
@@ -265,7 +265,10 @@ export function drawGaps(
  * The processes of one node take a name from each other, all at once. Each waits for those before it, and the last may be given up
  * meanwhile: one of three is, after `patienceMs`.
  */
-export function drawQueue(draw: Draw, { nodes, processes, restAtMs }: Shape): Operation[] {
+export function generateQueuedTakeovers(
+  draw: RandomPicker,
+  { nodes, processes, restAtMs }: Shape,
+): Operation[] {
   if (processes < 2 || draw.chance(0.4)) return [];
   const atMs = draw.between(600, restAtMs - 200);
   const node = draw.between(0, nodes - 1);
@@ -275,7 +278,7 @@ export function drawQueue(draw: Draw, { nodes, processes, restAtMs }: Shape): Op
 }
 
 /** So many groups that a snapshot needs several messages, for whoever comes later. Rarely: they cost as much as ten runs. */
-export function drawCrowd(draw: Draw, { nodes, restAtMs }: Shape): Operation[] {
+export function generateManyGroups(draw: RandomPicker, { nodes, restAtMs }: Shape): Operation[] {
   if (!draw.chance(0.01)) return [];
   const atMs = draw.between(400, Math.floor(restAtMs / 2));
   return [
@@ -287,8 +290,8 @@ export function drawCrowd(draw: Draw, { nodes, restAtMs }: Shape): Operation[] {
  * What is particular about groups: several processes join in one call, one of them more than once; a member joins again without
  * saying anything of itself; and its metadata changes.
  */
-export function drawMembers(
-  draw: Draw,
+export function varyGroupOperations(
+  draw: RandomPicker,
   operations: readonly Operation[],
   { processes, restAtMs }: Shape,
 ): Operation[] {
@@ -312,8 +315,8 @@ export function drawMembers(
 }
 
 /** Some monitors are of who has ended already, some of nodes are cancelled, and some are while nobody hears of it. */
-export function drawWatches(
-  draw: Draw,
+export function varyMonitors(
+  draw: RandomPicker,
   operations: readonly Operation[],
   faults: readonly Fault[],
 ): Operation[] {
@@ -331,7 +334,7 @@ export function drawWatches(
 
 /** It is cancelled while that is lost on its way. */
 function duringLoss(
-  draw: Draw,
+  draw: RandomPicker,
   { atMs, owner }: { readonly atMs: number; readonly owner: number },
   fault: Extract<Fault, { kind: "deaf" | "disconnect" }>,
 ) {
@@ -342,7 +345,7 @@ function duringLoss(
 }
 
 /** A group of more members than are kept in a list, from all nodes; some leave it again, one by one. */
-export function drawAssembly(draw: Draw, { nodes, processes, restAtMs }: Shape): Operation[] {
+export function generateLargeGroup(draw: RandomPicker, { nodes, processes, restAtMs }: Shape): Operation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;
   if (!isLarge || !draw.chance(0.35)) return [];

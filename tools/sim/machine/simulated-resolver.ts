@@ -1,10 +1,14 @@
 import type { ResolverOutcome } from "../../../src/global/clash-coordinator.ts";
 import { keepNewest, keepOldest } from "../../../src/resolve/resolvers.ts";
 import type { Clash, Verdict } from "../../../src/resolve/types.ts";
-import type { ResolverMood } from "../plan.ts";
+import type { ResolverBehaviour } from "../plan.ts";
 
 /** What a resolver of this mood makes of a clash, as the shell would tell the machine. Undefined: it never says. */
-export function decide(mood: ResolverMood, clash: Clash, draw: number): ResolverOutcome | undefined {
+export function simulateResolver(
+  mood: ResolverBehaviour,
+  clash: Clash,
+  draw: number,
+): ResolverOutcome | undefined {
   switch (mood) {
     case "oldest":
       return outcomeOf(keepOldest(clash) as Verdict);

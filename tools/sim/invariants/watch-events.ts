@@ -17,7 +17,7 @@ interface View {
 }
 
 /** Whoever watches from the beginning, and does as it is told, ends up with what the tables show; and is told nothing twice. */
-export class ViewsAddUp implements Invariant {
+export class WatchEventsMatchTables implements Invariant {
   readonly #world: World;
   readonly #views = new Map<SimNode, View>();
 
@@ -25,7 +25,7 @@ export class ViewsAddUp implements Invariant {
     this.#world = world;
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#begin(node);
     const view = this.#views.get(node);
     if (view === undefined) return;
@@ -35,7 +35,7 @@ export class ViewsAddUp implements Invariant {
     }
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     for (const node of this.#world.present) {
       const view = this.#views.get(node);
       if (view !== undefined) this.#compare(node, view);

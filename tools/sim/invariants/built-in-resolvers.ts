@@ -21,14 +21,14 @@ const RULE = "a resolver keeps whom it says";
  * What the product ships to decide clashes does as its manual says, whichever of it a plan uses: it is shown every clash that there
  * is, and one with more contenders, and compared with what a reader would expect.
  */
-export class ShippedResolversDecide implements Invariant {
+export class BuiltInResolversMatchDocs implements Invariant {
   readonly #world: World;
 
   constructor(world: World) {
     this.#world = world;
   }
 
-  told(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       this.#look(effect.details);

@@ -1,17 +1,17 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Invariant } from "../invariant.ts";
-import type { Asked } from "../machine/node.ts";
+import type { TrackedRequest } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
 /** A caller that was told of a failure, or gave up, does not turn out to have the name after all. */
-export class NothingStandsForNobody implements Invariant {
+export class FailedRegistrationsAreUndone implements Invariant {
   readonly #world: World;
 
   constructor(world: World) {
     this.#world = world;
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     const [first] = this.#world.present;
     for (const { name, pid } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
       const wanted = this.#world.asked.filter(
@@ -26,7 +26,7 @@ export class NothingStandsForNobody implements Invariant {
 }
 
 /** And whoever asked is there to know it. A transfer goes over a third node, which may die with the news. */
-function hasFailed({ node, what, answer }: Asked): boolean {
+function hasFailed({ node, what, answer }: TrackedRequest): boolean {
   if (!node.isAlive || what.kind !== "register" || answer === undefined) return false;
   return answer === "gave up" || answer.kind === "error";
 }

@@ -1,12 +1,18 @@
-import { movedDown, PLACE_ROLES, withoutAbsent } from "./places.ts";
+import { NODE_INDEX_FIELDS, withLowerNodeIndexes, withoutAbsentNodes } from "./node-indexes.ts";
 import type { Fault, Operation, Plan } from "./plan.ts";
-import { type Change, lastOf, restAt, type Simpler, shorter } from "./shrink.ts";
+import {
+  lastActionEndMs,
+  type ShrinkStep,
+  type ShrinkSteps,
+  withEarlierQuiescence,
+  withShorterDurations,
+} from "./shrink.ts";
 
 /** Nodes are taken from the end: the places of the others stay what they are. */
-const CHANGES: readonly Change<Plan>[] = [
+const CHANGES: readonly ShrinkStep<Plan>[] = [
   (plan) => (plan.nodes > 1 ? withNodes(plan, Math.ceil(plan.nodes / 2)) : undefined),
   (plan) => (plan.nodes > 1 ? withNodes(plan, plan.nodes - 1) : undefined),
-  withoutAbsent,
+  withoutAbsentNodes,
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
   ({ busServers, ...plan }) => (busServers === undefined ? undefined : plan),
@@ -19,13 +25,13 @@ const CHANGES: readonly Change<Plan>[] = [
   (plan) => (plan.resolver === "oldest" ? undefined : { ...plan, resolver: "oldest" }),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
-  (plan) => restAt(plan, lastOf(plan)),
-  (plan) => restAt(plan, Math.ceil((lastOf(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
 ];
 
 function withNodes(plan: Plan, nodes: number): Plan {
   const isThere = (each: object): boolean =>
-    [...PLACE_ROLES].every((role) => {
+    [...NODE_INDEX_FIELDS].every((role) => {
       const place: unknown = (each as Readonly<Record<string, unknown>>)[role];
       return typeof place !== "number" || place < nodes || place >= plan.nodes;
     });
@@ -42,7 +48,7 @@ function withNodes(plan: Plan, nodes: number): Plan {
 }
 
 function simplerFault(fault: Fault): Fault[] {
-  const simpler = [...shorter(fault)];
+  const simpler = [...withShorterDurations(fault)];
   if (fault.kind === "disconnect" && fault.noticeMs > 0) simpler.push({ ...fault, noticeMs: 0 });
   if (fault.kind === "busRestart" && fault.spreadMs > 0) simpler.push({ ...fault, spreadMs: 0 });
   if (fault.kind === "cut" && fault.blackHole) simpler.push({ ...fault, blackHole: false });
@@ -65,9 +71,9 @@ function simplerOperation(operation: Operation): Operation[] {
 }
 
 /** What may be tried on a plan for the cluster, on either tier. */
-export const SIMPLER: Simpler<Plan> = {
+export const CLUSTER_SHRINK_STEPS: ShrinkSteps<Plan> = {
   changes: CHANGES,
-  movedDown,
+  withLowerNodeIndexes,
   faults: simplerFault,
   operations: simplerOperation,
 };

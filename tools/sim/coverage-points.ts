@@ -97,4 +97,4 @@ const RARELY = [
   "who was away gives way to its successor",
 ] as const;
 
-export const EXPECTED_MARKS: readonly string[] = [...OFTEN, ...SOMETIMES, ...RARELY];
+export const EXPECTED_COVERAGE_POINTS: readonly string[] = [...OFTEN, ...SOMETIMES, ...RARELY];

@@ -1,19 +1,19 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
-import { differenceOf } from "../difference.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import { FURTHER_SCOPES } from "../machine/operations.ts";
+import { EXTRA_SCOPES } from "../machine/operations.ts";
 import type { World } from "../machine/world.ts";
+import { firstDifference } from "../map-difference.ts";
 
 /** When the faults are over and everything has come to rest, all nodes see the same, and it is true. */
-export class Agreement implements Invariant {
+export class NodesConverge implements Invariant {
   readonly #world: World;
 
   constructor(world: World) {
     this.#world = world;
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     const nodes = this.#world.present;
     for (const node of nodes) {
       if (!node.isReady) this.#world.fail("every node joins", `${node.id} has not`);
@@ -30,7 +30,7 @@ export class Agreement implements Invariant {
       if (!this.#runs(pid)) this.#world.fail("no name is held by the dead", `${name} by ${pid}`);
     }
     this.#unionOfTheTruth(nodes, groups);
-    for (const scope of FURTHER_SCOPES.values()) this.#furtherScope(scope, nodes);
+    for (const scope of EXTRA_SCOPES.values()) this.#furtherScope(scope, nodes);
   }
 
   #furtherScope(scope: string, nodes: readonly SimNode[]): void {
@@ -70,7 +70,7 @@ export class Agreement implements Invariant {
     other: SimNode,
     found: ReadonlyMap<string, string>,
   ): void {
-    const differing = differenceOf(expected, found);
+    const differing = firstDifference(expected, found);
     if (differing === undefined) return;
     const { key, left, right } = differing;
     this.#world.fail(what, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
@@ -93,7 +93,7 @@ export class Agreement implements Invariant {
         }
       }
     }
-    const differing = differenceOf(seen, truth);
+    const differing = firstDifference(seen, truth);
     if (differing === undefined) return;
     const { key, left, right } = differing;
     this.#world.fail("groups are the union of what their nodes say", `${key}: ${left}, in truth ${right}`);

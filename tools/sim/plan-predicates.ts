@@ -1,9 +1,9 @@
-import { CALM } from "./generate.ts";
+import { LOSSLESS_FAULTS } from "./generate.ts";
 import type { Plan } from "./plan.ts";
-import { HICCUP_MS } from "./workloads.ts";
+import { MAX_BRIEF_LOSS_MS } from "./scenarios.ts";
 
 /** Whether nothing in the plan parts nodes, stops them or loses what they say: then names never clash. */
-export function isCalm(plan: Plan): boolean {
+export function isLosslessPlan(plan: Plan): boolean {
   // The rules for calm plans also expect quick answers.
   if (plan.network !== undefined) return false;
   const hasNewcomers = plan.faults.some(({ kind }) => kind === "restart");
@@ -12,7 +12,7 @@ export function isCalm(plan: Plan): boolean {
     if (fault.kind === "repeat") return true;
     // What a bus carries parts nobody.
     if (fault.kind === "narrow") return true;
-    if (!CALM.some((kind) => kind === fault.kind)) return false;
+    if (!LOSSLESS_FAULTS.some((kind) => kind === fault.kind)) return false;
     // A newcomer that hears nobody for `discoveryMs` begins alone, as one on the other side of a cut does.
     if (fault.kind === "clog") return fault.byMs <= (hasNewcomers ? 90 : 500);
     // A newcomer is calm; one that takes the place of a node that may still run is not.
@@ -24,8 +24,8 @@ export function isCalm(plan: Plan): boolean {
  * Whether nobody ever decides without the others: the plan is calm, or single links lose what is sent for a moment, while nobody
  * comes or goes. Then names never clash either.
  */
-export function isWhole(plan: Plan): boolean {
-  if (isCalm(plan)) return true;
+export function isPartitionFreePlan(plan: Plan): boolean {
+  if (isLosslessPlan(plan)) return true;
   // Nodes that start together on distant servers may find only their neighbours at first.
   if (plan.network !== undefined)
     return (
@@ -35,7 +35,7 @@ export function isWhole(plan: Plan): boolean {
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  return lostMs <= HICCUP_MS && isCalm({ ...plan, faults: others });
+  return lostMs <= MAX_BRIEF_LOSS_MS && isLosslessPlan({ ...plan, faults: others });
 }
 
 /** As long as who leaves in good order may take, and a little. */

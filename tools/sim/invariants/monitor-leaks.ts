@@ -3,13 +3,13 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
-import { isCalm } from "../undisturbed.ts";
+import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** After the last fault: from then on each watcher may have to be asked once, if it has been silent for long. */
 const MENDED_MS = 10_000;
 
 /** A node keeps the monitors that have neither fired nor been cancelled, and holds for others the watches that these need: no more. */
-export class NothingIsWatchedForNobody implements Invariant {
+export class MonitorsDoNotLeak implements Invariant {
   readonly #world: World;
   readonly #isCalm: boolean;
   /** Open monitors, by number: of whom. */
@@ -20,20 +20,20 @@ export class NothingIsWatchedForNobody implements Invariant {
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isCalm(world.plan);
+    this.#isCalm = isLosslessPlan(world.plan);
     world.clock.after(world.plan.restAtMs + MENDED_MS, () => {
       for (const node of world.present) this.#repairs.set(node, repairsOf(node));
     });
   }
 
-  told(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor") this.#of(node).set(input.monitor, input.pid);
     else if (input.kind === "monitorNode") this.#of(node).set(input.monitor, undefined);
     else if (input.kind === "demonitor") this.#of(node).delete(input.monitor);
     for (const effect of effects) if (effect.kind === "down") this.#of(node).delete(effect.monitor);
   }
 
-  atRest(): void {
+  atQuiescence(): void {
     for (const [node, repairs] of this.#repairs) {
       if (repairsOf(node) > repairs + this.#world.present.length)
         this.#world.fail("what is watched is settled in the end", `${repairsOf(node)} repairs on ${node.id}`);

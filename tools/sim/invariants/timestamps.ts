@@ -7,7 +7,7 @@ import type { World } from "../machine/world.ts";
 const WALL_DIGITS = 9;
 
 /** What a node says is stamped later than all that it said, and believed, before: whatever its calendar does. */
-export class StampsFollowCause implements Invariant {
+export class TimestampsAreCausal implements Invariant {
   readonly #world: World;
   readonly #latest = new Map<SimNode, Stamp>();
 

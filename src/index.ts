@@ -101,6 +101,7 @@ export {
 } from "./kernel/errors.ts";
 export type { ExitReason, NodeDownCause } from "./kernel/exit-reason.ts";
 export type { NodeId, Pid } from "./kernel/ids.ts";
+export type { Logger } from "./kernel/logger.ts";
 export type {
   InputOf,
   OutputOf,
@@ -156,7 +157,6 @@ export {
   randomNotify,
 } from "./resolve/resolvers.ts";
 export type { Clash, Contender, Registration, Resolver, Verdict } from "./resolve/types.ts";
-export type { Logger } from "./runtime/logger.ts";
 export type { CallStats, Histogram } from "./runtime/metrics.ts";
 export { LATENCY_BUCKETS_MS } from "./runtime/metrics.ts";
 export type { Telemetry } from "./runtime/telemetry.ts";

@@ -30,6 +30,7 @@ import { checkNodeId, isPid, type NodeId, nameOfNode } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { printAs } from "../kernel/print.ts";
 import { quote } from "../kernel/quote.ts";
+import { spanOf } from "../kernel/span-context.ts";
 import { checkText } from "../kernel/text.ts";
 import type { NodeEvent, NodeView } from "../monitor/types.ts";
 import { holderOf } from "../node/addressing.ts";
@@ -58,7 +59,6 @@ import type {
 } from "../node/types.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
-import { spanOf } from "../runtime/span-context.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,

@@ -1,5 +1,6 @@
 import type { Clock } from "../kernel/clock.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
+import type { Logger } from "../kernel/logger.ts";
 import type { Random } from "../kernel/random.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
 import type { NodeEffect, NodeInput, NodeMachinePort } from "../machine/types.ts";
@@ -10,7 +11,6 @@ import type { DrainDeadline } from "../runtime/drain-deadline.ts";
 import type { WatchQuota } from "../runtime/event-streams.ts";
 import type { Failures } from "../runtime/failures.ts";
 import type { LimitErrorCache } from "../runtime/limit-error-cache.ts";
-import type { Logger } from "../runtime/logger.ts";
 import type { MachineRequests } from "../runtime/machine-requests.ts";
 import type { OutgoingCalls } from "../runtime/metrics.ts";
 import type { LocalProcess } from "../runtime/process.ts";

@@ -9,6 +9,7 @@ import {
   type LimitExceededError,
 } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
+import { type Logger, warningsToStderr } from "../kernel/logger.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
 import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
@@ -22,7 +23,6 @@ import { DEFAULT_TIMES } from "../monitor/settings.ts";
 import { LOG_BYTES } from "../replication/limits.ts";
 import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
-import { type Logger, warningsToStderr } from "../runtime/logger.ts";
 import { isAbortSignal } from "../runtime/option-checks.ts";
 import type { Telemetry } from "../runtime/telemetry.ts";
 

@@ -1,8 +1,8 @@
 import { BusClosedError, LimitExceededError } from "../kernel/errors.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import type { Logger } from "../kernel/logger.ts";
 import { runCaught } from "../kernel/user-code.ts";
 import type { MessageCounts } from "../runtime/counts.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { UNSENDABLE_ERROR, unsentReplyError } from "../runtime/reply.ts";
 import { userMessages } from "../wire/message-wire.ts";
 import type { NodeCore } from "./core.ts";

@@ -1,8 +1,8 @@
 import { isPid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
+import { attachSpan } from "../kernel/span-context.ts";
 import type { Delivery } from "../runtime/delivery.ts";
 import { codeOf } from "../runtime/metrics.ts";
-import { attachSpan } from "../runtime/span-context.ts";
 import type { Operation } from "../runtime/telemetry.ts";
 import type { Span, Tracer } from "../runtime/tracer.ts";
 import type { Handler, HandlerContext } from "../runtime/types.ts";

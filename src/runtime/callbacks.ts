@@ -1,11 +1,11 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import type { TracingLogger } from "../kernel/logger.ts";
+import { spanOf } from "../kernel/span-context.ts";
 import { inEmptyContext, isInEmptyContext, isThenable } from "../kernel/user-code.ts";
 import { Deadline, type Deadlines } from "./deadlines.ts";
-import type { TracingLogger } from "./logger.ts";
 import type { CallDeadline } from "./missed-deadlines.ts";
 import type { RunQueue } from "./run-queue.ts";
-import { spanOf } from "./span-context.ts";
 import type { Handler, HandlerContext } from "./types.ts";
 
 /** How often pending callbacks are checked. A younger callback does not count as blocking its callers. */

@@ -1,7 +1,7 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { CallFailedError, RollcallError } from "../kernel/errors.ts";
-import type { TracingLogger } from "./logger.ts";
-import type { TracePosition } from "./span-context.ts";
+import type { TracingLogger } from "../kernel/logger.ts";
+import type { TracePosition } from "../kernel/span-context.ts";
 
 /** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
 const CAPTURES_PER_WINDOW = 100;

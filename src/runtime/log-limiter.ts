@@ -1,7 +1,7 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { evictOldest } from "../kernel/evict-oldest.ts";
-import type { TracingLogger } from "./logger.ts";
-import type { TracePosition } from "./span-context.ts";
+import type { TracingLogger } from "../kernel/logger.ts";
+import type { TracePosition } from "../kernel/span-context.ts";
 
 /** A warning is not repeated for this long. */
 const LOG_INTERVAL_MS = 60_000;

@@ -7,6 +7,7 @@ import {
 } from "../kernel/errors.ts";
 import type { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId, Pid } from "../kernel/ids.ts";
+import { spanOf, type TracePosition } from "../kernel/span-context.ts";
 import { MAX_NAME_BYTES } from "../kernel/text.ts";
 import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
@@ -19,7 +20,6 @@ import { attachTrace, trace, traceOf } from "../wire/trace-wire.ts";
 import type { BlockedCall } from "./callbacks.ts";
 import type { PendingCall } from "./calls.ts";
 import { markNotStarted } from "./not-started.ts";
-import { spanOf, type TracePosition } from "./span-context.ts";
 
 /** Why a call was not answered. */
 export interface Failure {

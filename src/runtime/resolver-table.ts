@@ -1,5 +1,6 @@
 import type { ResolverOutcome } from "../global/clash-coordinator.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
+import type { Logger } from "../kernel/logger.ts";
 import { quote } from "../kernel/quote.ts";
 import { Value } from "../kernel/value.ts";
 import type { ByteLimit } from "../kernel/value-walk.ts";
@@ -9,7 +10,6 @@ import type { Clash, Contender, Resolver } from "../resolve/types.ts";
 import { checkVerdict } from "../resolve/verdict.ts";
 import type { Callbacks } from "./callbacks.ts";
 import type { Counts } from "./counts.ts";
-import type { Logger } from "./logger.ts";
 
 const EXPECTED_VERDICT =
   "{ keep, losers, meta? }, where keep is the pid of a contender and losers " +

@@ -1,8 +1,8 @@
+import type { Logger } from "../kernel/logger.ts";
+import { attachSpan, type TracePosition, type WorkSpan } from "../kernel/span-context.ts";
 import { isThenable } from "../kernel/user-code.ts";
 import { isTraceContext } from "../wire/trace-context.ts";
-import type { Logger } from "./logger.ts";
 import { callerCodeOf, codeOf, type MetricSink } from "./metrics.ts";
-import { attachSpan, type TracePosition, type WorkSpan } from "./span-context.ts";
 import type {
   MetricName,
   NodeTelemetry,

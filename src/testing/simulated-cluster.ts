@@ -1,10 +1,10 @@
 import type { ClusterNode } from "../api/cluster-node.ts";
 import { launch } from "../api/launch.ts";
+import type { Logger } from "../kernel/logger.ts";
 import { fraction, type Random, SeededRandom } from "../kernel/random.ts";
 import { type NodeOptions, parseOptions } from "../node/options.ts";
 import { keepOldest, WRAPPED } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
-import type { Logger } from "../runtime/logger.ts";
 import { flushMicrotasks } from "./guard.ts";
 import { MemoryNetwork, type ObservedFrame } from "./memory-bus.ts";
 import { ProcessClock } from "./process-clock.ts";

@@ -1,10 +1,10 @@
 import type { ClusterNode } from "../../src/api/cluster-node.ts";
 import { type Environment, launch, launchShell } from "../../src/api/launch.ts";
 import type { Clock } from "../../src/kernel/clock.ts";
+import type { Logger } from "../../src/kernel/logger.ts";
 import { SeededRandom } from "../../src/kernel/random.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "../../src/node/options.ts";
 import type { Shell } from "../../src/node/shell.ts";
-import type { Logger } from "../../src/runtime/logger.ts";
 import { MemoryNetwork } from "../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import { pendingStops } from "./leaks.ts";

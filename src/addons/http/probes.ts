@@ -1,5 +1,5 @@
 import type { ClusterNode } from "../../api/cluster-node.ts";
-import { safeLogger, warningsToStderr } from "../../runtime/logger.ts";
+import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";
 import { ProbeServer } from "./probe-server.ts";

@@ -5,7 +5,7 @@ import { withDeadline } from "../../features/objects/stores/request.ts";
 import { monotonicNow } from "../../kernel/clock.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { realClock } from "../../kernel/real-clock.ts";
-import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../runtime/span-context.ts";
+import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../kernel/span-context.ts";
 import type { LOCKED } from "./locks.ts";
 
 export interface Save {

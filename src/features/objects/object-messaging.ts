@@ -1,12 +1,12 @@
 import { CallFailedError, InvalidArgumentError, messageOf } from "../../kernel/errors.ts";
 import { checkKeys } from "../../kernel/options.ts";
+import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Value } from "../../kernel/value.ts";
 import { checkFrom } from "../../node/addressing.ts";
 import type { NodeParts } from "../../node/parts.ts";
 import type { CallOptions, Monitor, ObjectAddress, ObjectMessage, SendOptions } from "../../node/types.ts";
 import { keysOf, toWaitOptions } from "../../runtime/option-checks.ts";
-import { spanOf } from "../../runtime/span-context.ts";
 import type { Objects } from "./objects.ts";
 import { checkKey } from "./shards.ts";
 

@@ -1,5 +1,5 @@
 import { pause } from "../../../src/kernel/clock.ts";
-import type { Logger } from "../../../src/runtime/logger.ts";
+import type { Logger } from "../../../src/kernel/logger.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunContext } from "./context.ts";
 import type { Callback } from "./plan.ts";

@@ -1,10 +1,10 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { plainView } from "../../../kernel/msgpack.ts";
+import { attachSpan } from "../../../kernel/span-context.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
 import type { BlockedCall } from "../../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../../runtime/handler-context.ts";
 import { runForOnStop } from "../../../runtime/on-stop-context.ts";
-import { attachSpan } from "../../../runtime/span-context.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import type { HandlerContext } from "../../../runtime/types.ts";
 import { isTraceContext } from "../../../wire/trace-context.ts";

@@ -1,7 +1,7 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { messageOf } from "../../../kernel/errors.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
-import type { TracePosition } from "../../../runtime/span-context.ts";
+import type { TracePosition } from "../../../kernel/span-context.ts";
 import { type Operation, UNKNOWN_NAME } from "../../../runtime/telemetry.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import { isTraceContext } from "../../../wire/trace-context.ts";

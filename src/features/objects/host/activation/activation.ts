@@ -1,10 +1,10 @@
 import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
+import type { TracePosition } from "../../../../kernel/span-context.ts";
 import { abortInEmptyContext } from "../../../../kernel/user-code.ts";
 import { Value } from "../../../../kernel/value.ts";
 import type { BlockedCall } from "../../../../runtime/callbacks.ts";
 import type { Runnable, RunQueue, TimeBudget } from "../../../../runtime/run-queue.ts";
-import type { TracePosition } from "../../../../runtime/span-context.ts";
 import type { Process } from "../../../../runtime/types.ts";
 import { type Deferred, deferred } from "../../../../runtime/waits.ts";
 import type { ObjectCounts } from "../../counts.ts";

@@ -1,6 +1,6 @@
 import { type Clock, monotonicNow } from "../../../../kernel/clock.ts";
 import type { Outcome } from "../../../../kernel/errors.ts";
-import { shareSpans, type WorkSpan } from "../../../../runtime/span-context.ts";
+import { shareSpans, type WorkSpan } from "../../../../kernel/span-context.ts";
 import type { Span } from "../../../../runtime/tracer.ts";
 import type { ObjectCounts } from "../../counts.ts";
 import type { Claimed, ObjectId, ObjectRecord, StoreRequest } from "../../store.ts";

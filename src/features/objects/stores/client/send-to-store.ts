@@ -1,7 +1,7 @@
 import type { Clock } from "../../../../kernel/clock.ts";
 import { exponentialBackoff } from "../../../../kernel/random.ts";
+import { attachSpan, type WorkSpan } from "../../../../kernel/span-context.ts";
 import { inEmptyContext } from "../../../../kernel/user-code.ts";
-import { attachSpan, type WorkSpan } from "../../../../runtime/span-context.ts";
 import type { StoreRequest } from "../../store.ts";
 import { STORE_TIMEOUT_MS, StoreDeadline, transferMs } from "../deadline.ts";
 

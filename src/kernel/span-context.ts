@@ -1,4 +1,4 @@
-import { inEmptyContext } from "../kernel/user-code.ts";
+import { inEmptyContext } from "./user-code.ts";
 
 /** Where in a trace some code runs: a span of this node, or the span that a message came from. */
 export interface TracePosition {

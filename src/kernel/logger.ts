@@ -1,5 +1,5 @@
-import { runCaught } from "../kernel/user-code.ts";
 import { inTraceOnly, type TracePosition } from "./span-context.ts";
+import { runCaught } from "./user-code.ts";
 
 /** The logger that a node writes to. A pino logger fits this interface. */
 export interface Logger {

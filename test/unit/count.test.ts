@@ -16,12 +16,12 @@ function reportOf(files: Readonly<Record<string, readonly string[]>>, failed: re
   };
 }
 
-test("tests are counted as the runner counted them", () => {
+test("the test count matches the test runner's report", () => {
   const report = reportOf({ a: ["passed", "failed", "skipped"], b: ["passed", "passed"] }, ["a"]);
   expect(count(report)).toEqual({ passed: 3, failed: 1, skipped: ["a2"], broken: [] });
 });
 
-test("a file that did not load is one failure", () => {
+test("a test file that fails to load counts as one failure", () => {
   expect(count(reportOf({ a: [], b: ["passed"] }, ["a"]))).toEqual({
     passed: 1,
     failed: 1,
@@ -30,7 +30,7 @@ test("a file that did not load is one failure", () => {
   });
 });
 
-test("a file whose hook threw, so that its tests were skipped, is one failure", () => {
+test("a test file whose setup hook throws counts as one failure", () => {
   const report = reportOf({ a: ["skipped", "skipped"] }, ["a"]);
   expect(count(report)).toEqual({ passed: 0, failed: 1, skipped: ["a0", "a1"], broken: ["a"] });
 });

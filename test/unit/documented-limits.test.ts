@@ -20,7 +20,7 @@ interface Stage {
   readonly b: ClusterNode;
 }
 
-/** What is limited, the limit in the docs, and a use of it with a given size that fails unless it fully works. */
+/** One documented limit: its label, its value, and a function that uses a given size and fails unless that fully works. */
 type Row = readonly [
   what: string,
   limit: number,
@@ -32,12 +32,12 @@ const KIB = 1_024;
 const MESSAGE = 512 * KIB;
 const METADATA = 8 * KIB;
 
-/** A text of this many bytes, and about half as many characters. */
+/** Returns a string of this many UTF-8 bytes, and about half as many characters. */
 const text = (bytes: number): string => "é".repeat(bytes >> 1) + "x".repeat(bytes & 1);
 const letters = (count: number): string => "x".repeat(count);
 const nested = (depth: number): unknown => (depth === 0 ? 0 : [nested(depth - 1)]);
 
-/** A value whose encoding has this many bytes. */
+/** Returns a value whose encoding has this many bytes. */
 function encodedIn<T = string>(bytes: number, wrap: (filler: string) => T = (filler) => filler as T): T {
   const unlimited = { name: "none", bytes: Number.POSITIVE_INFINITY };
   const excess = Value.encode(wrap(letters(bytes)), unlimited, "value").bytes.length - bytes;
@@ -140,7 +140,7 @@ async function handOver({ a, b, sim }: Stage, name: string, result: string, stri
 const times = (count: number, action: (index: number) => unknown) =>
   Promise.all(Array.from({ length: count }, (_, index) => action(index)));
 const never = (): Promise<never> => new Promise(() => undefined);
-/** Resolves when the calls are still waiting after a second. */
+/** Resolves if the calls are still pending after a second. */
 const stillWaiting = ({ sim }: Stage, calls: Promise<unknown>) => Promise.race([calls, sim.sleep(1_000)]);
 
 const ROWS: readonly Row[] = [
@@ -321,7 +321,7 @@ const ROWS: readonly Row[] = [
   ],
 ];
 
-/** "accepted", or the messages of the error with its causes, and of all warnings. */
+/** Returns "accepted", or else the messages of the error, its causes and all warnings. */
 async function outcomeOf([, , use, limits]: Row, size: number): Promise<string> {
   const said: string[] = [];
   const tell = (error: unknown): void => {
@@ -345,7 +345,7 @@ async function outcomeOf([, , use, limits]: Row, size: number): Promise<string> 
 }
 
 test.each(ROWS.map((row) => [row[0], row[1], row] as const))(
-  "%s: %d is accepted, and one more is refused with that number",
+  "the documented limit for %s is exact: %d is accepted, and one more is refused",
   async (_what, limit, row) => {
     expect(await outcomeOf(row, limit)).toBe("accepted");
     const number = limit === 16 * KIB * KIB ? "16 MiB" : limit;
@@ -353,7 +353,7 @@ test.each(ROWS.map((row) => [row[0], row[1], row] as const))(
   },
 );
 
-test("a state of messageBytes moves without a store, whatever its key", async () => {
+test("an in-memory object state of messageBytes can move between nodes, whatever its key", async () => {
   const move: Row[2] = async (size, { a, b }) => {
     const first = a.host(Box);
     await b.object(Box, text(512)).fill(size);

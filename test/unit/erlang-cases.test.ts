@@ -4,7 +4,7 @@ import { describe, expect, test } from "vitest";
 
 const folder = new URL("../", import.meta.url).pathname;
 
-/** How many cases the suites have, by section. */
+/** The number of cases in the Erlang test suites, by section. */
 const CASES = { Registry: 22, Locks: 8, "Partitions and conflicts": 10, Groups: 18 };
 
 interface Row {
@@ -20,7 +20,7 @@ const rows: readonly Row[] = readFileSync(join(folder, "erlang-cases.md"), "utf8
   .flatMap((section) => {
     const [title = "", ...lines] = section.split("\n");
     const cells = lines.filter((line) => line.startsWith("| ")).map((line) => line.split(" | "));
-    // The head, and the line under it.
+    // Skips the table's header and separator rows.
     return cells
       .slice(2)
       .map(([words = "", suite = "", here = ""]) => ({ section: title, words, suite, here }));
@@ -29,8 +29,8 @@ const cited = rows.flatMap(({ here }) =>
   [...here.matchAll(/`([a-z]+\/[a-z/-]+)`: "([^"]+)"/g)].map(([, file = "", name = ""]) => ({ file, name })),
 );
 
-describe("the table of Erlang cases", () => {
-  test("the table of Erlang cases has every case of the suites, once", () => {
+describe("the table of Erlang test cases", () => {
+  test("the table of Erlang test cases lists every case exactly once", () => {
     const counts = Object.keys(CASES).map((section) => [
       section,
       rows.filter((row) => row.section === section).length,
@@ -40,12 +40,12 @@ describe("the table of Erlang cases", () => {
     for (const { suite } of rows) expect(["`global`", "`pg`", "`syn`"]).toContain(suite);
   });
 
-  test("the table of Erlang cases says for each case which test covers it, or why none needs to", () => {
+  test("each Erlang test case cites a covering test or says why it does not apply", () => {
     const silent = rows.filter(({ here }) => !/`: "|^Does not apply: /.test(here));
     expect(silent).toStrictEqual([]);
   });
 
-  test("the table of Erlang cases cites only tests that exist", () => {
+  test("the table of Erlang test cases cites only tests that exist", () => {
     expect(cited.length).toBeGreaterThan(50);
     const missing = cited.filter(
       ({ file, name }) => !readFileSync(join(folder, `${file}.test.ts`), "utf8").includes(`"${name}"`),

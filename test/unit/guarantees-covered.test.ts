@@ -14,7 +14,7 @@ const GUARANTEES = [
   ...["X1", "X2", "X3"],
 ];
 
-test("each guarantee has a test on real servers, named after the claim", () => {
+test("each documented guarantee has a test on real servers that is named after it", () => {
   const sources = readdirSync(folder, { recursive: true, encoding: "utf8" })
     .filter((file) => file.endsWith(".test.ts"))
     .map((file) => readFileSync(join(folder, file), "utf8"))

@@ -6,7 +6,7 @@ import type { GaugeReader } from "../../src/kernel/gauges.ts";
 import { LeakCheck } from "../support/leaks.ts";
 import { Shells } from "../support/shells.ts";
 
-/** Starts a node, and a second check that hears of it. A test undoes its leak before the usual check runs. */
+/** Starts a node with a second leak check. Each test must undo its leak before the standard check runs. */
 async function setUp() {
   const check = new LeakCheck();
   subscribe("rollcall:gauges", check.onEvent);
@@ -16,7 +16,7 @@ async function setUp() {
   return { node, shells, core: partsOf(node).core, leaks: () => check.leaks([], 0) };
 }
 
-test("the check reports a budget that differs from its recount", async () => {
+test("the leak check reports a byte counter that differs from a recount", async () => {
   const { core, leaks, node, shells } = await setUp();
   await shells.until(node.names.register("name", node.spawn()));
   expect(await leaks()).toEqual([]);
@@ -29,7 +29,7 @@ test("the check reports a budget that differs from its recount", async () => {
   ]);
 });
 
-test("the check reports bytes that a stop has not released", async () => {
+test("the leak check reports bytes that a stopped node has not released", async () => {
   const { core, leaks, node, shells } = await setUp();
   core.memory.inbound.take(7);
   await shells.until(node.stop());
@@ -38,7 +38,7 @@ test("the check reports bytes that a stop has not released", async () => {
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 
-test("the check recounts before a stop resets a counter", async () => {
+test("the leak check recounts before stop() resets a counter", async () => {
   const check = new LeakCheck();
   const owner = { counted: 1 };
   check.onEvent({ kind: "started", owner, name: "app" });
@@ -50,7 +50,7 @@ test("the check recounts before a stop resets a counter", async () => {
   expect(await check.leaks([], 0)).toEqual(["app: items is 1, but a recount gives 0"]);
 });
 
-test("a node that stops aborts an object that is still in onStart", async () => {
+test("a stopping node aborts an object that is still in onStart", async () => {
   const { node, shells } = await setUp();
   const signals: AbortSignal[] = [];
   const Slow = defineObject("slow", {
@@ -69,7 +69,7 @@ test("a node that stops aborts an object that is still in onStart", async () => 
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });
 
-test("a process that handles one broadcast twice at once releases both", async () => {
+test("a process that handles one broadcast twice concurrently releases the bytes of both", async () => {
   const { node, shells } = await setUp();
   const finishes: (() => void)[] = [];
   const process = node.spawn(() => new Promise<void>((resolve) => finishes.push(resolve)), {

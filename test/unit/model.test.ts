@@ -39,8 +39,8 @@ function runThat(expected: ModelRun["expected"]): ModelRun {
   return { name: "a run", define: [], expected };
 }
 
-describe("what a search comes to", () => {
-  test("a search of every state without an error holds", () => {
+describe("parsing the Spin model checker's output", () => {
+  test("a complete Spin search without errors is parsed as a pass", () => {
     expect(readSearch(COMPLETE)).toMatchObject({
       result: "holds",
       states: 802_393,
@@ -49,7 +49,7 @@ describe("what a search comes to", () => {
     });
   });
 
-  test("the step that breaks a claim counts as one of its counterexample", () => {
+  test("a Spin counterexample's length includes the step that violates the assertion", () => {
     expect(readSearch(VIOLATED)).toMatchObject({ result: "tokensRise", states: 36_918, steps: 15 });
   });
 
@@ -59,19 +59,19 @@ describe("what a search comes to", () => {
     ["nothing was compiled", "pan.c:31: error"],
     ["nothing was said", ""],
     ["a bound of the model was reached", VIOLATED.replace("tokensRise", "(newToken<15)")],
-  ])("a search is neither sound nor broken where %s", (_why, output) => {
+  ])("a Spin search is reported as incomplete when %s", (_why, output) => {
     expect(readSearch(output).result).toBe("incomplete");
   });
 
-  test("the steps of a counterexample are those that the model wrote", () => {
+  test("a Spin counterexample's trace contains only the lines that the model printed", () => {
     const replay =
       "GRANTS(0, 1)\n  1:\tproc  0 (world) model.pml:412 [D_STEP412]\nIS_STORED(1)\n(struct server)";
     expect(readSearch(VIOLATED, replay).trace).toEqual(["GRANTS(0, 1)", "IS_STORED(1)"]);
   });
 });
 
-describe("whether that is what it has to come to", () => {
-  test("no complaint when it is", () => {
+describe("comparing a Spin result with the expected one", () => {
+  test("the model check passes when Spin's result is the expected one", () => {
     expect(complaintOf(runThat("holds"), readSearch(COMPLETE))).toBeUndefined();
     expect(complaintOf(runThat("tokensRise"), readSearch(VIOLATED))).toBeUndefined();
   });
@@ -84,13 +84,13 @@ describe("whether that is what it has to come to", () => {
     ["a search of everything that did not end", "holds", OUT_OF_MEMORY],
     ["a model in which nothing happens", "holds", COMPLETE.replace("802393", "38")],
     ["a search that says nothing of its states", "holds", COMPLETE.replace("802393 states, stored", "")],
-  ])("%s", (_what, expected, output) => {
+  ])("the model check fails on %s", (_what, expected, output) => {
     expect(complaintOf(runThat(expected), readSearch(output))).toEqual(expect.any(String));
   });
 });
 
-describe("the runs", () => {
-  test("what they define is something that the model asks for", () => {
+describe("the configured model checker runs", () => {
+  test("every macro that a model checker run defines is used by the model", () => {
     const asked = new Set(
       model.match(/^#(?:ifndef|ifdef|if|elif) .*$/gm)?.flatMap((line) => line.match(/\w+/g) ?? []),
     );
@@ -99,11 +99,11 @@ describe("the runs", () => {
     expect(new Set(defined)).toContain("ALWAYS_CONFIRM");
   });
 
-  test("each has a name of its own", () => {
+  test("each model checker run has a unique name", () => {
     expect(new Set(MODEL_RUNS.map(({ name }) => name)).size).toBe(MODEL_RUNS.length);
   });
 
-  test("what they expect to be broken is asserted", () => {
+  test("every violation that a model checker run expects is an assertion in the model", () => {
     for (const { expected } of MODEL_RUNS) {
       if (expected !== "holds") expect(model).toContain(`assert(${expected})`);
     }

@@ -70,7 +70,7 @@ function privateFieldsOf(session: Session, object: object): [string, unknown][] 
   return fields.map(({ name }, index) => [name, values[index]]);
 }
 
-/** A session with its own thread replies before `post` returns. */
+/** An inspector session on the same thread replies before `post` returns. */
 function post(session: Session, method: string, parameters: object): Reply {
   let reply: unknown;
   session.post(method, parameters, (error, result) => {

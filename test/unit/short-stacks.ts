@@ -1,6 +1,6 @@
 import { afterAll, beforeAll } from "vitest";
 
-/** For a file whose tests cause thousands of errors on purpose: capturing their stacks takes much of its time. */
+/** Shortens stack traces, for test files that create thousands of errors on purpose and would spend much time on them. */
 export function useShortStacks(): void {
   const { stackTraceLimit } = Error;
   beforeAll(() => {

@@ -22,7 +22,7 @@ function held(token: number, fromMs: number, by: "isHeld" | "signal" = "isHeld")
   return { kind: "held", by, token, fromMs, toMs: fromMs + 0.1 };
 }
 
-/** 10 is held from 2 to 8 and given back by 9; 11 is waited for since 3, and granted at 10. */
+/** A valid history: token 10 is held from 2 to 8 ms and released by 9. Token 11 is requested at 3 ms and granted at 10. */
 const GOOD: readonly Told[] = [
   [1, asks(1, 1)],
   [1, granted(1, 10, 2)],
@@ -36,8 +36,8 @@ const GOOD: readonly Told[] = [
   [2, held(11, 10.1)],
 ];
 
-describe("a record of who held a name", () => {
-  test("a record of who held a name of holders one after another is in order, and counts them", () => {
+describe("lease history checker", () => {
+  test("lease history checker accepts consecutive holders and counts them", () => {
     expect(violations(GOOD)).toEqual([]);
     const record = new WitnessRecord();
     for (const [client, note] of GOOD) record.add("x", client, note);
@@ -93,12 +93,12 @@ describe("a record of who held a name", () => {
       ],
       /none of/,
     ],
-  ])("a record of who held a name shows %s", (_what, more, expected) => {
+  ])("lease history checker detects %s", (_what, more, expected) => {
     const found = violations([...GOOD, ...more]);
     expect(found).toEqual(expect.arrayContaining([expect.stringMatching(expected)]));
   });
 
-  test("a record of who held a name knows that what was killed or has failed may have had the name for a while", () => {
+  test("lease history checker allows that a killed or failed client briefly held the name", () => {
     const found: Note = { kind: "found", pid: "pid 3", token: 12, fromMs: 13, toMs: 14 };
     const before: readonly Told[] = [
       ...GOOD,
@@ -113,7 +113,7 @@ describe("a record of who held a name", () => {
     expect(violations([...before, [3, asks(3, 12)], [3, failed], [4, asks(4, 15)], [4, taken]])).toEqual([]);
   });
 
-  test("a record of who held a name knows that a grant may be seen by others long before the one hears of it to whom it was made", () => {
+  test("lease history checker allows others to see a grant before its holder does", () => {
     const before: readonly Told[] = [
       ...GOOD,
       [2, { kind: "releases", token: 11, atMs: 11 }],
@@ -125,12 +125,12 @@ describe("a record of who held a name", () => {
       [1, { kind: "found", pid: "pid 3", token: 12, fromMs: 17, toMs: 18 }],
     ];
     expect(violations([...before, [3, granted(3, 12, 19)]])).toEqual([]);
-    // Nor if it was killed.
+    // The history is also valid if the holder was killed before it learned of the grant.
     expect(violations(before)).toEqual([]);
     expect(violations([...before, [1, { kind: "free", fromMs: 15, toMs: 16 }]])).toHaveLength(1);
   });
 
-  test("a record of who held a name counts who took over from a holder that did not give the name back", () => {
+  test("lease history checker counts a takeover when the previous holder never released", () => {
     const record = new WitnessRecord();
     const lost = GOOD.filter(([, { kind }]) => kind !== "releases" && kind !== "released");
     for (const [client, note] of lost) record.add("x", client, note);
@@ -138,7 +138,7 @@ describe("a record of who held a name", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 1]);
   });
 
-  test("a lookup may find somebody who is refused in the end, whom a majority had voted for in vain", () => {
+  test("lease history checker allows a lookup to find a candidate that is later refused", () => {
     const refused: readonly Told[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],

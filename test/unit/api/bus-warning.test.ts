@@ -12,17 +12,20 @@ test.each([
   [{ NODE_ENV: "production" }, false, /startNode was given no bus\. Set NATS_URL and pass/],
   [{ NODE_ENV: "production" }, true, /: NATS_URL is not set\. If all nodes/],
   [{ KUBERNETES_SERVICE_HOST: "10.0.0.1" }, false, /Nodes on other machines cannot find this node/],
-])("with %j, and a bus from the environment: %s, the warning is %s", (environment, isGiven, expected) => {
-  const warning = busWarning(environment, isGiven, nowhere);
-  if (expected === undefined) expect(warning).toBeUndefined();
-  else expect(warning).toMatch(expected);
-});
+])(
+  "with environment %j (bus taken from it: %s), the missing-bus warning is %s",
+  (environment, isGiven, expected) => {
+    const warning = busWarning(environment, isGiven, nowhere);
+    if (expected === undefined) expect(warning).toBeUndefined();
+    else expect(warning).toMatch(expected);
+  },
+);
 
-test("a container is known by the file that its maker puts there", () => {
+test("a Docker container is detected by its /.dockerenv file", () => {
   expect(busWarning({}, false, (path) => path === "/.dockerenv")).toMatch(/no bus/);
 });
 
-test("the environment names NATS servers; without any it is the embedded bus, and that counts as no choice", () => {
+test("busFromEnvironment uses NATS_URL, and falls back to the embedded bus without it", () => {
   const named = busFromEnvironment({ NATS_URL: " nats://127.0.0.1:4222, nats://127.0.0.1:4223,\n" });
   expect(named.kind).toBe("nats");
   expect(isDefaultBus(named)).toBe(false);

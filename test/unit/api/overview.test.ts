@@ -17,7 +17,7 @@ const Counter = defineObject("counter", {
   },
 });
 
-test("the overview tells from any node who hosts a type, what runs there, and what fails", async () => {
+test("the overview on any node lists an object type's hosts, active objects and failures", async () => {
   const shells = new Shells("overview");
   const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
   const look = () => shells.until(objectTypesOf(visitor));
@@ -46,12 +46,12 @@ test("the overview tells from any node who hosts a type, what runs there, and wh
   expect(hosts.flatMap(({ failing }) => failing)).toEqual([
     { key: "broken", times: 3, reason: "no such counter" },
   ]);
-  // A failure of long ago is no news.
+  // Old failures are no longer listed.
   await shells.run(400_000);
   expect((await look())[0]?.hosts.flatMap(({ failing }) => failing)).toEqual([]);
 });
 
-test("a host that does not answer is shown without its objects", async () => {
+test("the overview lists an unresponsive host without its object count", async () => {
   const shells = new Shells("overview of a silent host");
   const [a, visitor] = await shells.startAll("a", "visitor");
   a.host(Counter);
@@ -61,7 +61,7 @@ test("a host that does not answer is shown without its objects", async () => {
   expect(type?.hosts).toMatchObject([{ node: a.id, active: null }]);
 });
 
-test("types that are called and that nobody hosts are told, until they are hosted or forgotten", async () => {
+test("the overview lists called object types that have no host, until hosted or expired", async () => {
   const shells = new Shells("overview of missed types");
   const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
   const miss = async (type: string) => {
@@ -86,7 +86,7 @@ test("types that are called and that nobody hosts are told, until they are hoste
     ["counter", 1, []],
     ["countr", 0, [b.id]],
   ]);
-  // However many names somebody makes up, few are told.
+  // The list stays bounded, however many unknown types are called.
   for (let number = 0; number < 30; number += 1) await miss(`made up ${number}`);
   await shells.run(2_000);
   expect(await types()).toHaveLength(17);
@@ -95,7 +95,7 @@ test("types that are called and that nobody hosts are told, until they are hoste
   expect(b.groups.list()).toEqual(["objects:counter"]);
 });
 
-test("the overview tells who runs a singleton, who stands by, and why its start failed", async () => {
+test("the overview lists a singleton's running node, its standbys and its start failures", async () => {
   const { shells, start } = setUp("overview of singletons");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const names = () => singletonsOf(c).map(({ name }) => name);

@@ -10,7 +10,7 @@ const EMPTY = new Uint8Array(0);
 /** Leaves room for the overhead of a message, so that a limit of n MiB holds n of these. */
 const LARGE = new Uint8Array(MIB - 1_024);
 
-/** A connection that carries only what the test passes on. */
+/** A fake connection that delivers only the messages that the test forwards. */
 class ScriptedLink {
   handlers: Parameters<Link["attach"]>[0] | undefined;
   hasEnded = false;
@@ -32,7 +32,7 @@ class ScriptedLink {
   }
 }
 
-/** Begins an overlap in virtual time. Each ping of the servers waits for `reply`. */
+/** Starts a server switch in virtual time, with both connections open. Each ping of the servers waits for `reply`. */
 function beginMove() {
   const clock = new VirtualClock();
   const [from, to] = [new ScriptedLink(), new ScriptedLink()];
@@ -63,7 +63,7 @@ function beginMove() {
   return { isOver: () => isOver, move, published, received, reply, run, to };
 }
 
-/** Runs a move up to the ping that can confirm the overlap. */
+/** Runs a server switch up to the ping that confirms that both connections receive the same messages. */
 async function untilConfirming() {
   const moving = beginMove();
   moving.move.receivedOnOld(MARKER);
@@ -73,8 +73,8 @@ async function untilConfirming() {
   return moving;
 }
 
-describe("markers", () => {
-  test("a server from which no marker arrives is given up after 4.5 s", async () => {
+describe("test messages during a server switch", () => {
+  test("a server switch is abandoned if no test message arrives from the new server in 4.5 s", async () => {
     const { isOver, move, run, to } = beginMove();
     await run(4_499);
     expect(isOver()).toBe(false);
@@ -82,7 +82,7 @@ describe("markers", () => {
     expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
   });
 
-  test("a marker that has arrived gets more time to return", async () => {
+  test("a server switch waits longer once its test message has arrived in one direction", async () => {
     const { isOver, move, received, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(8_000);
@@ -91,14 +91,14 @@ describe("markers", () => {
     expect(move.canSwitch).toBe(true);
   });
 
-  test("a marker that arrives but never returns ends the move", async () => {
+  test("a server switch is abandoned if its test message arrives but never returns", async () => {
     const { isOver, move, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(10_000);
     expect([isOver(), move.canSwitch]).toEqual([true, false]);
   });
 
-  test("a connection that ends after its marker has returned cannot take over", async () => {
+  test("a server switch does not use a new connection that closed after its test message returned", async () => {
     const { isOver, move, reply, to } = await untilConfirming();
     to.destroy();
     await reply(undefined);
@@ -106,7 +106,7 @@ describe("markers", () => {
   });
 });
 
-test("the overlap lasts until a hung peer replies", async () => {
+test("a server switch keeps both connections open until a hung peer replies", async () => {
   const { isOver, reply } = await untilConfirming();
   for (let pings = 0; pings < 10; pings += 1) await reply(undefined);
   expect(isOver()).toBe(false);
@@ -120,25 +120,25 @@ describe.each([
 ] as const)("$direction messages", ({ direction, limitMib }) => {
   const numbers = (from: number, count: number) => Array.from({ length: count }, (_, at) => `${from + at}`);
 
-  test(`the latest ${limitMib} MiB are kept, oldest first`, async () => {
+  test(`a server switch buffers the latest ${limitMib} MiB of messages, oldest first`, async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 5)) moving[direction](subject, LARGE);
     expect(moving.move.finish()[direction].map(({ subject }) => subject)).toEqual(numbers(5, limitMib));
   });
 
-  test("empty messages count towards the limit", async () => {
+  test("empty messages count towards the buffer limit of a server switch", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib)) moving[direction](subject, LARGE);
     for (let count = 0; count < 1_000; count += 1) moving[direction]("empty");
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a ping does not count if messages that passed during it were dropped", async () => {
+  test("a server switch ignores a ping if buffered messages were dropped during it", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);
     expect(moving.isOver()).toBe(false);
-    // These push out only messages from before the next ping.
+    // These messages evict only messages from before the next ping.
     for (const subject of numbers(0, limitMib)) moving[direction](subject, LARGE);
     await moving.reply([]);
     expect(moving.isOver()).toBe(true);

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { WriteBuffer } from "../../../src/bus/write-buffer.ts";
 
-test("what a socket was given stays as it is, whatever is written later", () => {
+test("later writes do not overwrite bytes that were already passed to the socket", () => {
   const buffer = new WriteBuffer();
   const bodies = [0, 10, 9_000, 9_000, 10, 300_000, 10].map((size, index) => String(index).repeat(size));
   const taken = bodies.map((body) => {

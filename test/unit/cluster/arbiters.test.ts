@@ -12,8 +12,8 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
   return requests.every((request) => node.answers.get(request)?.kind === "registration");
 }
 
-describe("an arbiter that cannot be asked", () => {
-  test("delays a registration by no more than arbiterTimeoutMs when it hangs", () => {
+describe("an unreachable arbiter", () => {
+  test("a hung arbiter delays a registration by at most arbiterTimeoutMs", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -26,7 +26,7 @@ describe("an arbiter that cannot be asked", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("an arbiter that cannot be asked is not asked any more once it is down", () => {
+  test("an arbiter gets no more claims once it is down", () => {
     const { cluster, nodes } = three("down");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -37,7 +37,7 @@ describe("an arbiter that cannot be asked", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("an arbiter that cannot be asked is done without by a node that has no bus, after arbiterTimeoutMs and not before", () => {
+  test("a disconnected node registers a name on its own only after arbiterTimeoutMs", () => {
     const { cluster, nodes } = three("no-bus");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -51,7 +51,7 @@ describe("an arbiter that cannot be asked", () => {
   });
 });
 
-describe("a hanging node that holds names", () => {
+describe("a hung node that holds names", () => {
   /** Node c hangs. Each node is the arbiter of some of the names. */
   function hanging(holder: "b" | "c") {
     const { cluster, nodes } = three(`held by ${holder}`);
@@ -78,7 +78,7 @@ describe("a hanging node that holds names", () => {
     },
   );
 
-  test("its names are not refused before arbiterTimeoutMs, because it may have released them", () => {
+  test("a hung node's names are not refused before arbiterTimeoutMs, as it may have released them", () => {
     const { a, cluster } = hanging("c");
     cluster.run(3_500);
     const pid = a.spawn();
@@ -87,7 +87,7 @@ describe("a hanging node that holds names", () => {
     expect(requests.filter((request) => a.answers.has(request))).toEqual([]);
   });
 
-  test("its names are taken over within arbiterTimeoutMs", () => {
+  test("a hung node's names can be taken over within arbiterTimeoutMs", () => {
     const { a, cluster } = hanging("c");
     const pid = a.spawn();
     const requests = NAMES.map((name) => a.register(name, pid, { takeover: true }));
@@ -97,7 +97,7 @@ describe("a hanging node that holds names", () => {
 });
 
 describe("a node that hangs during its own registration", () => {
-  test("delays others of that name by at most 0.6 s more than arbiterTimeoutMs", () => {
+  test("a node that hangs while registering a name blocks others for at most arbiterTimeoutMs plus 0.6 s", () => {
     const { cluster, nodes } = three("granted");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const [first, second] = [c.spawn(), a.spawn()];
@@ -113,8 +113,8 @@ describe("a node that hangs during its own registration", () => {
   });
 });
 
-describe("a registration", () => {
-  test("a registration of a process that dies meanwhile leaves nothing behind", () => {
+describe("an interrupted registration", () => {
+  test("a registration leaves no state behind if its process dies meanwhile", () => {
     const { cluster, nodes } = three("dies");
     const [a, b] = nodes as [MachineNode, MachineNode];
     for (const name of NAMES) {
@@ -129,7 +129,7 @@ describe("a registration", () => {
     for (const node of nodes) expect(node.machine.counters()["tables.dockets"]).toBe(0);
   });
 
-  test("a registration that nobody waits for any more is given back, however late the grant comes", () => {
+  test("a cancelled registration is released, however late its grant arrives", () => {
     const { cluster, nodes } = three("abandoned");
     const [a, b] = nodes as [MachineNode, MachineNode];
     const pid = a.spawn();

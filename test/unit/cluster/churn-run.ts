@@ -8,32 +8,32 @@ export interface ChurnOptions {
   readonly names: number;
   /** The longest delay of a frame. */
   readonly delayMs: number;
-  /** The longest pause between two commands: a long one next to `delayMs` is a quiet cluster. */
+  /** The longest pause between two commands. If it is much longer than `delayMs`, the cluster is mostly idle. */
   readonly gapMs: number;
-  /** How likely a node comes or goes with each command. */
+  /** The probability, per command, that a node joins or leaves. */
   readonly churn: number;
 }
 
 export interface ChurnReport {
   readonly seed: string;
   readonly succeeded: number;
-  /** How often each error was the answer, by its code. */
+  /** How many commands failed with each error code. */
   readonly refused: ReadonlyMap<string, number>;
   readonly visits: number;
   readonly unanswered: readonly string[];
   readonly clashes: number;
   readonly exits: number;
-  /** Where nodes do not agree, tables are not true, or work is left open. */
+  /** What is wrong once the cluster is idle: nodes that disagree, incorrect tables, or unfinished work. */
   readonly wrongAtRest: string | undefined;
 }
 
-/** Links slower than the pauses, so that much is under way at once; and a few hot names on fast links. */
+/** Two kinds of workload: slow links with many commands in flight, and a few contended names on fast links. */
 export const CHURN_KINDS: readonly Omit<ChurnOptions, "seed">[] = [
   { commands: 300, names: 12, delayMs: 40, gapMs: 4, churn: 0.3 },
   { commands: 300, names: 3, delayMs: 4, gapMs: 6, churn: 0.1 },
 ];
 
-/** Runs of every kind, one for each seed. */
+/** Runs each kind of workload once per seed. */
 export function churn(seeds: readonly string[]): readonly ChurnReport[] {
   return seeds.flatMap((seed) => CHURN_KINDS.map((kind) => new ChurnRun({ seed, ...kind }).run()));
 }
@@ -43,8 +43,8 @@ const VISITORS = 3;
 const QUIET_MS = 3_000;
 
 /**
- * Registers, takeovers, transfers and releases, by any node about any process, while processes exit and nodes come and go in
- * good order; then a while of quiet.
+ * Random nodes register, take over, transfer and release names for random processes, while processes exit and nodes
+ * join and leave gracefully. An idle period follows.
  */
 export class ChurnRun {
   readonly cluster: MachineCluster;
@@ -79,7 +79,7 @@ export class ChurnRun {
       if (this.#draw() < this.#options.churn) this.#comeOrGo();
       this.cluster.run(this.#draw() * this.#options.gapMs);
     }
-    // A visitor whose start or leave is under way is done with it before all is looked at.
+    // Lets temporary nodes finish joining or leaving before the final check.
     this.cluster.run(QUIET_MS);
     return this.#report();
   }

@@ -11,7 +11,7 @@ beforeAll(() => {
   reports = churn(SEEDS);
 });
 
-test("random commands on names succeed or are refused, while processes exit and nodes come and go", () => {
+test("random name commands succeed or are refused while processes exit and nodes join and leave", () => {
   expect(reports.length).toBeGreaterThanOrEqual(SEEDS.length);
   for (const { succeeded, refused } of reports) {
     expect(succeeded).toBeGreaterThan(50);
@@ -20,16 +20,16 @@ test("random commands on names succeed or are refused, while processes exit and 
   expect(reports.reduce((sum, { visits }) => sum + visits, 0)).toBeGreaterThan(3 * reports.length);
 });
 
-test("every command on a name is answered, and refused only for a reason that its caller can act on", () => {
+test("every name command gets a reply, and fails only with an error the caller can act on", () => {
   expect(reports.flatMap(({ unanswered }) => unanswered)).toEqual([]);
   const codes = new Set(reports.flatMap(({ refused }) => [...refused.keys()]));
   expect([...codes].sort()).toEqual(["NAME_TAKEN", "NO_SUCH_NAME", "NO_SUCH_PROCESS"]);
 });
 
-test("without partition or crash no name ever clashes, and no process is ended", () => {
+test("without a partition or crash, no name conflict occurs and no process is ended", () => {
   expect(reports.filter(({ clashes, exits }) => clashes + exits > 0)).toEqual([]);
 });
 
-test("after random commands all nodes agree on what is true, and nothing is left half done", () => {
+test("after random name commands, all nodes have correct tables and no unfinished work", () => {
   expect(reports.flatMap(({ wrongAtRest }) => wrongAtRest ?? [])).toEqual([]);
 });

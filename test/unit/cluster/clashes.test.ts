@@ -5,7 +5,7 @@ import { repeated } from "../marathon.ts";
 
 type Choice = NonNullable<ClusterOptions["resolver"]>;
 
-/** Two sides that each register x while cut off from each other; then they meet. */
+/** Partitions the cluster, registers x on both sides, and then heals the partition. */
 function meet(seed: string, resolver?: Choice, names: readonly string[] = ["a", "b", "c", "d"]) {
   const cluster = new MachineCluster({ seed, ...(resolver === undefined ? {} : { resolver }) });
   const nodes = cluster.startMany(names);
@@ -30,15 +30,15 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
   );
   cluster.run(3_000);
   for (const node of nodes) expect(node.holder("x")).toBe(holder);
-  // A node that was still being told what stands got the outcome with it, and no event.
+  // A node that was still receiving a snapshot gets the result as part of it, and emits no conflict event.
   const told = nodes.map((node) => node.nameEvents.filter((event) => event.kind === "clash").length);
   expect(told[0]).toBe(1);
   expect(Math.max(...told)).toBe(1);
   expect(cluster.clashes.length).toBe(1);
 }
 
-describe("a clash, when two sides meet", () => {
-  test("a clash of two sides is shown to the resolver once, oldest contender first, on the node of the oldest", () => {
+describe("name conflict after a two-way partition heals", () => {
+  test("a name conflict runs the resolver once, on the oldest contender's node, oldest first", () => {
     const { cluster, nodes, older, newer } = meet("once");
     agree(cluster, nodes, older);
     expect(cluster.clashes[0]?.contenders.map(({ pid, meta }) => [pid, meta])).toEqual([
@@ -48,7 +48,7 @@ describe("a clash, when two sides meet", () => {
     expect(nodes.map((node) => node.machine.counters()["tables.resolverRuns"])).toEqual([1, 0, 0, 0]);
   });
 
-  test("a clash of two sides ends the loser with the reason, and only the loser", () => {
+  test("a name conflict ends only the losing process, with a nameClash reason", () => {
     const { cluster, nodes, second, older, newer } = meet("ends");
     agree(cluster, nodes, older);
     const reason = { kind: "nameClash", name: "x", winner: older };
@@ -56,7 +56,7 @@ describe("a clash, when two sides meet", () => {
     expect(nodes.flatMap((node) => node.exits).length).toBe(1);
   });
 
-  test("a clash of two sides ends nobody before the winner is pinned at its owner", () => {
+  test("a name conflict ends no process before the winner's node has committed the verdict", () => {
     for (const seed of ["pinned 1", "pinned 2", "pinned 3"]) {
       const { cluster, first, second } = meet(seed);
       const verdicts = (): number => first.nameEvents.filter(({ kind }) => kind === "clash").length;
@@ -66,7 +66,7 @@ describe("a clash, when two sides meet", () => {
     }
   });
 
-  test("a clash of two sides is what watchers are told, wherever an older contender comes to show", () => {
+  test("watchers on the losing side see a name conflict as the reason for the holder change", () => {
     const { cluster, nodes, older, newer } = meet("watched");
     agree(cluster, nodes, older);
     const ends = nodes.flatMap((node) => node.nameEvents.filter((event) => event.kind === "unregistered"));
@@ -76,8 +76,9 @@ describe("a clash, when two sides meet", () => {
     ]);
   });
 
-  // 1. c loses x to a, and says so. 2. d stands by, has not met a or b yet, and sees x free.
-  test("a clash of two sides is not followed by another, with one who stood by on the losing side", () => {
+  // 1. c loses x to a, and announces that.
+  // 2. d, on the same side as c, has not met a or b yet and sees x as free.
+  test("a node on the losing side cannot register the name right after a conflict", () => {
     for (const seed of ["stood by 1", "stood by 2", "stood by 3"]) {
       const { cluster, nodes, older } = meet(seed);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -95,7 +96,7 @@ describe("a clash, when two sides meet", () => {
     }
   });
 
-  test("an arbiter that still has the winner's node as down does not grant the name to the loser again", () => {
+  test("an arbiter that still considers the conflict winner down does not grant the name to the loser", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -110,9 +111,10 @@ describe("a clash, when two sides meet", () => {
     }
   });
 
-  // 1. a registers x; c, cut off, registers it too. 2. b takes it over from a, which does not hear of it for a while. 3. They
-  // meet, and c's registration is kept. Did it not supersede what b's did, a would have a clash of its own with it decided.
-  test("a clash of two sides is over with its verdict, for those too that a loser had taken the name from", () => {
+  // 1. a registers x. c is partitioned away and registers it too.
+  // 2. b takes x over from a, and a learns of that late.
+  // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
+  test("a conflict verdict also replaces the holder that the loser had taken the name from", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");
@@ -135,7 +137,7 @@ describe("a clash, when two sides meet", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("a clash of two sides leaves the loser alive and told, when the verdict says so", () => {
+  test("a conflict loser is notified and stays alive if the resolver chooses notify", () => {
     const { cluster, nodes, first, older, newer } = meet("told", ({ contenders }) => ({
       winner: contenders[1]?.pid ?? "none",
       losers: "notify",
@@ -146,7 +148,7 @@ describe("a clash, when two sides meet", () => {
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
   });
 
-  test("a clash of two sides frees the name and tells both, when the verdict keeps none", () => {
+  test("a conflict frees the name and notifies both processes if the resolver keeps neither", () => {
     const { cluster, nodes, older, newer } = meet("none", () => ({ winner: "none", losers: "notify" }));
     agree(cluster, nodes, undefined);
     const told = nodes.flatMap((node) => node.notices.map((notice) => notice.pid));
@@ -156,7 +158,7 @@ describe("a clash, when two sides meet", () => {
     for (const node of nodes) expect(node.machine.counters()["tables.decisions"]).toBe(0);
   });
 
-  test("a clash of two sides falls to the default verdict when the resolver names somebody else", () => {
+  test("a name conflict uses the default verdict if the resolver picks an unknown process", () => {
     const { cluster, nodes, first, older } = meet("junk", () => ({
       winner: "nobody@0/1" as Pid,
       losers: "notify",
@@ -165,7 +167,7 @@ describe("a clash, when two sides meet", () => {
     expect(first.machine.counters()["tables.resolverFailures"]).toBe(1);
   });
 
-  test("there is no clash when both sides know the same process under the name", () => {
+  test("a healed partition causes no conflict when both sides have the same holder", () => {
     const cluster = new MachineCluster({ seed: "same" });
     const nodes = cluster.startMany(["a", "b", "c", "d"]);
     const holder = (nodes[0] as MachineNode).spawn();
@@ -179,7 +181,7 @@ describe("a clash, when two sides meet", () => {
     for (const node of nodes) expect(node.holder("x")).toBe(holder);
   });
 
-  test("a clash of two sides is decided by another node when its coordinator dies in the middle", () => {
+  test("another node resolves a name conflict if its coordinator dies midway", () => {
     const { cluster, nodes, first, newer } = meet("dies");
     cluster.runUntil(() => cluster.clashes.length > 0, 20_000);
     first.kill();
@@ -191,8 +193,8 @@ describe("a clash, when two sides meet", () => {
   });
 });
 
-describe("three sides", () => {
-  test("end with one holder, each contender heard, and no set of contenders judged twice", () => {
+describe("name conflict after a three-way partition heals", () => {
+  test("a three-way name conflict ends with one holder, and no conflict is resolved twice", () => {
     for (let round = 0; round < 10; round += 1) {
       const cluster = new MachineCluster({ seed: `three-${round}`, delayMs: [0.1, 40] });
       const nodes = cluster.startMany(["a", "b", "c"]);
@@ -219,8 +221,8 @@ describe("three sides", () => {
   });
 });
 
-describe("a plain register while two sides meet", () => {
-  test("a plain register while two sides meet takes no name from a live holder: every holder keeps it or is told", () => {
+describe("registering while a partition heals", () => {
+  test("registering while a partition heals never silently takes a name from a live holder", () => {
     for (let round = 0; round < repeated(12); round += 1) {
       const { cluster, nodes, older, newer } = meet(`standby-${round}`, ({ contenders }) => ({
         winner: contenders.at(-1)?.pid ?? "none",

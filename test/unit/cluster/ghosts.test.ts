@@ -9,10 +9,13 @@ const NODES = ["a", "b", "c", "d", "e"];
 const NAMES = ["n0", "n1", "n2", "n3"];
 const SEEDS = Array.from({ length: repeated(4) }, (_, index) => `ghosts-${index}`);
 const STEPS = 200;
-/** Well below what makes an arbiter be passed over: then there may be clashes, whose end does not go by age. */
+/**
+ * Well below the arbiter timeout. A timeout could cause name conflicts, whose winner need not be the newest
+ * registration.
+ */
 const SLOWEST_MS = 150;
 
-/** Every moment in which this reader went back from a registration to one that it must have known to be over. */
+/** Records each time this node shows an older registration after it has shown a newer one. */
 function watch(node: MachineNode, ghosts: string[]): void {
   const latest = new Map<string, NameEntry>();
   const table = node.machine.names("default");
@@ -22,7 +25,7 @@ function watch(node: MachineNode, ghosts: string[]): void {
       const holder = table.holder(name);
       const before = latest.get(name);
       if (holder === undefined) continue;
-      // Without a clash each registration follows from the end of the one before, and has a later stamp.
+      // Without a conflict, each registration starts after the previous one ended, so it has a later timestamp.
       if (before !== undefined && holder.stamp < before.stamp) {
         ghosts.push(`${node.id} shows ${holder.owner}:${holder.id} after ${before.owner}:${before.id}`);
       }
@@ -60,19 +63,19 @@ function churn(seed: string): { readonly ghosts: readonly string[]; readonly clu
   return { ghosts, cluster };
 }
 
-describe("while some links are slow, and names change hands", () => {
+describe("changing name holders over slow links", () => {
   let runs: ReturnType<typeof churn>[] = [];
 
   beforeAll(() => {
     runs = SEEDS.map(churn);
   });
 
-  test("while some links are slow, and names change hands, no reader ever goes back to an earlier registration", () => {
+  test("no node shows an older registration after a newer one, even over slow links", () => {
     expect(runs.length).toBe(SEEDS.length);
     expect(runs.flatMap(({ ghosts }) => ghosts)).toEqual([]);
   });
 
-  test("while some links are slow, and names change hands, nothing is left to remember in the end, and there was no clash", () => {
+  test("changing name holders over slow links causes no conflict and leaks no state", () => {
     for (const { cluster } of runs) {
       expect(cluster.clashes).toEqual([]);
       expect(cluster.wrongAtRest).toBeUndefined();
@@ -80,7 +83,7 @@ describe("while some links are slow, and names change hands", () => {
   });
 });
 
-test("a registration after a release shows it once and for all, though news of the released one comes later", () => {
+test("a new registration stays visible when an earlier, released one arrives late", () => {
   const cluster = new MachineCluster({ seed: "release" });
   const [a, b, c] = cluster.startMany(["a", "b", "c"]);
   if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

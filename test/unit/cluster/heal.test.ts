@@ -3,7 +3,7 @@ import { MachineCluster } from "../../support/machine-cluster.ts";
 
 const NAMES = Array.from({ length: 20 }, (_, index) => `brief-${index}`);
 
-test("a node that was cut off is told what stands now, and sees nothing of what came and went", () => {
+test("a reconnected node gets the current names, and never sees those released while it was away", () => {
   const cluster = new MachineCluster({ seed: "told what stands" });
   const [near, far, cutOff] = cluster.startMany(["a", "b", "c"]);
   if (near === undefined || far === undefined || cutOff === undefined) throw new Error("three nodes");

@@ -68,10 +68,10 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
   { weight: 1, arbitrary: fc.record({ kind: fc.constant("restart" as const), node }) },
 );
 
-/** Without deaths and distrust: whatever is lost or late, the nodes go on believing each other. */
+/** Events without restarts or down declarations. Messages may still be lost or late. */
 const peaceful = happening.filter(({ kind }) => !["giveUp", "restart"].includes(kind));
 
-/** Groups enough that a snapshot takes three messages; then two nodes that have to be told all of them again. */
+/** Creates enough groups for a three-message snapshot, then makes two nodes fetch that snapshot again. */
 const MANY: readonly Happening[] = [
   { kind: "joinMany", node: 0, count: 2_500 },
   ...[1, 2].flatMap((other): Happening[] => [
@@ -84,9 +84,9 @@ const snapshots = happening.filter(({ kind }) =>
 );
 
 /**
- * The laws of merging. What happens is any interleaving of commands, and of operations, snapshots, questions, heartbeats and
- * handshakes on links that keep their own order but nothing else, with loss, repetition, restarts, and nodes that give each
- * other up one-sidedly. When it ends, what was lost is repaired.
+ * Checks convergence. A script interleaves commands with log entries, snapshots, requests, heartbeats and handshakes.
+ * Each link is FIFO, but messages can be lost or duplicated, nodes restart, and a node may declare another down
+ * one-sidedly. After the script, all losses are repaired.
  */
 const check = (script: fc.Arbitrary<Happening[]>, numRuns = RUNS) =>
   fc.assert(fc.property(script, expectAgreementAfter), { numRuns, seed: 1 });
@@ -97,16 +97,15 @@ for (const [what, arbitrary] of [
 ] as const) {
   const script = fc.array(arbitrary, { maxLength: 150, size: "max" });
 
-  test(`whatever order news comes in, all nodes come to the same tables, which are true (${what})`, () =>
-    check(script));
+  test(`all nodes converge to the correct tables in any message order (${what})`, () => check(script));
 }
 
-test("whatever order news comes in, all nodes come to the same tables, which are true (with snapshots of several messages)", () => {
+test("all nodes converge to the correct tables in any message order (with multi-part snapshots)", () => {
   const large = fc.array(snapshots, { maxLength: 80, size: "max" }).map((rest) => [...MANY, ...rest]);
   check(large, Math.ceil(RUNS / 20));
 });
 
-/** Scripts that this property failed on, as it shrank them. */
+/** Shrunk counterexamples that this property test found in the past. */
 const FOUND_BEFORE: [string, readonly Happening[]][] = [
   [
     "an arbiter lets go of a grant whose return was lost",
@@ -141,7 +140,7 @@ const FOUND_BEFORE: [string, readonly Happening[]][] = [
   ],
 ];
 
-test.each(FOUND_BEFORE)("%s, as once it did not", (_what, happenings) => expectAgreementAfter(happenings));
+test.each(FOUND_BEFORE)("regression: %s", (_what, happenings) => expectAgreementAfter(happenings));
 
 function expectAgreementAfter(happenings: readonly Happening[]): void {
   const world = new ScopeWorld();
@@ -156,7 +155,7 @@ function expectAgreement(world: ScopeWorld): void {
   expect(first?.groups).toEqual(world.trueGroups());
   expect(world.openWork()).toEqual([]);
   for (const { scope } of world.nodes) {
-    // A table that differs is mended by a digest in time. No order of events may make it differ.
+    // A digest mismatch would repair a wrong table and hide the bug, so no order of events may cause one.
     expect(scope.counts["digestMismatches"]).toBe(0);
     const { table } = scope.names;
     for (const { name, pid } of table.list()) {

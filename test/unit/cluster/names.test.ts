@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
 
-describe("names on machines with delayed links", () => {
+describe("names across nodes with delayed links", () => {
   test("nodes that start together see each other and become ready", () => {
     const cluster = new MachineCluster({ seed: "start" });
     const nodes = cluster.startMany(["a", "b", "c", "d", "e"]);

@@ -3,28 +3,28 @@ import { fraction, type Random } from "../../../src/kernel/random.ts";
 import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
 
 const RACERS = ["a", "b", "c", "d", "e"];
-/** Each goes through its rounds beside the others: their frames and claims interleave. */
+/** The races for these names run concurrently, so their frames and claims interleave. */
 const NAMES = ["n0", "n1", "n2", "n3", "n4", "n5", "n6", "n7"];
-/** Nodes that come and go at any one time. */
+/** The most temporary nodes that exist at one time. */
 const VISITORS = 2;
 const MOST_HANDOVERS = 2;
 const ANSWER_WITHIN_MS = 60_000;
 
-/** What must not have happened, and what must have, for the rest to mean anything. */
+/** The violations found in a run, and counts that show the run did enough to be meaningful. */
 export interface RaceReport {
   readonly rounds: number;
   readonly transfers: number;
   readonly takeovers: number;
   readonly visits: number;
-  /** Rounds that were not won by exactly one, and commands that did not do what they had to. */
+  /** Rounds without exactly one winner, and commands with a wrong result. */
   readonly faults: readonly string[];
-  /** Moments in which a reader found nobody under a name that somebody held. */
+  /** Times when a node saw a name as free although it was held. */
   readonly gaps: readonly string[];
-  /** Moments in which a reader found a registration that it had seen put aside before. */
+  /** Times when a node showed a registration that it had already seen replaced. */
   readonly ghosts: readonly string[];
   readonly clashes: number;
   readonly exits: number;
-  /** Nodes that somebody took for dead. */
+  /** Nodes that a peer declared down, although they had not left. */
   readonly downs: readonly string[];
 }
 
@@ -33,13 +33,13 @@ interface Asked {
   readonly request: number;
 }
 
-/** What one reader saw: the registration under each name now, and the place of the latest that it saw so far. */
+/** What one node has seen: each name's current registration, and the rank of the newest one seen so far. */
 interface Seen {
   readonly now: Map<string, string>;
   readonly latest: Map<string, number>;
 }
 
-/** A registration that holds a name now. */
+/** The current registration of a name. */
 interface Held {
   readonly pid: Pid;
   readonly revision: string;
@@ -47,9 +47,9 @@ interface Held {
 }
 
 /**
- * Five nodes race for names, over and over, while others join and leave in good order. Between two races for a name it is
- * handed on by transfers and takeovers, and released; the next race begins as soon as the releaser has its answer, so most
- * nodes still see the old holder then. Readers look at every name after every step of every node.
+ * Five nodes repeatedly race for names, while other nodes join and leave gracefully. Between two races a name is
+ * transferred, taken over and released. The next race starts as soon as the release returns, so most nodes still see
+ * the old holder. Every name is checked after every step of every node.
  */
 export class RaceArena {
   readonly cluster: MachineCluster;
@@ -58,7 +58,7 @@ export class RaceArena {
   readonly #pids: ReadonlyMap<MachineNode, readonly Pid[]>;
   readonly #random: Random;
   readonly #visitors: { node: MachineNode; leaving: number | undefined }[] = [];
-  /** How each registration ended, by revision: the revision that took its place, or "released". */
+  /** How each registration ended, by revision: the revision that replaced it, or "released". */
   readonly #ends = new Map<string, string>();
   readonly #faults: string[] = [];
   readonly #gaps: string[] = [];
@@ -72,7 +72,7 @@ export class RaceArena {
 
   constructor(seed: string, mostDelayMs: number) {
     this.#mostDelayMs = mostDelayMs;
-    // Time for a newcomer to hear of everybody: else it begins alone, and meets the others as sides of a partition do.
+    // Gives a new node time to discover all peers. Otherwise it starts alone, and meets them as if after a partition.
     const times = { discoveryMs: 5 * mostDelayMs };
     this.cluster = new MachineCluster({ seed, delayMs: [0.1, mostDelayMs], turnMs: [0, 3], times });
     this.#random = this.cluster.random.fork("race");
@@ -112,7 +112,7 @@ export class RaceArena {
     return this.cluster.clock.now().monotonicMs;
   }
 
-  /** One name's rounds, one after the other. Yields what it waits for; the lanes do not wait for each other. */
+  /** Runs one name's rounds in sequence. Yields the condition it waits for, so that names proceed independently. */
   *#lane(name: string): Generator<() => boolean, never> {
     for (;;) {
       let held = yield* this.#race(name);
@@ -123,7 +123,7 @@ export class RaceArena {
     }
   }
 
-  /** Everyone registers it, at about the same time. */
+  /** All racing nodes register the name at about the same time. */
   *#race(name: string): Generator<() => boolean, Held | undefined> {
     const asked: Asked[] = [];
     for (const node of this.#racers) {
@@ -171,7 +171,7 @@ export class RaceArena {
     if (answer.kind !== "flag" || !answer.value) this.#faults.push(`${name}: was not released`);
   }
 
-  /** Now and then a node is started, begins to leave, or says goodbye; some stay longer than others. */
+  /** At random intervals, starts a temporary node, begins its leave, or stops it. */
   #comeAndGo(): void {
     this.cluster.clock.after(5 + this.#draw() * 12 * this.#mostDelayMs, () => {
       const visitor = this.#visitors[Math.floor(this.#draw() * VISITORS)];
@@ -221,12 +221,12 @@ export class RaceArena {
     }
   }
 
-  /** The place of a registration among all, by when it was answered; 0, or as given, when it has not been yet. */
+  /** Returns a registration's rank in the order of replies, or `otherwise` if it has no reply yet. */
   #placeOf(revision: string | undefined, otherwise = 0): number {
     return (revision === undefined ? undefined : this.#places.get(revision)) ?? otherwise;
   }
 
-  /** Whether this registration, or one that it was handed on to, was released. */
+  /** Whether this registration, or a later one that it was transferred to, was released. */
   #wasReleased(revision: string): boolean {
     let end = this.#ends.get(revision);
     while (end !== undefined && end !== "released") end = this.#ends.get(end);

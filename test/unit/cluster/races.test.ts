@@ -7,7 +7,7 @@ useShortStacks();
 
 const SEEDS = Array.from({ length: repeated(2) }, (_, index) => `race-${index}`);
 const ROUNDS = 200;
-/** How long a frame is under way at most: in one building, and across an ocean. */
+/** The longest frame delays: one for a local network, and one for an intercontinental link. */
 const MOST_DELAYS_MS = [4, 80];
 
 /** Races without partition or crash. Unlike the simulator, this checks that every transfer and release succeeds. */
@@ -29,19 +29,19 @@ test(`five nodes race for names ${SEEDS.length * ROUNDS} times, with handovers, 
   }
 });
 
-test("each race for a name is won by exactly one node, and each handover and release does what it should", () => {
+test("each race for a name has exactly one winner, and every handover and release succeeds", () => {
   expect(reports.flatMap(({ faults }) => faults)).toEqual([]);
 });
 
-test("no reader ever finds nobody under a name that is transferred or taken over", () => {
+test("a name never appears free while it is transferred or taken over", () => {
   expect(reports.flatMap(({ gaps }) => gaps)).toEqual([]);
 });
 
-test("no reader ever finds a registration again that it has seen put aside", () => {
+test("a replaced registration never reappears on any node", () => {
   expect(reports.flatMap(({ ghosts }) => ghosts)).toEqual([]);
 });
 
-test("races, handovers and visits make no clash, end no process, and have nobody taken for dead", () => {
+test("name races, handovers, joins and leaves cause no conflict, process exit or false node failure", () => {
   expect(reports.map(({ clashes, exits }) => clashes + exits)).toEqual(SEEDS.map(() => 0));
   expect(reports.flatMap(({ downs }) => downs)).toEqual([]);
 });

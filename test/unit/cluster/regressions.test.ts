@@ -4,10 +4,10 @@ import { Value } from "../../../src/kernel/value.ts";
 import type { NodeEffect } from "../../../src/machine/types.ts";
 import { MachineCluster, type MachineNode } from "../../support/machine-cluster.ts";
 
-/** Enough that every node arbitrates some. */
+/** Enough names that every node is the arbiter of some. */
 const NAMES = Array.from({ length: 30 }, (_, index) => `n${index}`);
 
-/** Longer than a few messages take one after another, and too short for anybody to be suspected. */
+/** Longer than a few sequential messages take, but too short for a node to be suspected. */
 const SLOW_MS = 150;
 
 interface Three {
@@ -32,7 +32,7 @@ function expectNoClash({ cluster, nodes }: Three): void {
   }
 }
 
-/** Of the message, when it is one that is sent. */
+/** Returns the message's kind if the effect sends one, and otherwise the effect's kind. */
 function kindOf(effect: NodeEffect): string {
   return effect.kind === "send" || effect.kind === "broadcast" ? effect.message.kind : effect.kind;
 }
@@ -41,8 +41,8 @@ function openScope(node: MachineNode, scope: string): number {
   return node.request((request) => ({ kind: "openScope", request, scope, resolver: 0 }));
 }
 
-describe("registrations whose news overtakes older news of the same name", () => {
-  /** a held the names, and reads late of all that b does, which takes them over now. */
+describe("registrations of one name that arrive out of order", () => {
+  /** b takes over all names from a, while b's messages to a are delayed. */
   function takenOver(seed: string): Three {
     const all = three(seed);
     const { cluster, nodes, pids } = all;
@@ -55,9 +55,10 @@ describe("registrations whose news overtakes older news of the same name", () =>
     return all;
   }
 
-  // 1. a holds a name; b takes it over. 2. c takes it over from b. 3. a reads of what c wrote before it reads of what b wrote:
-  // did c's registration not supersede a's as well, a would see itself beside c.
-  test("registrations whose news overtakes older news of the same name are no clash when one takeover follows another", () => {
+  // 1. a holds a name, and b takes it over.
+  // 2. c takes it over from b.
+  // 3. a receives c's entry before b's. c's entry must also replace a's, or a would see a conflict with c.
+  test("two takeovers of a name that arrive out of order cause no conflict", () => {
     const all = takenOver("takeovers");
     const { cluster, nodes, pids } = all;
     const [a, , c] = nodes;
@@ -67,9 +68,10 @@ describe("registrations whose news overtakes older news of the same name", () =>
     for (const name of NAMES) expect([pids[1], pids[2]]).toContain(a.holder(name));
   });
 
-  // 1. a holds a name; b takes it over, and releases it. 2. c registers it: an arbiter knows that it is free. 3. a reads of
-  // what c wrote before it reads of what b did.
-  test("registrations whose news overtakes older news of the same name are no clash when a registration follows a takeover and a release", () => {
+  // 1. a holds a name. b takes it over and releases it.
+  // 2. c registers it, because the arbiter knows that it is free.
+  // 3. a receives c's entry before b's.
+  test("a registration that arrives before an earlier takeover and release causes no conflict", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -82,8 +84,9 @@ describe("registrations whose news overtakes older news of the same name", () =>
 });
 
 describe("a refusal that names no holder", () => {
-  // 1. An arbiter refuses those that waited behind a registration. 2. What it reads of that one says that it is over.
-  test("a refusal that names no holder lets the name be asked for again, since nobody has it", () => {
+  // 1. An arbiter refuses the claims that were queued behind a registration.
+  // 2. That registration has already ended, so the refusal names no holder.
+  test("a registration is retried and succeeds if the arbiter's refusal names no holder", () => {
     const { cluster, nodes, pids } = three("nobody");
     const [a, b, c] = nodes;
     const asked = NAMES.map((name) => a.register(name, pids[0]));
@@ -103,10 +106,11 @@ describe("a refusal that names no holder", () => {
   });
 });
 
-describe("a transfer that nobody waits for any more", () => {
-  // 1. c has a name of a transferred to b. 2. b has taken it over; its answer is on its way to a. 3. c gives up, or is gone:
-  // a gives up too. Had b given the name back then, nobody would have it.
-  test("stands, once the name has been taken over", () => {
+describe("a cancelled name transfer", () => {
+  // 1. c asks to transfer a name from a to b.
+  // 2. b takes the name over, and its reply to a is in flight.
+  // 3. c cancels, so a cancels too. If b released the name now, it would have no holder.
+  test("a name keeps a holder when its transfer is cancelled after the takeover", () => {
     const { cluster, nodes, pids } = three("given up");
     const [a, b, c] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -125,10 +129,11 @@ describe("a transfer that nobody waits for any more", () => {
   });
 });
 
-describe("a transfer whose holder ends before it is granted", () => {
-  // 1. a claims the name for its second process. 2. Its first one, which has it, ends. 3. The claim is granted by b, which has
-  // not heard of that. Nothing is left to be handed on: not the name, and not what was said of it.
-  test("a transfer whose holder ends before it is granted finds nothing to hand on, and registers nothing", () => {
+describe("a name transfer whose holder exits before the grant", () => {
+  // 1. a claims the name for its second process.
+  // 2. Its first process, the holder, exits.
+  // 3. b has not seen the exit and grants the claim. Neither the name nor its metadata is left to transfer.
+  test("a name transfer registers nothing if the holder exits before the grant", () => {
     const { cluster, nodes, pids } = three("ended meanwhile");
     const [a, b, c] = nodes;
     const second = a.spawn();
@@ -147,7 +152,7 @@ describe("a transfer whose holder ends before it is granted", () => {
   });
 });
 
-describe("what is written in one turn", () => {
+describe("log entries written in one event-loop turn", () => {
   function effectsOf(node: MachineNode, cluster: MachineCluster, names: readonly string[], pid: Pid) {
     const meta = Value.undefined;
     return names.flatMap((name, index) => {
@@ -159,7 +164,7 @@ describe("what is written in one turn", () => {
     });
   }
 
-  test("what is written in one turn goes out together, whatever was claimed and granted in between", () => {
+  test("log entries of one event-loop turn are sent in one batch, despite claims in between", () => {
     const { cluster, nodes, pids } = three("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
@@ -171,7 +176,7 @@ describe("what is written in one turn", () => {
     expect(flushed).toMatchObject([{ kind: "broadcast", message: { kind: "operations" } }]);
   });
 
-  test("what is written in one turn goes ahead of a claim when it ends a registration", () => {
+  test("a name's release is sent before a new claim for it in the same event-loop turn", () => {
     const { cluster, nodes, pids } = three("ends first");
     const [a] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -189,10 +194,12 @@ describe("what is written in one turn", () => {
   });
 });
 
-describe("an arbiter that has just come", () => {
-  // 1. h, which holds names, leaves. 2. p comes, and never meets h. 3. a, which has not heard of h's end, wants the names, and
-  // says that it sees h under them: p waits to read of that. 4. a hears of h's end, and sees nothing any more.
-  test("an arbiter that has just come does not wait for the log of a node that it will never meet", () => {
+describe("a newly joined arbiter", () => {
+  // 1. h, which holds the names, leaves.
+  // 2. p joins, and never meets h.
+  // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
+  // 4. a learns that h has left, and sees the names as free.
+  test("a new arbiter does not wait for the log of a node that left before it joined", () => {
     const { cluster, nodes, pids } = three("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
@@ -211,9 +218,10 @@ describe("an arbiter that has just come", () => {
 });
 
 describe("a scope that is being opened", () => {
-  // 1. b opens a scope; a, which has it open, is told. 2. a has a process of b take over a name that a holds there. 3. b has
-  // not heard of a there yet: as the only node it knows in the scope it would grant the name to itself.
-  test("a scope that is being opened registers no process on behalf of others before this node has joined it", () => {
+  // 1. b opens a scope, and a, which has it open, is notified.
+  // 2. a asks b to take over a name that a holds in that scope.
+  // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
+  test("a node runs no remote registrations in a scope until it has joined that scope", () => {
     const { cluster, nodes, pids } = three("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");
@@ -245,7 +253,7 @@ describe("a scope that is being opened", () => {
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
   });
 
-  test("a scope that is being opened is handed over too when the node retires meanwhile", () => {
+  test("a node can open a scope while it is leaving, and both operations complete", () => {
     const { cluster, nodes } = three("retiring");
     const [a, b] = nodes;
     openScope(b, "s");
@@ -259,9 +267,11 @@ describe("a scope that is being opened", () => {
 });
 
 describe("settle", () => {
-  // 1. a has c register one of its processes. 2. c is killed. 3. d starts, and never meets c. 4. a, which does not know yet,
-  // asks d whether it has applied what c wrote.
-  test("settle does not wait for a node to apply the log of one that it will never meet", () => {
+  // 1. a registers a process of c.
+  // 2. c is killed.
+  // 3. d starts, and never meets c.
+  // 4. a has not noticed the kill yet, and asks d whether it has applied c's log.
+  test("settle does not wait for a new node to apply the log of a dead node", () => {
     const { cluster, nodes, pids } = three("settle");
     const [a, , c] = nodes;
     const registered = a.register("x", pids[2]);
@@ -277,10 +287,12 @@ describe("settle", () => {
   });
 });
 
-describe("a registration that is given up", () => {
-  // 1. a asks c to register one of c's processes. 2. a is cut off, shortly: nobody is found gone. 3. a gives up, and says so
-  // to nobody. 4. They meet again: c has, or is only now granted, what nobody waits for.
-  test("a registration that is given up is withdrawn though the news of it was lost", () => {
+describe("a cancelled remote registration", () => {
+  // 1. a asks c to register one of c's processes.
+  // 2. a is cut off, too briefly for any node to be declared down.
+  // 3. a cancels the request, and the cancellation is lost.
+  // 4. The partition heals. c holds, or is about to be granted, a name that no caller wants.
+  test("a cancelled remote registration is undone even if the cancellation message is lost", () => {
     const { cluster, nodes, pids } = three("given up");
     const [a, b, c] = nodes;
     cluster.silent = true;
@@ -302,39 +314,36 @@ describe("a registration that is given up", () => {
     expect(late.length).toBeLessThan(NAMES.length);
   });
 
-  // The same, but they are cut off for so long that each declares the other down.
+  // Here the partition lasts so long that each side declares the other down.
   test.each([
     ["was given up before", true],
     ["failed for that", false],
-  ])(
-    "a registration that is given up is withdrawn when nodes meet that took each other for dead, if it %s",
-    (_, givenUp) => {
-      const { cluster, nodes, pids } = three("given up long ago");
-      const [a, b, c] = nodes;
-      cluster.slow(c, a, 500);
-      const requests = NAMES.map((name) => a.register(name, pids[2]));
-      cluster.run(100);
-      expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
-      cluster.partition([a], [b, c]);
-      for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
-      cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
-      const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
-      expect(kept.length).toBeGreaterThan(0);
-      const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
-      expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
-      for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
-      const [again] = kept;
-      if (again === undefined) throw new Error("c registered none");
-      c.register(again, pids[2]);
-      cluster.slow(c, a, 0);
-      cluster.heal();
-      cluster.run(20_000);
-      expect(cluster.clashes).toEqual([]);
-      for (const node of nodes) {
-        expect(node.machine.nodes().length).toBe(3);
-        // What somebody else has asked for since is not withdrawn from them.
-        for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
-      }
-    },
-  );
+  ])("a remote registration is undone after a long partition heals, if it %s", (_, givenUp) => {
+    const { cluster, nodes, pids } = three("given up long ago");
+    const [a, b, c] = nodes;
+    cluster.slow(c, a, 500);
+    const requests = NAMES.map((name) => a.register(name, pids[2]));
+    cluster.run(100);
+    expect(NAMES.filter((name) => c.holder(name) === pids[2]).length).toBeGreaterThan(0);
+    cluster.partition([a], [b, c]);
+    for (const request of givenUp ? requests : []) a.feed({ kind: "abandon", request });
+    cluster.runUntil(() => a.machine.nodes().length === 1 && c.machine.nodes().length === 2, 20_000);
+    const kept = NAMES.filter((name) => c.holder(name) === pids[2]);
+    expect(kept.length).toBeGreaterThan(0);
+    const answers = requests.flatMap((request) => a.answers.get(request) ?? []);
+    expect(answers.length).toBe(givenUp ? 0 : NAMES.length);
+    for (const answer of answers) expect(answer).toMatchObject({ error: { code: "NODE_DOWN" } });
+    const [again] = kept;
+    if (again === undefined) throw new Error("c registered none");
+    c.register(again, pids[2]);
+    cluster.slow(c, a, 0);
+    cluster.heal();
+    cluster.run(20_000);
+    expect(cluster.clashes).toEqual([]);
+    for (const node of nodes) {
+      expect(node.machine.nodes().length).toBe(3);
+      // A name that another caller has registered since then must stay registered.
+      for (const name of NAMES) expect(node.holder(name)).toBe(name === again ? pids[2] : undefined);
+    }
+  });
 });

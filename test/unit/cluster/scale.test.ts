@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { MachineCluster } from "../../support/machine-cluster.ts";
 
-/** The work grows with the square of this. */
+/** The test's running time grows with the square of the node count. */
 const NODES = 40;
 const NAMES_EACH = 5;
 

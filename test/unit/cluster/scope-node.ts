@@ -9,10 +9,10 @@ import { type ScopeEffect, ScopeMachine } from "../../../src/machine/scope-machi
 import { Fetcher } from "../../../src/replication/fetcher.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 
-/** What goes from one node to another here: the messages of a scope as bytes, and what is left of the handshake. */
+/** What one test node sends to another: encoded scope messages, or a simplified handshake. */
 export type Parcel =
   | { readonly kind: "messages"; readonly bytes: Uint8Array; readonly isRepair: boolean }
-  /** `nonce` asks for an answer; `echo` proves that the sender saw the receiver's latest. 0: neither. */
+  /** `nonce` requests a reply, and `echo` returns the receiver's latest nonce. 0 means not set. */
   | { readonly kind: "hello"; readonly nonce: number; readonly echo: number };
 
 export interface ScopeNodePort {
@@ -28,13 +28,13 @@ interface Unresolved {
 
 const SCOPE = "default";
 
-/** One scope machine with a stand-in for membership and shell. It believes only those whose handshake was completed. */
+/** One scope state machine with stubs for membership and I/O. It accepts messages only after a completed handshake. */
 export class ScopeNode {
   readonly scope: ScopeMachine;
   readonly fetcher = new Fetcher(() => 0);
   readonly unresolved: Unresolved[] = [];
   readonly pids: Pid[] = [];
-  /** What this node's own processes have joined, by the rules a reader would expect: group, then pid, then how often. */
+  /** The expected memberships of this node's processes: group, then pid, then join count. */
   readonly joined = new Map<string, Map<Pid, number>>();
   unanswered = 0;
   readonly #port: ScopeNodePort;
@@ -72,7 +72,7 @@ export class ScopeNode {
     });
   }
 
-  /** Commands on names are for nodes that have joined; membership sees to that. */
+  /** Only a node that has joined may run name commands. On a real node, membership enforces this. */
   get mayRegister(): boolean {
     return this.scope.names.membership.joined;
   }
@@ -133,7 +133,7 @@ export class ScopeNode {
     this.#endStep();
   }
 
-  /** The resolver answers the clash it was shown first. */
+  /** Supplies the resolver's verdict for the oldest pending name conflict. */
   resolveOne(): void {
     const next = this.unresolved.shift();
     const winner = next?.details.contenders[0]?.pid;
@@ -151,7 +151,7 @@ export class ScopeNode {
   giveUp(node: NodeId): void {
     if (!this.#up.delete(node)) return;
     this.#gone.add(node);
-    // An echo of what was asked before proves nothing any more.
+    // Changes the nonce, so that a late reply to an earlier handshake is rejected.
     this.#nonces.set(node, this.#nonceFor(node) + 1);
     this.scope.peerDown(node, { kind: "nodeDown", node, cause: "silent" }, this.#port.nowMs());
     this.#endStep();
@@ -200,7 +200,7 @@ export class ScopeNode {
     }
   }
 
-  /** Carries out what the step has brought about, and sends what it wrote. */
+  /** Executes an effect of the last step, such as sending a message. */
   #carryOut(effect: ScopeEffect): void {
     switch (effect.kind) {
       case "send":

@@ -4,23 +4,23 @@ import { type Parcel, ScopeNode } from "./scope-node.ts";
 
 type NameKind = "register" | "takeOver" | "transfer";
 
-/** What a process, or the clock or the resolver of one node, does. */
+/** An action of a process, or of one node's clock or conflict resolver. */
 type Command =
   | { readonly kind: NameKind; readonly node: number; readonly name: number; readonly pid: number }
   | { readonly kind: "unregister"; readonly node: number; readonly name: number }
   | { readonly kind: "join" | "leave"; readonly node: number; readonly group: number; readonly pid: number }
   | { readonly kind: "exit" | "beat" | "resolve"; readonly node: number; readonly pid: number };
 
-/** One thing that happens. Numbers choose among what there is, so that every script means something, shrunk ones too. */
+/** One event of a test script. Numbers select among the existing items, so every script is valid, even after shrinking. */
 export type Happening =
   | Command
   | { readonly kind: "restart"; readonly node: number }
   | { readonly kind: "deliver" | "lose"; readonly link: number; readonly count: number }
-  /** What answers a question about missing operations comes once more, right behind itself. */
+  /** Delivers a reply to a request for missing log entries twice in a row. */
   | { readonly kind: "repeat"; readonly link: number }
   | { readonly kind: "giveUp" | "greet"; readonly node: number; readonly other: number }
   | { readonly kind: "tick"; readonly ms: number }
-  /** So many groups joined at once that a snapshot of them takes several messages. */
+  /** Joins so many groups at once that their snapshot needs several messages. */
   | { readonly kind: "joinMany"; readonly node: number; readonly count: number };
 
 export const NODES = 3;
@@ -28,18 +28,21 @@ export const NAMES = ["x", "y", "z"];
 export const GROUPS = ["g", "h"];
 const PROCESSES = 2;
 const ROUND_MS = 310;
-/** Well beyond the longest retry of anything. */
+/** Enough rounds to outlast the longest retry delay. */
 const ROUNDS = 120;
 const ROUNDS_AFTER = 8;
 
-/** What one node knows, in a form to be compared. */
+/** One node's tables, in a form that can be compared. */
 export interface Tables {
   readonly names: Readonly<Record<string, string | undefined>>;
   readonly groups: Readonly<Record<string, readonly string[]>>;
   readonly logs: Readonly<Record<string, string>>;
 }
 
-/** A few scope machines, and all that is under way between them. Each link keeps its order; nothing else is in any. */
+/**
+ * A few scope state machines and the messages in flight between them. Each link is FIFO; there is no order across
+ * links.
+ */
 export class ScopeWorld {
   nodes: ScopeNode[] = [];
   readonly #links = new Map<string, { readonly from: NodeId; readonly to: NodeId; parcels: Parcel[] }>();
@@ -95,7 +98,7 @@ export class ScopeWorld {
     }
   }
 
-  /** Whatever was lost is made up for: everyone meets everyone, all arrives, all clashes are decided. Until nothing changes. */
+  /** Repairs all faults: connects all nodes, delivers all messages and resolves all conflicts, until nothing changes. */
   comeToRest(): void {
     for (let round = 0; round < ROUNDS && !this.isAtRest(); round += 1) this.#round();
     for (let round = 0; round < ROUNDS_AFTER; round += 1) this.#round();
@@ -134,7 +137,7 @@ export class ScopeWorld {
     };
   }
 
-  /** The groups, as the processes of each node joined and left them. */
+  /** The expected groups, computed from the joins and leaves of each node's processes. */
   trueGroups(): Tables["groups"] {
     return Object.fromEntries(
       GROUPS.map((group) => [
@@ -211,7 +214,7 @@ export class ScopeWorld {
     return node;
   }
 
-  /** It is killed, and starts anew. What it had sent still arrives; what was sent to it does not. */
+  /** Kills and restarts a node. Messages it had sent still arrive, but messages sent to it are lost. */
   #restart(index: number): void {
     const killed = this.#node(index);
     for (const link of this.#links.values()) if (link.to === killed.id) link.parcels = [];

@@ -14,7 +14,7 @@ interface Work {
   readonly collections: number;
 }
 
-/** Three nodes that register names, counting what it takes. */
+/** Three nodes that register names and count the cost. */
 class Registering {
   readonly cluster = new MachineCluster({ seed: "work" });
   readonly #nodes: readonly MachineNode[];
@@ -37,7 +37,7 @@ class Registering {
     this.cluster.run(1_000);
   }
 
-  /** What one registration takes, on all nodes together, when there are this many names. */
+  /** Measures the cost of one registration, summed over all nodes, at the current table size. */
   measure(): Work {
     const before = { frames: this.cluster.frames, bytes: this.cluster.bytes, steps: this.#steps };
     const collections = countCollectionWork(() => {
@@ -85,14 +85,14 @@ beforeAll(() => {
 });
 
 test.each(["frames", "steps", "collections"] as const)(
-  `a registration takes no more %s with ${MANY} names than with ${FEW}`,
+  `a registration needs no more %s with ${MANY} names than with ${FEW}`,
   (kind) => {
     expect(few[kind]).toBeGreaterThan(1);
     expect(many[kind]).toBeLessThan(few[kind] * 1.05);
   },
 );
 
-test(`a registration takes no more bytes with ${MANY} names than with ${FEW}, but for the longer numbers of operations`, () => {
+test(`a registration sends about as many bytes with ${MANY} names as with ${FEW}`, () => {
   expect(few.bytes).toBeGreaterThan(1);
   expect(many.bytes).toBeLessThan(few.bytes * 1.15);
 });

@@ -3,7 +3,7 @@ import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 test.each(["a", "c"] as const)(
-  "a registration that node %s abandons during its claim is not written",
+  "a name is not registered if node %s cancels the request before it is granted",
   (caller) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -19,7 +19,7 @@ test.each(["a", "c"] as const)(
   },
 );
 
-test("abandoning a queued command leaves the others in order", () => {
+test("cancelling a queued name command leaves the other commands in order", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const name = cluster.nameAt(b);
@@ -33,14 +33,14 @@ test("abandoning a queued command leaves the others in order", () => {
   ]);
 });
 
-test("abandoning an answered registration keeps it", () => {
+test("cancelling a registration after its reply keeps the name registered", () => {
   using cluster = new NameCluster();
   const pid = cluster.a.spawn();
   cluster.b.register("x", pid).abandon();
   expect(cluster.a.holder("x")).toBe(pid);
 });
 
-test("a registration whose answer was lost is undone, also if the withdrawal is lost once", () => {
+test("a registration whose reply was lost is undone, even if the first cancellation is lost", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("response");
@@ -52,7 +52,7 @@ test("a registration whose answer was lost is undone, also if the withdrawal is 
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("a registration stays while another caller relies on it, however often it is withdrawn", () => {
+test("a cancelled registration stays while another caller relies on it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.spawn();
@@ -65,7 +65,7 @@ test("a registration stays while another caller relies on it, however often it i
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("a withdrawal does not end a later registration of the name", () => {
+test("cancelling an old registration does not end a later registration of the name", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const pid = a.spawn();
@@ -77,7 +77,7 @@ test("a withdrawal does not end a later registration of the name", () => {
   expect(a.holder("x")).toBe(pid);
 });
 
-test("repeats of an earlier registration do not protect the next one", () => {
+test("duplicate requests for an earlier registration do not stop the next from being cancelled", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.register("x", a.hold("x"));
@@ -86,7 +86,7 @@ test("repeats of an earlier registration do not protect the next one", () => {
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("a local takeover that is abandoned while it waits for the former holder is undone", () => {
+test("a local name takeover is undone if cancelled while waiting for the former holder", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const name = cluster.nameAt(b);
@@ -96,7 +96,7 @@ test("a local takeover that is abandoned while it waits for the former holder is
   expect(b.holder(name)).toBeUndefined();
 });
 
-test("a completed transfer is final", () => {
+test("a completed name transfer cannot be cancelled", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x");
@@ -106,7 +106,7 @@ test("a completed transfer is final", () => {
   expect(cluster.holders("x")).toEqual([pid, pid, pid]);
 });
 
-test("a transfer that is abandoned during its claim leaves the holder", () => {
+test("a name transfer cancelled before it is granted leaves the holder unchanged", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -117,7 +117,7 @@ test("a transfer that is abandoned during its claim leaves the holder", () => {
   expect(b.holder(name)).toBe(holder);
 });
 
-test("a request that arrives after its withdrawal is not executed", () => {
+test("a name request that arrives after its cancellation is not executed", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("request");
@@ -128,21 +128,24 @@ test("a request that arrives after its withdrawal is not executed", () => {
   expect(a.holder("x")).toBeUndefined();
 });
 
-test.each(["abandoned", "failed"])("a registration that %s across a split is undone when it heals", (how) => {
-  using cluster = new NameCluster();
-  const { a, b } = cluster;
-  cluster.loseNext("response");
-  const request = b.register("x", a.spawn());
-  cluster.pause(b);
-  if (how === "abandoned") request.abandon();
-  cluster.isolate(b);
-  expect(request.outcome).toBe(how === "abandoned" ? "pending" : "NODE_DOWN");
-  expect(a.holder("x")).toBeDefined();
-  cluster.settle();
-  expect(a.holder("x")).toBeUndefined();
-});
+test.each(["abandoned", "failed"])(
+  "a registration that %s across a partition is undone when the partition heals",
+  (how) => {
+    using cluster = new NameCluster();
+    const { a, b } = cluster;
+    cluster.loseNext("response");
+    const request = b.register("x", a.spawn());
+    cluster.pause(b);
+    if (how === "abandoned") request.abandon();
+    cluster.isolate(b);
+    expect(request.outcome).toBe(how === "abandoned" ? "pending" : "NODE_DOWN");
+    expect(a.holder("x")).toBeDefined();
+    cluster.settle();
+    expect(a.holder("x")).toBeUndefined();
+  },
+);
 
-test("the running commands of a node that goes down are cancelled", () => {
+test("running name commands are cancelled when the requesting node goes down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -154,7 +157,7 @@ test("the running commands of a node that goes down are cancelled", () => {
   expect(a.holder(name)).toBeUndefined();
 });
 
-test("a node that goes down fails only the commands sent to it", () => {
+test("when a node goes down, only the name commands sent to it fail", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.pause(b);
@@ -164,7 +167,7 @@ test("a node that goes down fails only the commands sent to it", () => {
   expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NODE_DOWN"]);
 });
 
-test("a command that is abandoned while it waits for the owner's log is undone and never answered", () => {
+test("a name command cancelled while waiting for replication is undone and gets no reply", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loses = ({ message }) => message.kind === "operations";

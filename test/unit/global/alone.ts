@@ -3,7 +3,7 @@ import type { NameMessage } from "../../../src/global/messages.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import { nodeNamed, RecordedTable, stampAt } from "./entries.ts";
 
-/** What one rule alone has around it: a table that tests fill, other nodes that are up, and a record of what it said. */
+/** A fake context for testing one name component alone: a name table, live peers, and a record of sent messages. */
 export class Alone implements NameContext {
   readonly recorded = new RecordedTable();
   readonly sent: [NodeId, NameMessage][] = [];
@@ -49,11 +49,11 @@ export class Alone implements NameContext {
     this.sent.push([to, message]);
   }
 
-  /** What it said to a node. */
+  /** Returns the messages sent to a node. */
   saidTo(node: NodeId): NameMessage[] {
     return this.sent.filter(([to]) => to === node).map(([, message]) => message);
   }
 }
 
-/** The claimer of an arbiter under test: every claim is open, and no holder is awaited. */
+/** A stub claimer for arbiter tests. It reports every claim as open and never waits for an unknown holder. */
 export const OPEN_CLAIMS = { isOpen: () => true, hasUnknownHolder: () => false };

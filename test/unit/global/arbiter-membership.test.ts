@@ -8,7 +8,7 @@ import { nodeNamed } from "./entries.ts";
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 const NONE: ReadonlySet<NodeId> = new Set();
 const scope = "default";
-/** The fields that released versions do not send. */
+/** Message fields that older releases do not send. */
 const RELEASED = {
   digest: undefined,
   wantsList: undefined,
@@ -18,7 +18,7 @@ const RELEASED = {
   summary: undefined,
 };
 
-describe("the hand-over of arbitration", () => {
+describe("arbiter membership during joins and leaves", () => {
   let sent: [NodeId, NameMessage][];
   let positions: Map<NodeId, number>;
   let suspects: Set<NodeId>;
@@ -43,7 +43,7 @@ describe("the hand-over of arbitration", () => {
     return ask?.kind === "joinAsk" ? ask.session : -1;
   }
 
-  /** The peer is up, has taken note of this node, and this node of it. */
+  /** Completes the join handshake with a peer, in both directions. */
   function meet(node: NodeId, position = 0): void {
     membership.peerUp(node, 0);
     membership.message(
@@ -55,12 +55,12 @@ describe("the hand-over of arbitration", () => {
     membership.message(node, { kind: "active", scope, session: 1 }, 0);
   }
 
-  test("a lone node is joined, and the arbiter of every name", () => {
+  test("a single node counts as joined and is the arbiter of every name", () => {
     expect(membership.joined).toBe(true);
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("a newcomer is asked at once, but never alone", () => {
+  test("claims go to a joining node only together with the previous arbiter", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);
@@ -71,14 +71,14 @@ describe("the hand-over of arbitration", () => {
     ).toEqual(new Set([1, 2]));
   });
 
-  test("names move to a newcomer once it says that it is active", () => {
+  test("a joining node becomes the sole arbiter of its names once it reports being active", () => {
     meet(a);
     const arbiters = Array.from({ length: 50 }, (_, name) => membership.arbitersOf(`n${name}`, NONE));
     expect(arbiters.every((asked) => asked.length === 1)).toBe(true);
     expect(new Set(arbiters.flat())).toEqual(new Set([self, a]));
   });
 
-  test("only the names that a leaver held move when it goes", () => {
+  test("when a node leaves, only the names it arbitrated get a new arbiter", () => {
     meet(a);
     meet(b);
     const names = Array.from({ length: 200 }, (_, name) => `n${name}`);
@@ -90,7 +90,7 @@ describe("the hand-over of arbitration", () => {
     });
   });
 
-  test("the hand-over of arbitration is not joined before every peer has acknowledged it and their logs are applied that far", () => {
+  test("a join completes only after all peers acknowledge it and their logs are applied", () => {
     membership.peerUp(a, 0);
     membership.peerUp(b, 0);
     membership.message(
@@ -112,7 +112,7 @@ describe("the hand-over of arbitration", () => {
     expect([saidTo(a, "active").length, saidTo(b, "active").length]).toEqual([1, 1]);
   });
 
-  test("the hand-over of arbitration waits for a node that a peer knows and it does not", () => {
+  test("a joining node waits for a node that only its peer knows", () => {
     membership.peerUp(a, 0);
     membership.message(
       a,
@@ -124,14 +124,14 @@ describe("the hand-over of arbitration", () => {
     expect(membership.joined).toBe(true);
   });
 
-  test("the hand-over of arbitration does not wait for a suspect", () => {
+  test("a joining node does not wait for a suspected peer", () => {
     membership.peerUp(a, 0);
     expect(membership.joined).toBe(false);
     suspects.add(a);
     expect(membership.joined).toBe(true);
   });
 
-  test("the hand-over of arbitration acknowledges a newcomer only when no claim made without it is open", () => {
+  test("a node acknowledges a join only after its claims from before the join have finished", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
     membership.message(a, { ...RELEASED, kind: "joinAsk", scope, session: 4 }, 0);
@@ -142,7 +142,7 @@ describe("the hand-over of arbitration", () => {
     expect(saidTo(a, "joinAck")).toMatchObject([{ session: 4, position: 12 }]);
   });
 
-  test("the hand-over of arbitration takes no word of an earlier time together for one of now", () => {
+  test("a joining node ignores replies from an earlier session with the same peer", () => {
     membership.peerUp(a, 0);
     const early = lastAsk(a);
     membership.peerUp(a, 10);
@@ -156,7 +156,7 @@ describe("the hand-over of arbitration", () => {
     expect(membership.arbitersOf("x", NONE).at(-1)).toBe(self);
   });
 
-  test("the hand-over of arbitration asks again until it is answered", () => {
+  test("a joining node repeats its join request until it gets a reply", () => {
     membership.peerUp(a, 0);
     membership.tick(400);
     membership.tick(800);
@@ -165,7 +165,7 @@ describe("the hand-over of arbitration", () => {
     expect(saidTo(a, "joinAsk").length).toBe(3);
   });
 
-  test("the hand-over of arbitration leaves only when everyone can do without it", () => {
+  test("a leave completes only after all peers acknowledge it and catch up on logs", () => {
     meet(a);
     meet(b);
     membership.claimedBy(a);
@@ -186,7 +186,7 @@ describe("the hand-over of arbitration", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("the hand-over of arbitration asks a leaver, but never alone, and lets it go when it has read what it was told of", () => {
+  test("peers stop using a leaving node as sole arbiter, and confirm after catching up on logs", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

@@ -7,7 +7,7 @@ import { drop, nodeNamed, put, type RecordedTable } from "./entries.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 
-describe("the arbiter of a name", () => {
+describe("name arbiter", () => {
   let alone: Alone;
   let recorded: RecordedTable;
   let sent: [NodeId, NameMessage][];
@@ -33,14 +33,14 @@ describe("the arbiter of a name", () => {
     return alone.saidTo(node).map(({ kind }) => kind);
   }
 
-  test("the arbiter of a name grants a free name to the first, and lets the second wait", () => {
+  test("arbiter grants a free name to the first claim and queues the second", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     expect(answersTo(a)).toEqual(["granted"]);
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("the arbiter of a name tells with a grant what ended under the name lately, but for what the claimer itself wrote", () => {
+  test("arbiter's grant lists the name's recently ended registrations, except the claimer's own", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -50,8 +50,9 @@ describe("the arbiter of a name", () => {
     expect(granted).toEqual([[{ owner: a, id: 1, how: "ended" }]]);
   });
 
-  // 1. b saw the name with a, which ended before this node met it. 2. b gives up, and word of that is lost.
-  test("the arbiter of a name forgets a claim that waits for a node it never meets, when nobody repeats it", () => {
+  // 1. b saw a as the holder, but a went down before this node met it.
+  // 2. b cancels its claim, and the cancellation is lost.
+  test("arbiter drops a claim blocked on an unknown node once retries stop", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + alone.limits.arbiterTimeoutMs - 1);
@@ -60,13 +61,13 @@ describe("the arbiter of a name", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("the arbiter of a name says again that it granted, when the claim comes again", () => {
+  test("arbiter repeats its grant when it receives a duplicate claim", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(a, 1), 300);
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
-  test("the arbiter of a name refuses those who waited once the registration is applied, even if it is gone by then", () => {
+  test("arbiter refuses queued claims once the granted name is registered, even if it is released again", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
@@ -77,7 +78,7 @@ describe("the arbiter of a name", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("the arbiter of a name lets a grant last for ever: time alone does not end it", () => {
+  test("arbiter never expires a grant by timeout", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs < 60_000; nowMs += 100) arbiter.tick(nowMs);
@@ -85,7 +86,7 @@ describe("the arbiter of a name", () => {
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
-  test("the arbiter of a name passes a grant on when it is given back, or its claimer is down", () => {
+  test("arbiter grants the next claim when a grant is returned or its node goes down", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.handleClaim(claim(self, 1), 0);
@@ -95,7 +96,7 @@ describe("the arbiter of a name", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("the arbiter of a name passes a grant on when its claimer says that the claim is over and its log is applied that far", () => {
+  test("arbiter grants the next claim after the previous claimer confirms it has finished", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);
@@ -116,7 +117,7 @@ describe("the arbiter of a name", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("the arbiter of a name asks the owner before it refuses: the release may be on its way", () => {
+  test("arbiter checks with the holder's node before refusing, in case a release is in flight", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
@@ -130,7 +131,7 @@ describe("the arbiter of a name", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("the arbiter of a name refuses on the owner's word, naming the holder", () => {
+  test("arbiter refuses a claim and names the holder once the holder's node confirms it", () => {
     recorded.apply(a, 1, put("x", { serial: 4 }));
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.confirmed(
@@ -141,14 +142,14 @@ describe("the arbiter of a name", () => {
     expect(sent.at(-1)).toEqual([b, { kind: "refused", scope: "default", claim: 1, holder: makePid(a, 4) }]);
   });
 
-  test("the arbiter of a name keeps nobody waiting for a holder's node that hangs", () => {
+  test("arbiter refuses a claim after a timeout if the holder's node hangs", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
   });
 
-  test("the arbiter of a name grants a takeover with what it supersedes, and a transfer only from the registration it names", () => {
+  test("arbiter grants a name transfer only if the expected registration is the current one", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
     recorded.apply(a, 9, put("y"));

@@ -6,8 +6,8 @@ import { nodeNamed, put } from "./entries.ts";
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
-describe("what was superseded", () => {
-  test("what was superseded stays so while it stands", () => {
+describe("replaced registrations", () => {
+  test("a replaced registration is listed as superseded while its entry is still live", () => {
     const alone = new Alone(a);
     alone.recorded.apply(b, 4, put("x"));
     expect(splitSuperseded(alone, "x", BY_B)).toEqual({
@@ -16,7 +16,7 @@ describe("what was superseded", () => {
     });
   });
 
-  test("what was superseded is over once it is a tombstone, though that supersedes in turn: else two would wait for each other", () => {
+  test("a replaced registration is listed as ended once it is a tombstone, avoiding circular waits", () => {
     const alone = new Alone(a);
     alone.recorded.apply(b, 4, put("x", { serial: 0, supersedes: [{ owner: a, id: 1, how: "takenOver" }] }));
     expect(splitSuperseded(alone, "x", BY_B)).toEqual({
@@ -26,7 +26,7 @@ describe("what was superseded", () => {
   });
 });
 
-test("a registration that lost a clash stays one that did, though its winner is taken over", () => {
+test("a registration stays marked as a conflict loser after the winner is taken over", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

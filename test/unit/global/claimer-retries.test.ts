@@ -9,7 +9,7 @@ import { nodeNamed } from "./entries.ts";
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 const NODES = [a, b, c];
 
-/** A claimer whose arbiters a, b and c are all still joining, so that each must grant. */
+/** Returns a claimer whose arbiters a, b and c are all still joining, so each of them must grant a claim. */
 function setUp() {
   const alone = new Alone();
   const arbitersOf = (_name: string, skipped: ReadonlySet<NodeId>) =>
@@ -39,7 +39,7 @@ function setUp() {
   return { alone, begin, claimer, ended, grant, sent, tick, timeoutMs: alone.limits.arbiterTimeoutMs };
 }
 
-test("a claim is resent once per interval, and not because another node goes down", () => {
+test("a name claim is resent once per interval, not when an unrelated node goes down", () => {
   const { begin, claimer, tick } = setUp();
   begin();
   claimer.peerDown(nodeNamed("other"), 0);
@@ -51,7 +51,7 @@ test("a claim is resent once per interval, and not because another node goes dow
   ]);
 });
 
-test("a repeated grant counts once, all arbiters' reports are merged, and unused grants are released", () => {
+test("claimer counts a duplicate grant once, merges arbiters' replies and returns unused grants", () => {
   const { begin, ended, grant, sent } = setUp();
   begin();
   for (const node of [a, a, b]) grant(node);
@@ -63,7 +63,7 @@ test("a repeated grant counts once, all arbiters' reports are merged, and unused
   expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
 });
 
-test("a timeout skips suspected arbiters too, and later commands ask the silent one again", () => {
+test("a timed-out claim skips suspected arbiters, and later claims try the silent arbiter again", () => {
   const { alone, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
   alone.suspects.add(b);
@@ -75,7 +75,7 @@ test("a timeout skips suspected arbiters too, and later commands ask the silent 
   expect(begin().skipped.size).toBe(0);
 });
 
-test("a claim waits for an unmet holder until its log is read or the timeout passes, but a takeover does not", () => {
+test("a claim waits for an unknown holder's log or a timeout, but a takeover does not", () => {
   for (const isRead of [true, false]) {
     const { alone, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

@@ -21,7 +21,7 @@ function claiming() {
   };
 }
 
-test("the oldest view is found without a look at every open claim", () => {
+test("claimer finds the oldest membership view without scanning every open claim", () => {
   const { claimer, begin } = claiming();
   let looks = 0;
   const get = () => {
@@ -33,7 +33,7 @@ test("the oldest view is found without a look at every open claim", () => {
   expect(looks).toBe(1);
 });
 
-test("a claim that has waited, and starts under a later view, does not hide an older one", () => {
+test("claimer reports the oldest membership view even when a delayed claim starts under a newer one", () => {
   const { membership, claimer, begin } = claiming();
   claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];

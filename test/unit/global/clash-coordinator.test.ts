@@ -6,7 +6,7 @@ import { nodeNamed, put, type RecordedTable } from "./entries.ts";
 
 const [self, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
-describe("who decides a clash", () => {
+describe("name conflict coordinator", () => {
   let alone: Alone;
   let recorded: RecordedTable;
   let coordinator: ClashCoordinator;
@@ -22,7 +22,7 @@ describe("who decides a clash", () => {
     coordinator.nameTouched("x", 0);
   });
 
-  /** Whoever is asked promises, and has read so far of c. */
+  /** Answers every pending promise request, reporting that the sender has read c's log up to `upTo`. */
   function promise(upTo: number, nowMs: number): void {
     for (let next = alone.sent.shift(); next !== undefined; next = alone.sent.shift()) {
       const [to, message] = next;
@@ -35,7 +35,7 @@ describe("who decides a clash", () => {
     }
   }
 
-  test("the coordinator of a clash reads first what those who promise have read", () => {
+  test("conflict coordinator catches up with the participants' logs before running the resolver", () => {
     promise(2, 0);
     expect(runs()).toBe(0);
     recorded.apply(c, 2, put("x", { id: 1, atMs: 3, meta: 2 }));
@@ -43,15 +43,15 @@ describe("who decides a clash", () => {
     expect(runs()).toBe(1);
   });
 
-  test("the coordinator of a clash looks again, when what was to be read was of other names", () => {
+  test("conflict coordinator continues when the log entries it waited for concern other names", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);
     expect(runs()).toBe(1);
   });
 
-  // c says something new of itself every 100 ms, and b reads it 200 ms before this node does.
-  test("the coordinator of a clash comes to an end though a promiser is always ahead of it", () => {
+  // c updates its metadata every 100 ms, and b reads each update 200 ms before this node does.
+  test("conflict coordinator finishes even if a participant's log is always ahead of its own", () => {
     for (let sequence = 2; sequence < 40; sequence += 1) {
       promise(sequence + 2, 100 * sequence);
       recorded.apply(c, sequence, put("x", { id: 1, atMs: 3, meta: sequence }));
@@ -61,7 +61,7 @@ describe("who decides a clash", () => {
     expect(runs()).toBe(1);
   });
 
-  test("the coordinator of a clash asks for all promises again when the winner could not be pinned", () => {
+  test("conflict coordinator restarts the two-phase commit when the winner's commit fails", () => {
     const clash = `${self}:1`;
     promise(1, 0);
     coordinator.resolved(clash, { kind: "failed" }, 10);

@@ -9,7 +9,7 @@ import { nodeNamed } from "./entries.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
-/** Node a holds "x" as registration 1, and has promised it to b for the clash "first". */
+/** Node a holds "x" as registration 1, and has promised it to coordinator b for the conflict "first". */
 function promised() {
   const entry = { owner: a, id: 1, stamp: "new", supersedes: [] as EntryRef[] };
   const [send, pin] = [vi.fn(), vi.fn()];
@@ -42,7 +42,7 @@ function promised() {
   return { entry, participant, pin, send, tell };
 }
 
-test("a promised registration is busy for other coordinators, and its coordinator is asked about it", () => {
+test("a registration promised to one conflict coordinator is reported as busy to others", () => {
   const { send, tell } = promised();
   expect(tell(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
@@ -50,7 +50,7 @@ test("a promised registration is busy for other coordinators, and its coordinato
   expect(tell(c, "promise", "other", { id: 2 })).toBe("gone");
 });
 
-test("a promise is released only for its own clash", () => {
+test("a conflict participant ignores a release that belongs to another conflict", () => {
   const { tell } = promised();
   tell(b, "unpromise", "earlier");
   expect(tell(c, "promise", "other")).toBe("busy");
@@ -58,7 +58,7 @@ test("a promise is released only for its own clash", () => {
   expect(tell(c, "promise", "other")).toBe("promised");
 });
 
-test("a promise ends with its coordinator, and with its registration", () => {
+test("a conflict participant's promise ends when its coordinator or its registration ends", () => {
   const { entry, participant, tell } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -71,7 +71,7 @@ test("a promise ends with its coordinator, and with its registration", () => {
   expect(participant.strayPromises).toBe(0);
 });
 
-test("only the holder of the promise commits a verdict, which ends the promise", () => {
+test("only the coordinator that holds a participant's promise can commit a conflict verdict", () => {
   const { pin, tell } = promised();
   expect([tell(c, "pin", "first"), tell(b, "pin", "other"), tell(b, "pin", "first", { id: 2 })]).toEqual([
     false,
@@ -91,7 +91,7 @@ test("only the holder of the promise commits a verdict, which ends the promise",
   expect(tell(c, "promise", "other")).toBe("promised");
 });
 
-test("a repeated verdict is confirmed only if all its losers are superseded", () => {
+test("a repeated conflict verdict is confirmed only if all its losers are already replaced", () => {
   const { entry, pin, tell } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(tell(c, "pin", "other")).toBe(false);

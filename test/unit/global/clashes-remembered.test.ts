@@ -15,7 +15,7 @@ const settled = (revision: number): SettledClash => {
   };
 };
 
-test("a clash is news once, until many others have been heard of", () => {
+test("a name conflict is reported only once, until it is evicted from the cache", () => {
   const heard = new SeenClashes();
   expect([heard.addIfNew(settled(0)), heard.addIfNew(settled(0))]).toEqual([true, false]);
   for (let revision = 1; revision < MAX_REMEMBERED_CLASHES; revision += 1) heard.addIfNew(settled(revision));
@@ -24,7 +24,7 @@ test("a clash is news once, until many others have been heard of", () => {
   expect(heard.addIfNew(settled(0)), "one more").toBe(true);
 });
 
-test("the verdict of a registration is kept as long as that stands", () => {
+test("a conflict verdict is kept for as long as the winning registration exists", () => {
   const verdicts = new OwnVerdicts();
   verdicts.record("x", { id: 3 }, settled(3));
   verdicts.dropIfEnded("x", { id: 3 });
@@ -34,20 +34,20 @@ test("the verdict of a registration is kept as long as that stands", () => {
   expect(verdicts.isEmpty).toBe(true);
 });
 
-test("of more verdicts than the limit the oldest are forgotten", () => {
+test("the oldest conflict verdicts are evicted when the limit is exceeded", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });
 
-test("a verdict that is recorded again counts as the newest", () => {
+test("a conflict verdict that is recorded again counts as the newest", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("a clash is identified by the node and revision of its winner, or else of its oldest contender", () => {
+test("a name conflict is identified by its winner, or by its oldest contender if none won", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

@@ -6,7 +6,7 @@ import { metaOf } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";
 import { ARBITER_TIMEOUT_MS, type NameNode, RESOLVER_MS } from "./name-node.ts";
 
-/** The waits after three requests for a promise. */
+/** The total backoff after three unanswered promise requests. */
 const PROMISE_TIMEOUT_MS = (1 + 2 + 4) * MIN_RETRY_MS;
 
 /** Isolates all nodes, and registers "x" on the given ones, oldest first. */
@@ -26,8 +26,8 @@ function clashEvents(node: NameNode) {
   return node.events.filter(({ kind }) => kind === "clash");
 }
 
-describe("verdicts", () => {
-  test("the node of the oldest contender runs the resolver once, with the oldest first", () => {
+describe("name conflict verdicts", () => {
+  test("the oldest contender's node runs the conflict resolver once, with contenders ordered by age", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [older, younger] = contenders(cluster, b, a);
@@ -50,7 +50,7 @@ describe("verdicts", () => {
   });
 
   test.each([0, 1] as const)(
-    "contender %d wins, the loser exits, and every watcher hears of it once",
+    "when contender %d wins a name conflict, the loser exits and each watcher is notified once",
     (index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -81,7 +81,7 @@ describe("verdicts", () => {
     },
   );
 
-  test("a verdict can replace the metadata and only notify the loser", () => {
+  test("a conflict resolver can replace the metadata and notify the loser without ending it", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -93,21 +93,24 @@ describe("verdicts", () => {
     expect(clashEvents(c)).toMatchObject([{ verdict: { keep: winner, losers: "notify" } }]);
   });
 
-  test.each([true, false])("a verdict for no contender frees the name (notify: %s)", (notify) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    const pids = contenders(cluster, a, b);
-    cluster.heal();
-    a.resolve({ kind: "none", notify });
-    expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
-    const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
-    expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
-    expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
-    expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
-    expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
-  });
+  test.each([true, false])(
+    "a conflict resolver that picks no winner frees the name (notify: %s)",
+    (notify) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      const pids = contenders(cluster, a, b);
+      cluster.heal();
+      a.resolve({ kind: "none", notify });
+      expect(cluster.holders("x")).toEqual([undefined, undefined, undefined]);
+      const notices = pids.map((pid) => ({ kind: "nameClash", name: "x", scope: "default", pid }));
+      expect([...a.notices, ...b.notices]).toEqual(notify ? notices : []);
+      expect([...a.exits, ...b.exits, ...a.resolvers, ...b.resolvers]).toEqual([]);
+      expect(clashEvents(c)).toMatchObject([{ verdict: { keep: "none" } }]);
+      expect(c.events.at(-1)).toMatchObject({ kind: "unregistered", reason: { kind: "nameClash" } });
+    },
+  );
 
-  test("watchers see every clash that ends without a winner", () => {
+  test("watchers see every name conflict that ends without a winner", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     for (let round = 0; round < 2; round += 1) {
@@ -118,24 +121,29 @@ describe("verdicts", () => {
     expect([a, b, c].map((node) => clashEvents(node).length)).toEqual([2, 2, 2]);
   });
 
-  test.each(["fails", "names a stranger", "hangs"])("the oldest wins if the resolver %s", (how) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    const [older, younger] = contenders(cluster, b, a);
-    cluster.heal();
-    if (how === "hangs") cluster.run(RESOLVER_MS);
-    b.resolve(
-      how === "fails" ? { kind: "failed" } : keep(how === "hangs" ? younger : c.spawn(), "notify", "ignored"),
-    );
-    expect(c.table.whereis("x")).toMatchObject({ pid: older, meta: 0 });
-    expect(a.exits).toMatchObject([{ pid: younger }]);
-    expect(b.scope.names.counts).toMatchObject({
-      resolverFailures: 1,
-      resolverTimeouts: how === "hangs" ? 1 : 0,
-    });
-  });
+  test.each(["fails", "names a stranger", "hangs"])(
+    "the oldest registration wins a name conflict if the resolver %s",
+    (how) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      const [older, younger] = contenders(cluster, b, a);
+      cluster.heal();
+      if (how === "hangs") cluster.run(RESOLVER_MS);
+      b.resolve(
+        how === "fails"
+          ? { kind: "failed" }
+          : keep(how === "hangs" ? younger : c.spawn(), "notify", "ignored"),
+      );
+      expect(c.table.whereis("x")).toMatchObject({ pid: older, meta: 0 });
+      expect(a.exits).toMatchObject([{ pid: younger }]);
+      expect(b.scope.names.counts).toMatchObject({
+        resolverFailures: 1,
+        resolverTimeouts: how === "hangs" ? 1 : 0,
+      });
+    },
+  );
 
-  test("a node that was away hears the verdict once, with the winner's snapshot", () => {
+  test("a reconnecting node learns a conflict's result once, from the winner's snapshot", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -148,19 +156,22 @@ describe("verdicts", () => {
   });
 });
 
-describe("changes during a decision", () => {
-  test.each([0, 1] as const)("no process is ended for winner %d, which has exited", (index) => {
-    using cluster = new NameCluster();
-    const { a, b } = cluster;
-    const pids = contenders(cluster, a, b);
-    cluster.heal();
-    (index === 0 ? a : b).exit(pids[index]);
-    a.resolve(keep(pids[index]));
-    expect([...a.exits, ...b.exits]).toEqual([]);
-    expect(cluster.c.holder("x")).toBe(pids[1 - index]);
-  });
+describe("changes while a name conflict is being resolved", () => {
+  test.each([0, 1] as const)(
+    "no process is ended if the chosen conflict winner %d has already exited",
+    (index) => {
+      using cluster = new NameCluster();
+      const { a, b } = cluster;
+      const pids = contenders(cluster, a, b);
+      cluster.heal();
+      (index === 0 ? a : b).exit(pids[index]);
+      a.resolve(keep(pids[index]));
+      expect([...a.exits, ...b.exits]).toEqual([]);
+      expect(cluster.c.holder("x")).toBe(pids[1 - index]);
+    },
+  );
 
-  test("a verdict for no contender is void if the coordinator's own has exited", () => {
+  test("a no-winner conflict verdict is discarded if the coordinator's own contender has exited", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [older, younger] = contenders(cluster, a, b);
@@ -170,7 +181,7 @@ describe("changes during a decision", () => {
     expect([a.holder("x"), b.notices]).toEqual([younger, []]);
   });
 
-  test("the others are judged again if the winner exits before the commit", () => {
+  test("a name conflict is resolved again if the winner exits before the commit", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, second, third] = contenders(cluster, a, b, c);
@@ -186,7 +197,7 @@ describe("changes during a decision", () => {
     expect([...a.exits, ...c.exits]).toEqual([]);
   });
 
-  test("a contender that appears during the resolver clashes with the winner afterwards", () => {
+  test("a registration that appears while the resolver runs causes a second conflict with the winner", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, , third] = contenders(cluster, a, b, c);
@@ -198,7 +209,7 @@ describe("changes during a decision", () => {
     expect(c.exits).toEqual([]);
   });
 
-  test("a second coordinator waits until the first has decided", () => {
+  test("a second conflict coordinator waits until the first has decided", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [oldest, , winner] = contenders(cluster, a, b, c);
@@ -211,7 +222,7 @@ describe("changes during a decision", () => {
     expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
   });
 
-  test("the next oldest decides if the coordinator dies", () => {
+  test("the next oldest contender's node resolves a name conflict if the coordinator dies", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [, second, third] = contenders(cluster, a, b, c);
@@ -224,7 +235,7 @@ describe("changes during a decision", () => {
     expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
   });
 
-  test("a winner's node refuses the verdict of a coordinator that it has declared down", () => {
+  test("the winner's node refuses a conflict verdict from a coordinator it has declared down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -237,7 +248,7 @@ describe("changes during a decision", () => {
     expect(a.clashes).toHaveLength(1);
   });
 
-  test("a registration behind an older contender is answered after the verdict", () => {
+  test("a registration that conflicts with an older one gets its reply after the conflict is resolved", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -249,7 +260,7 @@ describe("changes during a decision", () => {
   });
 
   test.each(["meets the winner", "gives up"])(
-    "a node that knows only the loser does not register until it %s",
+    "a node that has seen only a conflict's loser delays registering the name until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -269,7 +280,7 @@ describe("changes during a decision", () => {
 });
 
 test.each(["promise", "promised", "pin", "pinned"] as const)(
-  "a lost %s delays the verdict by one retry",
+  "a lost %s message delays conflict resolution by one retry",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -284,7 +295,7 @@ test.each(["promise", "promised", "pin", "pinned"] as const)(
   },
 );
 
-test("a promise whose release was lost does not block the next coordinator", () => {
+test("a lost release message does not block the next conflict coordinator", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [oldest, second, third] = contenders(cluster, a, b, c);
@@ -298,8 +309,8 @@ test("a promise whose release was lost does not block the next coordinator", () 
   expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: third }] } }]);
 });
 
-describe("promises", () => {
-  test("a coordinator releases its promises when another contender stays silent", () => {
+describe("promises in the two-phase commit of a name conflict", () => {
+  test("a conflict coordinator releases its participants when one of them does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     contenders(cluster, a, b, c);
@@ -312,7 +323,7 @@ describe("promises", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("a loser's promise stays in force until it has read the verdict", () => {
+  test("a conflict loser stays bound to its coordinator until it has read the verdict", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -332,7 +343,7 @@ describe("promises", () => {
     expect(cluster.count("unpromise")).toBe(1);
   });
 
-  test("the release of an earlier promise does not end the current one", () => {
+  test("a conflict participant ignores a late release from an earlier round", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -342,7 +353,7 @@ describe("promises", () => {
     expect(a.exits).toMatchObject([{ pid: loser }]);
   });
 
-  test("a promise is void once its coordinator has rejoined", () => {
+  test("a conflict participant's promise is void once its coordinator has rejoined the cluster", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -354,7 +365,7 @@ describe("promises", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("a repeated commit is confirmed, and written once", () => {
+  test("a duplicate commit of a conflict verdict is acknowledged but written only once", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, winner] = contenders(cluster, a, b);

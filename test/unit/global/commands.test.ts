@@ -5,8 +5,8 @@ import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 describe.each([
   ["the holder's node", "a"],
   ["another node", "b"],
-] as const)("called on %s", (_where, caller) => {
-  test("register answers with the registration that all nodes show", () => {
+] as const)("name commands called on %s", (_where, caller) => {
+  test("register returns the same registration that all nodes show", () => {
     using cluster = new NameCluster();
     const pid = cluster.a.spawn();
     const { answer } = cluster[caller].register("x", pid, { meta: { port: 1 } });
@@ -21,7 +21,7 @@ describe.each([
     for (const node of cluster.nodes) expect(node.events).toEqual([{ kind: "registered", registration }]);
   });
 
-  test("registering again replaces the metadata, and writes nothing if it is equal", () => {
+  test("registering a name again replaces its metadata, and writes nothing if it is unchanged", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     const pid = a.hold("x", { meta: 1 });
@@ -33,7 +33,7 @@ describe.each([
     expect(c.events.map(({ kind }) => kind)).toEqual(["registered", "updated"]);
   });
 
-  test("register names the holder of a taken name", () => {
+  test("register reports the current holder when the name is taken", () => {
     using cluster = new NameCluster();
     const holder = cluster.a.hold("x");
     const node = cluster[caller];
@@ -41,7 +41,7 @@ describe.each([
     expect(cluster.holders("x")).toEqual([holder, holder, holder]);
   });
 
-  test("a dead process gets no name", () => {
+  test("a dead process cannot register a name", () => {
     using cluster = new NameCluster();
     const holder = cluster.a.hold("held");
     const dead = cluster.a.spawn();
@@ -56,7 +56,7 @@ describe.each([
     expect(node.holder("held")).toBe(holder);
   });
 
-  test("a process of a down node gets no name", () => {
+  test("a process on a down node cannot register a name", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     a.hold("held");
@@ -68,7 +68,7 @@ describe.each([
       expect(answer).toMatchObject({ error: { code: "NODE_DOWN", node: c.id } });
   });
 
-  test("update succeeds only from the current revision", () => {
+  test("a metadata update succeeds only if it is based on the current revision", () => {
     using cluster = new NameCluster();
     const node = cluster[caller];
     const pid = cluster.a.hold("x", { meta: 1 });
@@ -81,7 +81,7 @@ describe.each([
     expect(node.update("free", 1).outcome).toBe("NO_SUCH_NAME");
   });
 
-  test("unregister says whether it released the name, and respects the given pid", () => {
+  test("unregister returns whether it released the name, and checks the given pid", () => {
     using cluster = new NameCluster();
     const node = cluster[caller];
     const pid = cluster.a.hold("x");
@@ -92,7 +92,7 @@ describe.each([
   });
 
   test.each(["a", "b", "c"] as const)(
-    "transfer to node %s keeps the metadata and notifies the former holder",
+    "transferring a name to node %s keeps the metadata and notifies the former holder",
     (to) => {
       using cluster = new NameCluster();
       const former = cluster.a.hold("x", { meta: "kept" });
@@ -108,7 +108,7 @@ describe.each([
     },
   );
 
-  test("transfer to the holder changes nothing, and a free name cannot be transferred", () => {
+  test("transferring a name to its holder changes nothing, and transferring a free name fails", () => {
     using cluster = new NameCluster();
     const pid = cluster.a.hold("x");
     expect(cluster[caller].transfer("x", pid).answer).toMatchObject({ registration: { pid } });
@@ -116,7 +116,7 @@ describe.each([
     expect(cluster[caller].transfer("free", pid).outcome).toBe("NO_SUCH_NAME");
   });
 
-  test("a takeover brings its own metadata and notifies the former holder", () => {
+  test("a name takeover sets new metadata and notifies the former holder", () => {
     using cluster = new NameCluster();
     const former = cluster.a.hold("x", { meta: "old" });
     const pid = cluster[caller].hold("x", { takeover: true, meta: "new" });
@@ -128,20 +128,23 @@ describe.each([
   });
 });
 
-describe("concurrent commands", () => {
-  test.each(["a", "b", "c"] as const)("one of three registrations wins at arbiter %s", (arbiter) => {
-    using cluster = new NameCluster();
-    const name = cluster.nameAt(cluster[arbiter]);
-    for (const node of cluster.nodes) cluster.pause(node);
-    const requests = cluster.nodes.map((node) => node.register(name, node.spawn()));
-    cluster.resume();
-    expect(requests.map(({ outcome }) => outcome).sort()).toEqual([
-      "NAME_TAKEN",
-      "NAME_TAKEN",
-      "registration",
-    ]);
-    expect(cluster.count("promise")).toBe(0);
-  });
+describe("concurrent name commands", () => {
+  test.each(["a", "b", "c"] as const)(
+    "exactly one of three concurrent registrations succeeds (arbiter on node %s)",
+    (arbiter) => {
+      using cluster = new NameCluster();
+      const name = cluster.nameAt(cluster[arbiter]);
+      for (const node of cluster.nodes) cluster.pause(node);
+      const requests = cluster.nodes.map((node) => node.register(name, node.spawn()));
+      cluster.resume();
+      expect(requests.map(({ outcome }) => outcome).sort()).toEqual([
+        "NAME_TAKEN",
+        "NAME_TAKEN",
+        "registration",
+      ]);
+      expect(cluster.count("promise")).toBe(0);
+    },
+  );
 
   test("commands for one name run in order", () => {
     using cluster = new NameCluster();
@@ -160,7 +163,7 @@ describe("concurrent commands", () => {
     expect([a.holder(name), a.scope.names.hasPendingBefore(4)]).toEqual([last, false]);
   });
 
-  test("a process that exits during its claim leaves the name free", () => {
+  test("a name stays free if the process exits while registering it", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(b);
@@ -173,7 +176,7 @@ describe("concurrent commands", () => {
     c.hold(name);
   });
 
-  test("a holder that exits during its transfer hands nothing over", () => {
+  test("a name is not transferred if its holder exits during the transfer", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -185,7 +188,7 @@ describe("concurrent commands", () => {
     expect([request.outcome, a.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
   });
 
-  test("an update in flight conflicts with a newer write, and fails after a release", () => {
+  test("an in-flight metadata update conflicts with a newer write, and fails after a release", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     for (const name of ["written", "released"]) a.hold(name, { meta: 0 });
@@ -198,7 +201,7 @@ describe("concurrent commands", () => {
     expect(released.outcome).toBe("NO_SUCH_NAME");
   });
 
-  test("unregister and transfer follow a name that has moved, unless they name its former holder", () => {
+  test("unregister and transfer follow a name to its new holder, unless given the former holder", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const names = ["any", "exact", "moved", "local"].map((prefix) => cluster.nameAt(c, prefix));
@@ -219,7 +222,7 @@ describe("concurrent commands", () => {
     expect(names.map((name) => b.holder(name))).toEqual([undefined, keptExact, target, keptLocal]);
   });
 
-  test("a transfer fails if the name is taken over first", () => {
+  test("a name transfer fails if another process takes the name over first", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(c);
@@ -243,7 +246,7 @@ describe("concurrent commands", () => {
 });
 
 describe("callers read their own writes", () => {
-  test("answers wait for the owner's log", () => {
+  test("a name command returns only after the caller's node has applied the write", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     for (const name of ["released", "updated", "conflicting", "moved"]) a.hold(name);
@@ -265,7 +268,7 @@ describe("callers read their own writes", () => {
     ]);
   });
 
-  test("a registration that has ended before its answer arrives is still reported", () => {
+  test("register succeeds even if the registration ends before the reply arrives", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const pid = a.spawn();
@@ -279,7 +282,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("writes on other nodes are remembered for settled(), until those nodes are down", () => {
+  test("settled() tracks writes made on other nodes until those nodes go down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);
@@ -296,7 +299,7 @@ describe("callers read their own writes", () => {
   });
 
   test.each(["yields", "goes down", "stays silent"])(
-    "a takeover is answered when the former node %s",
+    "a name takeover completes when the former holder's node %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -314,7 +317,7 @@ describe("callers read their own writes", () => {
   );
 });
 
-test("a former holder learns of a takeover that has already ended", () => {
+test("a former holder is notified of a takeover even if the new registration has already ended", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(b);
@@ -329,7 +332,7 @@ test("a former holder learns of a takeover that has already ended", () => {
   expect(cluster.holders(name)).toEqual([undefined, undefined, undefined]);
 });
 
-test("watchers learn why a name ended", () => {
+test("watchers receive the reason why a registration ended", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.hold("x");
@@ -346,7 +349,7 @@ test("watchers learn why a name ended", () => {
   expect(c.scope.names.counts.purged).toBe(1);
 });
 
-test("a leaving node takes no new names, but updates and gives away its own", () => {
+test("a leaving node refuses new names, but can update and transfer its own", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("own");

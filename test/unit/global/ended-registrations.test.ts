@@ -14,7 +14,7 @@ import { nodeNamed } from "./entries.ts";
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const lost = (id: number, owner = b) => ({ owner, id, how: "clashExit" }) as const;
 
-test("a reported end covers earlier registrations, and is kept until that end is applied", () => {
+test("an early report that a registration ended covers earlier ones, and is kept until applied", () => {
   const ended = new EndedRegistrations();
   ended.note("x", { owner: a, id: 5 });
   ended.note("x", { owner: a, id: 3 });
@@ -24,7 +24,7 @@ test("a reported end covers earlier registrations, and is kept until that end is
   expect(ended.isEmpty).toBe(true);
 });
 
-test("a snapshot drops the ends that it covers, and a down node drops all of its own", () => {
+test("early reports of ended registrations are dropped after a snapshot or when their node goes down", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });
@@ -36,7 +36,7 @@ test("a snapshot drops the ends that it covers, and a down node drops all of its
   expect(ended.size).toBe(1);
 });
 
-test("recent ends keep the latest one of each of the last holders", () => {
+test("the cache of ended registrations keeps the latest one for each recent holder", () => {
   const ends = new RecentEnds();
   for (const [id, owner] of [a, b, a].entries()) ends.note("x", { owner, id });
   expect(ends.of("x").map(({ id }) => id)).toEqual([2, 1]);
@@ -44,7 +44,7 @@ test("recent ends keep the latest one of each of the last holders", () => {
   expect(ends.of("x").map(({ id }) => id)).toEqual([9, 8, 7, 6, 5].slice(0, MAX_RECENT_ENDS_PER_NAME));
 });
 
-test("recent ends are forgotten after two generations", () => {
+test("the cache of ended registrations drops entries after two generations", () => {
   const ends = new RecentEnds();
   for (let id = 0; id < 2 * MAX_RECENT_ENDS; id += 1) ends.note(`n${id}`, { owner: a, id });
   expect(ends.of("n0")).toHaveLength(1);
@@ -59,14 +59,14 @@ test("a new registration supersedes known, ended and taken-over registrations", 
   expect(collectSuperseded([], [], [], [ref])).toEqual([{ ...ref, how: "takenOver" }]);
 });
 
-test("an entry supersedes no registration twice, and none of its own node", () => {
+test("a new name entry lists each replaced registration once, and none of its own node", () => {
   const others = [lost(1), lost(2), lost(2), lost(3, a)];
   const entry = { owner: a, supersedes: [lost(1)] } as unknown as NameEntry;
   expect(inheritSuperseded(entry, others)).toEqual([lost(1), lost(2)]);
   expect(mergeSuperseded([lost(1)], others, a)).toEqual([lost(1), lost(2)]);
 });
 
-test("a registration of a down node is declared ended only if that is known", () => {
+test("a down node's registration is marked as ended only if its end was observed", () => {
   const context = { log: { follows: () => false }, table: { mayBeLive: () => false } };
   expect(splitSuperseded(context, "x", [lost(1), { owner: b, id: 2, how: "ended" }])).toEqual({
     supersedes: [],

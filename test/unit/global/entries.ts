@@ -6,7 +6,7 @@ import type { Stamp } from "../../../src/kernel/hlc.ts";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
 
-/** A node id that sorts as its name does. */
+/** Returns a node id that sorts in the same order as its name. */
 export function nodeNamed(name: string): NodeId {
   return makeNodeId(name, makeIncarnation(1, [1, 1]));
 }
@@ -52,11 +52,11 @@ export function drop(name: string, successor?: NameDrop["successor"], ended?: Na
   return { kind: "nameDrop", name, reason: { kind: "released" }, successor, ended };
 }
 
-/** A table that keeps a record of what it told. */
+/** A name table that records the holder changes it reports. */
 export class RecordedTable {
   readonly table: NameTable;
   readonly changes: string[] = [];
-  /** Names that had no holder at some moment after they had one. */
+  /** The last applied log position of each node. */
   readonly positions = new Map<NodeId, number>();
 
   constructor() {

@@ -11,23 +11,26 @@ function leave(node: NameNode): void {
   node.act((nowMs) => node.scope.leave(nowMs));
 }
 
-test.each(["joinAsk", "joinAck", "active"] as const)("a join completes though its %s is lost", (kind) => {
-  using cluster = new NameCluster();
-  const isComplete = () =>
-    cluster.nodes.every((node) =>
-      cluster.nodes.every(({ id }) => id === node.id || membershipOf(node).isActive(id)),
-    );
-  cluster.isolate(cluster.c);
-  cluster.loses = ({ message }) => message.kind === kind;
-  cluster.heal();
-  cluster.loses = () => false;
-  expect(isComplete()).toBe(false);
-  cluster.run(MIN_RETRY_MS);
-  expect(isComplete()).toBe(true);
-});
+test.each(["joinAsk", "joinAck", "active"] as const)(
+  "a node's join completes even if its %s message is lost",
+  (kind) => {
+    using cluster = new NameCluster();
+    const isComplete = () =>
+      cluster.nodes.every((node) =>
+        cluster.nodes.every(({ id }) => id === node.id || membershipOf(node).isActive(id)),
+      );
+    cluster.isolate(cluster.c);
+    cluster.loses = ({ message }) => message.kind === kind;
+    cluster.heal();
+    cluster.loses = () => false;
+    expect(isComplete()).toBe(false);
+    cluster.run(MIN_RETRY_MS);
+    expect(isComplete()).toBe(true);
+  },
+);
 
 test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
-  "a leave completes though one %s is lost",
+  "a node's leave completes even if one %s message is lost",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -41,7 +44,7 @@ test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
   },
 );
 
-test("a join waits for a peer's log, but not once that peer is suspected", () => {
+test("a joining node waits for a peer's log until that peer is suspected", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.isolate(c);
@@ -54,7 +57,7 @@ test("a join waits for a peer's log, but not once that peer is suspected", () =>
   expect(membershipOf(b).isActive(c.id)).toBe(true);
 });
 
-test("a joining arbiter does not decide alone", () => {
+test("a joining node does not grant names on its own", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.isolate(c);
@@ -70,7 +73,7 @@ test("a joining arbiter does not decide alone", () => {
   expect(request.outcome).toBe("registration");
 });
 
-test("a node that meets a leaving node never asks it alone", () => {
+test("a node that meets a leaving node never uses it as the sole arbiter", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   const name = cluster.nameAt(a);
@@ -81,7 +84,7 @@ test("a node that meets a leaving node never asks it alone", () => {
   cluster.kill(a);
 });
 
-test("a leave waits for the claims that were sent to the leaving node alone", () => {
+test("a leaving node waits for open claims for which it is the sole arbiter", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("granted");
@@ -94,7 +97,7 @@ test("a leave waits for the claims that were sent to the leaving node alone", ()
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a join that waits for a node that only a peer knows ends when %s goes down",
+  "a join blocked on a node that only a peer knows completes when %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -110,7 +113,7 @@ test.each(["the unmet node", "the peer"])(
   },
 );
 
-test("a leave does not wait for a suspected peer, and is announced once", () => {
+test("a leaving node does not wait for a suspected peer, and announces its leave once", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   expect(membershipOf(a).left).toBe(false);
@@ -121,7 +124,7 @@ test("a leave does not wait for a suspected peer, and is announced once", () => 
   cluster.kill(a);
 });
 
-test("a newcomer gets all names of a snapshot in several parts, and no events unless it watches", () => {
+test("a new node gets all names from a multi-part snapshot, and emits events only if watched", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   cluster.isolate(c);

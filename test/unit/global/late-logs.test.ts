@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
-/** Node a holds a name whose arbiter, c, has not read that yet. */
+/** Node a holds a name, but the name's arbiter, c, has not received the registration yet. */
 function heldUnknownToArbiter(cluster: NameCluster) {
   const { a, c } = cluster;
   const name = cluster.nameAt(c);
@@ -13,7 +13,7 @@ function heldUnknownToArbiter(cluster: NameCluster) {
   return { name, holder };
 }
 
-test("a takeover replaces a holder that only the claimer knows", () => {
+test("a name takeover replaces a holder that the arbiter has not seen yet", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name, holder } = heldUnknownToArbiter(cluster);
@@ -33,7 +33,7 @@ test("a released registration that arrives after its successor is never shown", 
   expect(c.events).toMatchObject([{ kind: "registered", registration: { pid } }]);
 });
 
-test("an arbiter stops waiting for a holder that the claimer no longer sees", () => {
+test("an arbiter stops waiting for a holder that the claiming node no longer sees", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -54,7 +54,7 @@ test("an arbiter does not wait for the log of a node that it has declared down",
   expect(b.table.visible(name)).toHaveLength(2);
 });
 
-test("a reader sees no gap if the former holder's log arrives first", () => {
+test("a name never appears free during a handover if the former holder's log arrives first", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(b);
@@ -66,20 +66,23 @@ test("a reader sees no gap if the former holder's log arrives first", () => {
   expect(c.events.map(({ kind }) => kind)).toEqual(["registered", "unregistered", "registered"]);
 });
 
-test.each([true, false])("a snapshot ends the grant of its registration (first snapshot: %s)", (isFirst) => {
-  using cluster = new NameCluster();
-  const { a, c } = cluster;
-  if (!isFirst) a.hold("earlier");
-  cluster.loses = ({ to, message }) => to === c && message.kind === "operations";
-  a.hold(cluster.nameAt(c));
-  expect(c.scope.names.sizes.dockets).toBe(1);
-  const wrongDigest = 1;
-  c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
-  expect(c.scope.names.sizes.dockets).toBe(0);
-});
+test.each([true, false])(
+  "an arbiter closes a grant when a snapshot contains its registration (first snapshot: %s)",
+  (isFirst) => {
+    using cluster = new NameCluster();
+    const { a, c } = cluster;
+    if (!isFirst) a.hold("earlier");
+    cluster.loses = ({ to, message }) => to === c && message.kind === "operations";
+    a.hold(cluster.nameAt(c));
+    expect(c.scope.names.sizes.dockets).toBe(1);
+    const wrongDigest = 1;
+    c.act((nowMs) => c.scope.beat(a.id, c.scope.log.positionOf(a.id), wrongDigest, nowMs));
+    expect(c.scope.names.sizes.dockets).toBe(0);
+  },
+);
 
 test.each(["keep", "none"] as const)(
-  "the verdict %s does not revive a holder that the loser had replaced",
+  "the conflict verdict %s does not revive a holder that the loser had replaced",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -99,7 +102,7 @@ test.each(["keep", "none"] as const)(
   },
 );
 
-test("the first waiting claim is granted when the node that blocked it goes down", () => {
+test("the first queued claim for a name is granted when the blocking node goes down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -112,7 +115,7 @@ test("the first waiting claim is granted when the node that blocked it goes down
   expect(cluster.holders(name)).toEqual([...b.alive, ...b.alive]);
 });
 
-test("a transfer of a name that is released before the new holder claims it finds no name", () => {
+test("a transfer fails if the name is released before the new holder claims it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -124,7 +127,7 @@ test("a transfer of a name that is released before the new holder claims it find
   expect([request.outcome, b.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
 });
 
-test("an update that conflicts with a registration that has ended since finds no name", () => {
+test("an update reports a missing name if the conflicting registration has since ended", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x");
@@ -136,7 +139,7 @@ test("an update that conflicts with a registration that has ended since finds no
   expect(request.outcome).toBe("NO_SUCH_NAME");
 });
 
-test("a coordinator does not judge a contender whose exit it has not read yet", () => {
+test("a conflict coordinator does not pass the resolver a contender that has already exited", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.isolate(a);
@@ -151,7 +154,7 @@ test("a coordinator does not judge a contender whose exit it has not read yet", 
   expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
 });
 
-test("a grant stays while its claimer confirms that the claim is open", () => {
+test("an arbiter keeps a grant while the claiming node confirms it is still needed", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);

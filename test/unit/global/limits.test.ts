@@ -21,7 +21,7 @@ function exceeded(limit: string, allowed: number) {
   return { error: { code: "LIMIT_EXCEEDED", limit, allowed } };
 }
 
-test("namesPerNode refuses only an additional name of that node", () => {
+test("limits.namesPerNode refuses only additional names on the full node", () => {
   using cluster = new NameCluster({ namesPerNode: 2 });
   const { a, b } = cluster;
   const pid = a.hold("x");
@@ -48,7 +48,7 @@ test("concurrent registrations cannot exceed namesPerNode together", () => {
   b.hold(cluster.nameAt(b, "y"));
 });
 
-test("tableBytes counts the names of all nodes, and refuses only growth", () => {
+test("limits.tableBytes counts the names of all nodes, and refuses only writes that add bytes", () => {
   using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
   const { a, b } = cluster;
   const pid = a.hold("x", { meta: META });
@@ -62,7 +62,7 @@ test("tableBytes counts the names of all nodes, and refuses only growth", () => 
   a.hold("y", { takeover: true, meta: META });
 });
 
-test("a table that is over its limit still takes an update of the same size", () => {
+test("a name table over its limit still accepts an update of the same size", () => {
   using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
   const { a, b } = cluster;
   cluster.isolate(a);
@@ -77,7 +77,7 @@ test("shard names are exempt from tableBytes", () => {
   for (const name of ["x", "y"]) cluster.a.hold(name);
 });
 
-test("inboundBytes limits the commands of other nodes while they run", () => {
+test("commands from other nodes count against limits.inboundBytes while they run", () => {
   const inboundBytes = 2 * REMOTE_COMMAND_BYTES + 100;
   using cluster = new NameCluster({ inboundBytes });
   const { a, b, c } = cluster;
@@ -96,7 +96,7 @@ test("inboundBytes limits the commands of other nodes while they run", () => {
   expect([a.budgets.served.used, register("z").outcome]).toEqual([0, "registration"]);
 });
 
-test("the queue of one name is limited, and drains without recursion", () => {
+test("the command queue of a name is bounded, and drains without recursion", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const [name, pid] = [cluster.nameAt(b), a.spawn()];
@@ -109,7 +109,7 @@ test("the queue of one name is limited, and drains without recursion", () => {
   expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
 });
 
-test("an arbiter queues a limited number of claims, and has room again when they end", () => {
+test("an arbiter's claim queue is bounded, and has room again when claims finish", () => {
   const alone = new Alone();
   const arbiter = new Arbiter(alone, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];

@@ -20,7 +20,7 @@ class Mesh {
   readonly members: Member[] = [];
   /** The length of each non-empty list of nodes or positions that was sent. */
   lists: number[] = [];
-  /** Nodes whose messages lose their digests, in both directions, as in a released version. */
+  /** Nodes that act like an older release: digests are removed from the messages they send and receive. */
   readonly released = new Set<Member>();
   nowMs = 0;
 
@@ -74,7 +74,7 @@ class Mesh {
   }
 }
 
-test("nodes that start together join without any list of nodes", () => {
+test("nodes that start together join without exchanging node lists", () => {
   const mesh = new Mesh();
   const members = mesh.addMany(12);
   mesh.run(400);
@@ -94,7 +94,7 @@ function withUnreachableNode(isReleased = false) {
 }
 
 test.each([false, true])(
-  "a join waits for a node that only its peers have met (released: %s)",
+  "a joining node waits for a node that only its peers have met (older release: %s)",
   (isReleased) => {
     const { mesh, hidden, joiner } = withUnreachableNode(isReleased);
     expect(joiner.membership.joined).toBe(false);
@@ -104,13 +104,13 @@ test.each([false, true])(
   },
 );
 
-test("a joining node fetches one list for all peers with the same digest", () => {
+test("a joining node fetches one node list for all peers with the same digest", () => {
   const { mesh, others } = withUnreachableNode();
-  // The peers fetch the joiner's shorter list.
+  // The peers fetch the joining node's list too, but that one is shorter.
   expect(mesh.lists.filter((length) => length === others.length)).toHaveLength(1);
 });
 
-test("a join continues within a tick once all peers suspect the missing node", () => {
+test("a join continues within one tick once all peers suspect the unreachable node", () => {
   const { mesh, hidden, others, joiner } = withUnreachableNode();
   for (const { context, membership } of others) {
     expect(joiner.membership.joined).toBe(false);
@@ -137,16 +137,19 @@ test.each([
   { claimers: 0, lists: [] },
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
-])("a leave lists only a few claimers, or none ($claimers claimers)", ({ claimers, lists }) => {
-  const { mesh, leaver } = beforeLeave(claimers);
-  leaver.membership.leave(400);
-  mesh.flow();
-  expect(leaver.membership.left).toBe(true);
-  expect(mesh.lists).toEqual(lists);
-});
+])(
+  "a leaving node lists the nodes that claimed names from it only if they are few ($claimers nodes)",
+  ({ claimers, lists }) => {
+    const { mesh, leaver } = beforeLeave(claimers);
+    leaver.membership.leave(400);
+    mesh.flow();
+    expect(leaver.membership.left).toBe(true);
+    expect(mesh.lists).toEqual(lists);
+  },
+);
 
 test.each([false, true])(
-  "a leave waits for a peer that lacks a claimer's entry (released: %s)",
+  "a leaving node waits for a peer that is missing a log entry (older release: %s)",
   (isReleased) => {
     const { mesh, leaver, behind, writer } = beforeLeave(8);
     if (isReleased) {
@@ -165,7 +168,7 @@ test.each([false, true])(
   },
 );
 
-test("a leave sends no list to a peer that is ahead on a log being written", () => {
+test("a leaving node sends no log positions to a peer that is ahead on an active log", () => {
   const { mesh, leaver, behind: ahead, writer } = beforeLeave(8);
   ahead.context.recorded.positions.set(writer.id, 6);
   ahead.membership.logAdvanced(writer.id, 400);
@@ -175,7 +178,7 @@ test("a leave sends no list to a peer that is ahead on a log being written", () 
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leave waits for a peer that is behind on a log being written, and names only that log", () => {
+test("a leaving node waits for a peer that lags on an active log, and lists only that log", () => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   behind.context.recorded.positions.set(writer.id, 4);
   behind.membership.logAdvanced(writer.id, 400);
@@ -188,7 +191,7 @@ test("a leave waits for a peer that is behind on a log being written, and names 
   expect(leaver.membership.left).toBe(true);
 });
 
-test("claimers that leave together send no lists", () => {
+test("nodes that leave together send no lists of log positions", () => {
   const { mesh, leaver } = beforeLeave(8);
   const leavers = [leaver, ...mesh.members.slice(2, 6)];
   for (const { membership } of leavers) membership.leave(400);
@@ -197,7 +200,7 @@ test("claimers that leave together send no lists", () => {
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leave names only the claimer that a peer has just seen go", () => {
+test("a leaving node lists only the log of the node that a peer just saw go down", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);
@@ -208,7 +211,7 @@ test("a leave names only the claimer that a peer has just seen go", () => {
   expect(mesh.lists).toEqual([1]);
 });
 
-test("a leave sends no lists because of a suspected node", () => {
+test("a suspected node does not make a leaving node send lists of log positions", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);
   for (const { context } of mesh.members) context.suspects.add(writer.id);
@@ -218,7 +221,7 @@ test("a leave sends no lists because of a suspected node", () => {
   expect(mesh.lists).toEqual([]);
 });
 
-test("a joining node is told once of several nodes that are lost in a row", () => {
+test("a joining node is notified once when several nodes go down in a row", () => {
   const { mesh, others, joiner } = withUnreachableNode();
   const [peer, ...lost] = others;
   for (const [index, { id }] of lost.entries()) {

@@ -7,7 +7,7 @@ import { ARBITER_TIMEOUT_MS, NameNode, type NodeOptions } from "./name-node.ts";
 
 export const TICK_MS = 100;
 
-/** What a name machine may hold when there are no names: its peers, its log, and caches of limited size. */
+/** State that may remain when no names are registered: peers, the log, and bounded caches. */
 const SKIPPED = [
   "Replication",
   "ArbiterMembership.#peers",
@@ -16,7 +16,7 @@ const SKIPPED = [
   "SeenClashes",
   "RemoteCommands.#incoming[].answered",
 ];
-/** Kept for a down node, in case it returns. */
+/** State that is kept for a down node, in case it returns. */
 const FOR_DOWN_NODES = [
   "LogComparison",
   "RemoteCommands.#incomingFromDown",
@@ -37,8 +37,9 @@ interface Frame {
 }
 
 /**
- * Three nodes whose messages arrive at once and in order, unless the test pauses or loses them. Declare it with `using`: at the
- * end of the test it checks that the nodes agree, and that nothing is left once all processes have exited.
+ * Three nodes whose messages arrive at once and in order, unless the test pauses or drops them. Declare it with
+ * `using`: at the end of the test it checks that the nodes agree, and that no state is left once all processes have
+ * exited.
  */
 export class NameCluster implements Disposable {
   readonly a: NameNode;
@@ -88,7 +89,7 @@ export class NameCluster implements Disposable {
     this.flow();
   }
 
-  /** Loses the next message of this kind. */
+  /** Drops the next message of this kind. */
   loseNext(kind: ClusterMessage["kind"]): void {
     this.loses = ({ message }) => {
       if (message.kind === kind) this.loses = () => false;
@@ -120,7 +121,7 @@ export class NameCluster implements Disposable {
     this.isolate(node);
   }
 
-  /** These nodes, or all, meet each other. */
+  /** Connects the given nodes, or all nodes, to each other. */
   heal(nodes = this.nodes): void {
     for (const node of nodes) {
       for (const { id } of nodes) {
@@ -132,7 +133,7 @@ export class NameCluster implements Disposable {
     this.flow();
   }
 
-  /** Lets time pass, with a tick and a heartbeat after each step. */
+  /** Advances the time, with a tick and a heartbeat after each step. */
   run(ms: number, stepMs = TICK_MS): void {
     for (let leftMs = ms; leftMs > 0; leftMs -= stepMs) {
       this.nowMs += Math.min(leftMs, stepMs);
@@ -169,7 +170,7 @@ export class NameCluster implements Disposable {
     }
   }
 
-  /** Ends all faults, settles all clashes by default, and waits out every timeout. */
+  /** Ends all faults, resolves all name conflicts with the default verdict, and waits for every timeout. */
   settle(): void {
     this.loses = () => false;
     for (const node of this.nodes) node.suspects.clear();

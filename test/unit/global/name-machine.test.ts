@@ -9,7 +9,7 @@ import { drop, metaOf, nodeNamed, put, stampAt } from "./entries.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
-/** The machine of node a, which holds "x" as registration 1. */
+/** Returns the state machine of node a, which holds "x" as registration 1. */
 function setUp(operation = put("x")) {
   const alone = new Alone(a);
   const budget = new ByteBudget("tableBytes", Number.POSITIVE_INFINITY);
@@ -38,7 +38,7 @@ function won(name: string, node: NodeId): NamePut {
 test.each<[string, (machine: NameMachine) => void]>([
   ["goes down", (machine) => machine.peerDown(b, { kind: "normal" }, 0)],
   ["reconnects after it declared this node down", (machine) => machine.peerRejoined(b, 0)],
-])("a promise is free again when its coordinator %s", (_how, end) => {
+])("a conflict participant is released from its promise when the coordinator %s", (_how, end) => {
   const { ask, machine } = setUp();
   ask(b, { kind: "promise", clash: "first" });
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "busy" } });
@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("only the current registration, or an open claim, is confirmed to an arbiter", () => {
+test("a node confirms only its current registration or an open claim to an arbiter", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),
@@ -54,7 +54,7 @@ test("only the current registration, or an open claim, is confirmed to an arbite
   expect(answers).toMatchObject([{ stands: true }, { stands: false }, { stands: false }]);
 });
 
-test("a snapshot carries this node's own verdict for as long as the registration lasts", () => {
+test("a snapshot includes a conflict verdict for as long as the winning registration exists", () => {
   const { machine } = setUp(won("x", a));
   machine.apply(b, 1, won("x", b));
   expect(machine.ownEntries()[0]?.operation.settled).toEqual(won("x", a).settled);
@@ -64,7 +64,7 @@ test("a snapshot carries this node's own verdict for as long as the registration
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "%s reports a clash once, and the names of a down node are counted",
+  "%s reports a name conflict once, and counts the names removed with a down node",
   (method) => {
     const { events, machine } = setUp();
     for (const upTo of [1, 2]) machine[method](b, upTo, [{ sequence: 1, operation: won("y", b) }]);

@@ -26,12 +26,12 @@ export interface NodeOptions extends Partial<NameLimits> {
 
 interface Network {
   readonly nowMs: number;
-  /** @param to undefined for all peers */
+  /** @param to the receiver, or undefined to send to all peers */
   post(from: NameNode, to: NodeId | undefined, message: ClusterMessage): void;
   flow(): void;
 }
 
-/** A command, and what became of it. */
+/** A name command and its result. */
 export class Request {
   answer: NameAnswer | undefined;
   isAbandoned = false;
@@ -41,7 +41,7 @@ export class Request {
     readonly abandon: () => void,
   ) {}
 
-  /** The error code, the flag, "registration", "conflict" or "pending". */
+  /** The result in short: an error code, a boolean, "registration", "conflict" or "pending". */
   get outcome(): string | boolean {
     const { answer } = this;
     if (answer === undefined) return "pending";
@@ -50,7 +50,10 @@ export class Request {
   }
 }
 
-/** One scope machine, with a record of its effects. Every action delivers the messages that it causes. */
+/**
+ * One node's state machine for a scope, with a record of its effects. Every action also delivers the messages it
+ * causes.
+ */
 export class NameNode {
   readonly scope: ScopeMachine;
   readonly fetcher = new Fetcher(() => 0);
@@ -62,9 +65,9 @@ export class NameNode {
   readonly notices: (Notice & { readonly pid: Pid })[] = [];
   readonly exits: { readonly pid: Pid; readonly reason: ExitReason }[] = [];
   readonly events: NameEvent[] = [];
-  /** Clashes that wait for `resolve`. */
+  /** Name conflicts that are waiting for `resolve`. */
   readonly clashes: { readonly clash: string; readonly resolver: number; readonly details: Clash }[] = [];
-  /** The resolvers that were registered and not yet forgotten. */
+  /** Ids of the conflict resolvers that are still registered. */
   readonly resolvers = new Set<number>();
   /** The holder of each name, as a watcher derives it from the events. */
   readonly watched = new Map<string, { readonly pid: Pid; readonly meta: unknown }>();
@@ -140,7 +143,7 @@ export class NameNode {
     return this.#command((request) => ({ kind: "register", request, ...fields }));
   }
 
-  /** Registers a new process of this node. */
+  /** Registers the name for a new process on this node. */
   hold(name: string, options?: Parameters<NameNode["register"]>[2]): Pid {
     const pid = this.spawn();
     expect(this.register(name, pid, options).outcome).toBe("registration");
@@ -159,7 +162,7 @@ export class NameNode {
     return this.#command((request) => ({ kind: "unregister", request, name, pid }));
   }
 
-  /** Gives the resolver's verdict on the oldest waiting clash. */
+  /** Supplies the resolver's verdict for the oldest pending name conflict. */
   resolve(outcome: ResolverOutcome): void {
     const next = this.clashes.shift();
     if (next === undefined) throw new Error(`${this.id} has no clash to resolve`);

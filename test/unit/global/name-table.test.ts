@@ -7,7 +7,7 @@ import { drop, metaOf, nodeNamed, put, RecordedTable, stampAt } from "./entries.
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
-/** A registration of b, as the former owner's own drop tells of it. */
+/** A registration on node b, as announced in the former holder's release entry. */
 const SUCCESSOR = {
   owner: b,
   id: 4,
@@ -18,8 +18,8 @@ const SUCCESSOR = {
   supersedes: [],
 } as const;
 
-describe("the name table", () => {
-  test("the name table of two live registrations shows the older, whichever came first", () => {
+describe("name table", () => {
+  test("name table shows the older of two live registrations, in either arrival order", () => {
     const one = new RecordedTable();
     one.apply(a, 1, put("x", { atMs: 5 }));
     one.apply(b, 1, put("x", { atMs: 3 }));
@@ -31,7 +31,7 @@ describe("the name table", () => {
     expect(one.table.visible("x").map((entry) => entry.owner)).toEqual([b, a]);
   });
 
-  test("the name table hides a superseded registration, whichever came first", () => {
+  test("name table hides a replaced registration, in either arrival order", () => {
     const taken = put("x", { atMs: 9, supersedes: [{ owner: a, id: 1, how: "takenOver" }] });
     const inOrder = new RecordedTable();
     inOrder.apply(a, 1, put("x"));
@@ -45,14 +45,14 @@ describe("the name table", () => {
     expect(overtaken.changes).toEqual(["x: ->b"]);
   });
 
-  test("the name table shows a name whose metadata is no value, by a peer's fault, without it", () => {
+  test("name table shows a name without metadata if a peer sent malformed metadata", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, { ...put("x"), meta: Value.fromBytes(Uint8Array.of(0xc1, 0xff)) });
     expect(recorded.table.whereis("x")).toMatchObject({ name: "x", pid: makePid(a, 1), meta: undefined });
     expect([...recorded.table.list()]).toHaveLength(1);
   });
 
-  test("what a reader does to a registration that it looked up shows to no other reader", () => {
+  test("mutating a looked-up registration does not affect other readers", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { meta: { size: 1 } }));
     recorded.apply(a, 2, put("y", { meta: new Map([["size", 1]]) }));
@@ -67,7 +67,7 @@ describe("the name table", () => {
     }
   });
 
-  test("a registration that was looked up before a change shows the change when it is looked up again", () => {
+  test("a repeated name lookup reflects changes made since the first lookup", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { meta: 1 }));
     expect(recorded.table.whereis("x")).toMatchObject({ meta: 1, revision: `${a}:1` });
@@ -77,7 +77,7 @@ describe("the name table", () => {
     expect(recorded.table.whereis("x")).toBe(undefined);
   });
 
-  test("the name table hides what an owner had registered before the registration that is superseded", () => {
+  test("name table also hides a node's registrations that are older than a replaced one", () => {
     const recorded = new RecordedTable();
     recorded.apply(b, 1, put("x", { atMs: 9, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));
     recorded.apply(a, 1, put("x", { atMs: 1 }));
@@ -87,7 +87,7 @@ describe("the name table", () => {
     expect(recorded.holder("x")).toBe(makePid(a, 1));
   });
 
-  test("the name table keeps a superseded registration hidden behind a tombstone", () => {
+  test("name table keeps a replaced registration hidden after its successor becomes a tombstone", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
     recorded.apply(b, 1, put("x", { supersedes }));
@@ -100,8 +100,8 @@ describe("the name table", () => {
     expect(recorded.table.sizeOf(b)).toBe(0);
   });
 
-  describe("of registrations that ended lately", () => {
-    test("the name table of registrations that ended lately knows the latest of each owner, as their own words and no other tell", () => {
+  describe("recently ended registrations", () => {
+    test("name table remembers each node's last ended registration, based only on that node's log", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(a, 2, put("x"));
@@ -117,7 +117,7 @@ describe("the name table", () => {
       ]);
     });
 
-    test("the name table of registrations that ended lately remembers no more than its limits, the latest longest", () => {
+    test("name table evicts the oldest ended registrations when over its limit", () => {
       const recorded = new RecordedTable();
       const ends = 2 * MAX_RECENT_ENDS + 1;
       for (let index = 0; index < ends; index += 1) {
@@ -133,11 +133,11 @@ describe("the name table", () => {
     });
   });
 
-  describe("once told that a registration is over, before its owner's log says so", () => {
+  describe("registrations that another node reports as ended before the owner's log does", () => {
     const ref = { owner: a, id: 1 };
     const takeover = put("x", { atMs: 9, supersedes: [{ ...ref, how: "takenOver" }] });
 
-    test("a registration that is told to be over is not shown again, whether it was known or comes later", () => {
+    test("a registration reported as ended is never shown again, in either arrival order", () => {
       const known = new RecordedTable();
       known.apply(a, 1, put("x"));
       known.apply(b, 1, takeover);
@@ -153,7 +153,7 @@ describe("the name table", () => {
       }
     });
 
-    test("a registration that is told to be over is not shown when a snapshot brings it that was made before its end", () => {
+    test("a stale snapshot does not bring back a registration reported as ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, put("x", { ended: [ref] }));
       recorded.positions.set(a, 5);
@@ -163,7 +163,7 @@ describe("the name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a registration that is told to be over is shown until its owner says why it ended, if it is shown now", () => {
+    test("a visible registration reported as ended stays until its own node gives the reason", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -172,9 +172,10 @@ describe("the name table", () => {
       expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
     });
 
-    // 1. c tells of a's registration ahead of a's log, and then that it is over. 2. It tells, or b does, of a later one of a's,
-    // which takes its place. 3. The log comes to the first.
-    test("a registration that is told to be over is not shown again where it was only told ahead of its owner", () => {
+    // 1. c announces a's registration before a's log does, and then reports it as ended.
+    // 2. b announces a later registration of a, which replaces it.
+    // 3. a's log delivers the first registration.
+    test("a registration known only through other nodes stays hidden once reported as ended", () => {
       const recorded = new RecordedTable();
       const told = { serial: 1, meta: Value.undefined, supersedes: [] };
       recorded.apply(c, 1, drop("x", { ...told, ...ref, sequence: 1, stamp: stampAt(1) }));
@@ -184,7 +185,7 @@ describe("the name table", () => {
       expect(recorded.changes).toEqual(["x: ->a", "x: a>c released"]);
     });
 
-    test("shows what its owner registers next", () => {
+    test("name table shows a node's new registration after its previous one was reported as ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, takeover);
       recorded.apply(b, 2, drop("x", undefined, [ref]));
@@ -194,7 +195,7 @@ describe("the name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("forgets of it when its owner's log has passed the end, or the owner is down", () => {
+    test("name table drops an early end report once the owner's log catches up or the owner is down", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -217,7 +218,7 @@ describe("the name table", () => {
       for (const { table } of [byDrop, bySnapshot, byDeath, byKnowledge]) expect(table.endedAhead).toBe(0);
     });
 
-    test("takes a tombstone for its end, however long that stands", () => {
+    test("name table treats a tombstone as the end of a registration", () => {
       const tombstone = put("x", { id: 1, serial: 0, supersedes: [{ owner: b, id: 1, how: "takenOver" }] });
       const later = new RecordedTable();
       later.apply(b, 1, put("x", { ended: [ref] }));
@@ -239,7 +240,7 @@ describe("the name table", () => {
     });
   });
 
-  test("the name table shows a successor without a gap when the former owner's word comes first", () => {
+  test("name table shows the new holder without a gap when the former holder's entry arrives first", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -255,7 +256,7 @@ describe("the name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("the name table tells when a successor is written later than what its owner's log has come to here", () => {
+  test("name table emits an event for each entry while catching up with an announced new holder", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -268,7 +269,7 @@ describe("the name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("the name table keeps to the later of two successors told ahead of one owner", () => {
+  test("name table keeps the later of two registrations announced ahead of their node's log", () => {
     const recorded = new RecordedTable();
     const told = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...told, id: 8, sequence: 8 }));
@@ -276,7 +277,7 @@ describe("the name table", () => {
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
-  test("the name table tells of a holder that was released beside a younger one that it was released", () => {
+  test("name table reports a release as the reason when a newer registration becomes visible", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
@@ -284,7 +285,7 @@ describe("the name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("the name table tells of a holder that became a tombstone beside a younger one that it was released", () => {
+  test("name table reports a release when the holder becomes a tombstone and a newer one appears", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: c, id: 1, how: "clashExit" }] as const;
     recorded.apply(a, 1, put("x", { atMs: 1, supersedes }));
@@ -293,7 +294,7 @@ describe("the name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("the name table tells of the loser of a clash that it lost, though a third shows then, which took nothing from it", () => {
+  test("name table does not report a conflict loss as a takeover by an unrelated third holder", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));
@@ -303,7 +304,7 @@ describe("the name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>c ended"]);
   });
 
-  test("the name table counts a successor that is told ahead among its owner's and its process's names, once", () => {
+  test("name table counts a registration once when it is announced ahead of its node's log", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -317,7 +318,7 @@ describe("the name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("the name table drops a successor whose owner's own log knows nothing of it any more", () => {
+  test("name table drops an announced new holder that its own node's log does not confirm", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));
@@ -325,7 +326,7 @@ describe("the name table", () => {
     expect(recorded.holder("x")).toBe(undefined);
   });
 
-  test("the name table does not bring back a successor that its owner released before this news came", () => {
+  test("a late handover entry does not bring back a registration that was already released", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(
@@ -338,7 +339,7 @@ describe("the name table", () => {
     expect(recorded.holder("x")).toBe(undefined);
   });
 
-  test("the name table tells nothing of a registration that was known to be over when its node is purged", () => {
+  test("removing a down node emits no event for a registration that had already ended", () => {
     const recorded = new RecordedTable();
     recorded.apply(c, 1, put("x"));
     recorded.apply(b, 1, put("x", { supersedes: [{ owner: c, id: 1, how: "takenOver" }] }));
@@ -350,7 +351,7 @@ describe("the name table", () => {
     expect(recorded.table.count(c)).toBe(0);
   });
 
-  test("the name table purges all of a node, with what was told ahead of it, and gives the reason", () => {
+  test("removing a down node drops all its names, including announced ones, with the reason", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, put("y"));
@@ -379,7 +380,7 @@ describe("the name table", () => {
     expect([recorded.table.count(), recorded.table.digestOf(a)]).toEqual([0, 0]);
   });
 
-  test("a snapshot replaces all knowledge of its owner and tells only differences", () => {
+  test("a snapshot replaces all of a node's names, and emits events only for differences", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, put("y"));
@@ -392,7 +393,7 @@ describe("the name table", () => {
     expect([...recorded.table.list()].map((registration) => registration.name)).toEqual(["x", "z"]);
   });
 
-  test("the name table takes names like __proto__ and constructor for what they are", () => {
+  test("name table treats __proto__ and constructor as ordinary names", () => {
     const recorded = new RecordedTable();
     for (const [index, name] of ["__proto__", "constructor", "a.b >*", "\r\n", "💥"].entries()) {
       expect(recorded.holder(name)).toBe(undefined);
@@ -402,7 +403,7 @@ describe("the name table", () => {
     expect(recorded.table.namesOf(makePid(a, 1)).length).toBe(5);
   });
 
-  test("the name table is a function of what each owner wrote, not of how owners interleave", () => {
+  test("name table converges to the same state however the nodes' logs interleave", () => {
     const owners = [a, b, c];
     const operation = fc.record({
       owner: fc.constantFrom(0, 1, 2),

@@ -5,7 +5,7 @@ import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/id
 const nodeNamed = (name: string): NodeId => makeNodeId(name, makeIncarnation(1, [0, 1]));
 const peer = nodeNamed("peer");
 
-/** Returns a check after the peer has reported these sets of unmet nodes. Undefined stands for a digest without a list. */
+/** Returns a check that has received these lists of unmet nodes from a peer. Undefined means a digest without a list. */
 function afterReports(...lists: (readonly string[] | undefined)[]): NodeSetCheck {
   const check = new NodeSetCheck({
     digest: () => 0,
@@ -18,11 +18,11 @@ function afterReports(...lists: (readonly string[] | undefined)[]): NodeSetCheck
   return check;
 }
 
-test("a join does not wait for nodes that come and go", () => {
+test("a joining node does not wait for short-lived nodes", () => {
   expect(afterReports(["first"], undefined, ["second"]).isComplete).toBe(true);
 });
 
-test("a join waits for a node that is in all lists of a peer, and names it", () => {
+test("a joining node waits for a node that appears in all of a peer's lists, and reports which", () => {
   const check = afterReports(["first", "unreachable"], ["second", "unreachable"], undefined);
   expect([check.isComplete, check.waitingFor()]).toEqual([false, [nodeNamed("unreachable")]]);
 });

@@ -11,7 +11,7 @@ const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 const register = (node: NodeId) =>
   ({ kind: "register", name: "x", pid: makePid(node, 1), meta: metaOf(1) }) as Command;
 
-/** The remote commands of node a. `sent` takes the messages since its last call. */
+/** Sets up node a's commands to other nodes. `sent` returns the messages sent since it was last called. */
 function setUp() {
   const send = vi.fn();
   const owner = { execute: vi.fn(), cancel: vi.fn(), undoRegistration: vi.fn() };
@@ -34,7 +34,7 @@ function setUp() {
   return { owner, remote, send, sent, tell, tick };
 }
 
-test("a request is resent until the node that was asked answers", () => {
+test("a remote name command is resent until the target node replies", () => {
   const { remote, tell, tick } = setUp();
   const done = vi.fn();
   remote.request(b, register(b), 0, done);
@@ -45,7 +45,7 @@ test("a request is resent until the node that was asked answers", () => {
   expect([done.mock.calls, tick(9 * MIN_RETRY_MS)]).toEqual([[["first"]], []]);
 });
 
-test("a withdrawal is resent until the node that was asked confirms it", () => {
+test("a cancellation is resent until the target node confirms it", () => {
   const { remote, tell, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   tell(c, "requestWithdrawn");
@@ -59,7 +59,7 @@ test("a withdrawal is resent until the node that was asked confirms it", () => {
   expect(tick(9 * MIN_RETRY_MS)).toEqual([]);
 });
 
-test("abandoned requests and failed registrations are withdrawn once when their node returns", () => {
+test("cancelled and failed remote registrations are undone once when the target node returns", () => {
   const { remote, tell, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   remote.request(b, register(b), 0, vi.fn());
@@ -73,7 +73,7 @@ test("abandoned requests and failed registrations are withdrawn once when their 
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
-test("withdrawals are kept only for the nodes that went down last", () => {
+test("pending cancellations are kept only for the most recently down nodes", () => {
   const { remote, tick } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const node of nodes) {
@@ -84,7 +84,7 @@ test("withdrawals are kept only for the nodes that went down last", () => {
   expect(tick(0)).toEqual(["requestAbandoned 2"]);
 });
 
-test("a node that returns can withdraw a registration made before it went down", () => {
+test("a returning node can cancel a registration it requested before it went down", () => {
   const { owner, remote, sent, tell } = setUp();
   tell(b, "request", { command: register(a) });
   owner.execute.mock.lastCall?.[2]({ kind: "registered", id: 7 });

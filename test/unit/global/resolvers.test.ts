@@ -3,7 +3,7 @@ import { NameCluster } from "./name-cluster.ts";
 
 const OWN = 7;
 
-/** Makes "x" clash, and returns the resolver that node a is asked to run. */
+/** Causes a conflict over the name "x", and returns the resolver that node a is asked to run. */
 function resolverInClash(cluster: NameCluster): number | undefined {
   cluster.isolate(cluster.b);
   cluster.run(1);
@@ -12,22 +12,25 @@ function resolverInClash(cluster: NameCluster): number | undefined {
   return cluster.a.clashes[0]?.resolver;
 }
 
-test.each(["a", "c"] as const)("registering a name again from node %s keeps its resolver", (caller) => {
-  using cluster = new NameCluster();
-  const pid = cluster.a.hold("x", { resolver: OWN });
-  expect(cluster[caller].register("x", pid, { meta: "again" }).outcome).toBe("registration");
-  expect([...cluster.a.resolvers]).toEqual([OWN]);
-  expect(resolverInClash(cluster)).toBe(OWN);
-});
+test.each(["a", "c"] as const)(
+  "registering a name again from node %s keeps its conflict resolver",
+  (caller) => {
+    using cluster = new NameCluster();
+    const pid = cluster.a.hold("x", { resolver: OWN });
+    expect(cluster[caller].register("x", pid, { meta: "again" }).outcome).toBe("registration");
+    expect([...cluster.a.resolvers]).toEqual([OWN]);
+    expect(resolverInClash(cluster)).toBe(OWN);
+  },
+);
 
-test("an update keeps the resolver", () => {
+test("a metadata update keeps the name's conflict resolver", () => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   cluster.a.update("x", 1);
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("registering again with another resolver replaces the first", () => {
+test("registering a name again with another conflict resolver replaces the first", () => {
   using cluster = new NameCluster();
   const { a } = cluster;
   a.register("x", a.hold("x", { resolver: 1 }), { resolver: OWN });
@@ -35,7 +38,7 @@ test("registering again with another resolver replaces the first", () => {
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("a name's resolver precedes the scope's, which replaces an earlier one", () => {
+test("a name's conflict resolver takes priority over the scope's latest resolver", () => {
   for (const [resolver, expected] of [
     [OWN, OWN],
     [0, 2],
@@ -58,14 +61,14 @@ test.each<[string, (cluster: NameCluster) => unknown]>([
   ["a remote takeover", ({ b }) => b.hold("x", { takeover: true })],
   ["a local transfer", ({ a }) => a.transfer("x", a.spawn())],
   ["a remote transfer", ({ a, b }) => a.transfer("x", b.spawn())],
-])("%s ends the resolver with its registration", (_how, end) => {
+])("%s removes the conflict resolver together with its registration", (_how, end) => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   end(cluster);
   expect([...cluster.a.resolvers]).toEqual([]);
 });
 
-test("a refused or abandoned registration forgets its resolver, and not the holder's", () => {
+test("a refused or cancelled registration drops its own conflict resolver, not the holder's", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x", { resolver: OWN });

@@ -6,7 +6,7 @@ import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 
 describe("lost messages", () => {
   test.each(["request", "claim", "granted", "response"] as const)(
-    "a lost %s is repeated, and registers once",
+    "a lost %s message is resent, and the name is registered once",
     (kind) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -19,18 +19,21 @@ describe("lost messages", () => {
     },
   );
 
-  test.each(["confirm", "confirmed", "refused"] as const)("a lost %s only delays a refusal", (kind) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    const name = cluster.nameAt(c);
-    const holder = a.hold(name);
-    cluster.loseNext(kind);
-    const request = b.register(name, b.spawn());
-    cluster.run(MIN_RETRY_MS);
-    expect(request.answer).toMatchObject({ error: { holder } });
-  });
+  test.each(["confirm", "confirmed", "refused"] as const)(
+    "a lost %s message only delays the refusal of a taken name",
+    (kind) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      const name = cluster.nameAt(c);
+      const holder = a.hold(name);
+      cluster.loseNext(kind);
+      const request = b.register(name, b.spawn());
+      cluster.run(MIN_RETRY_MS);
+      expect(request.answer).toMatchObject({ error: { holder } });
+    },
+  );
 
-  test("a repeated command gets its first answer and does not run again", () => {
+  test("a duplicate name command gets the original reply and does not run again", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     a.hold("x");
@@ -41,7 +44,7 @@ describe("lost messages", () => {
     expect([request.outcome, a.holder("x")]).toEqual([true, next]);
   });
 
-  test("a grant whose release was lost does not block the name", () => {
+  test("a name is not blocked when the message that returns its grant is lost", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(c);
@@ -54,7 +57,7 @@ describe("lost messages", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("an unused grant ends even if no other claim comes", () => {
+  test("an arbiter drops an unused grant even if no other claim arrives", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
@@ -64,7 +67,7 @@ describe("lost messages", () => {
     expect(c.scope.names.sizes.dockets).toBe(0);
   });
 
-  test("a backlog is resent in limited portions, longest waiting first", () => {
+  test("a backlog of name requests is resent in bounded batches, oldest first", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [pid, meta] = [a.spawn(), "m".repeat(8_000)];
@@ -82,8 +85,8 @@ describe("lost messages", () => {
   });
 });
 
-describe("an arbiter that does not answer", () => {
-  test("is skipped after arbiterTimeoutMs, once for all queued commands", () => {
+describe("an unresponsive arbiter", () => {
+  test("an unresponsive arbiter is skipped after one arbiterTimeoutMs for all queued commands", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -97,7 +100,7 @@ describe("an arbiter that does not answer", () => {
     expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
   });
 
-  test("is replaced at once when it is down", () => {
+  test("an arbiter is replaced immediately when its node goes down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     cluster.pause(b);
@@ -106,18 +109,21 @@ describe("an arbiter that does not answer", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test.each(["suspected", "unreachable"])("is skipped together with all %s nodes", (how) => {
-    using cluster = new NameCluster();
-    const { a, b, c } = cluster;
-    cluster.pause(a);
-    if (how === "suspected") a.suspects.add(b.id).add(c.id);
-    else a.isBusConnected = false;
-    const requests = Array.from({ length: 12 }, (_, index) => a.register(`name${index}`, a.spawn()));
-    cluster.run(ARBITER_TIMEOUT_MS);
-    expect(new Set(requests.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
-  });
+  test.each(["suspected", "unreachable"])(
+    "an unresponsive arbiter is skipped together with all %s nodes",
+    (how) => {
+      using cluster = new NameCluster();
+      const { a, b, c } = cluster;
+      cluster.pause(a);
+      if (how === "suspected") a.suspects.add(b.id).add(c.id);
+      else a.isBusConnected = false;
+      const requests = Array.from({ length: 12 }, (_, index) => a.register(`name${index}`, a.spawn()));
+      cluster.run(ARBITER_TIMEOUT_MS);
+      expect(new Set(requests.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
+    },
+  );
 
-  test("does not delay the refusal twice if it also holds the name", () => {
+  test("an unresponsive arbiter that also holds the name delays the refusal only once", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -137,7 +143,7 @@ describe("an arbiter that does not answer", () => {
   });
 });
 
-test("an arbiter that lags behind the claimer does not grant a held name", () => {
+test("an arbiter with an outdated table does not grant a name that is held", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -152,7 +158,7 @@ test("an arbiter that lags behind the claimer does not grant a held name", () =>
   expect(request.answer).toMatchObject({ error: { holder } });
 });
 
-test("a name that was just released is granted, though the release reaches the arbiter late", () => {
+test("a just-released name is granted even if the release reaches the arbiter late", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -164,7 +170,7 @@ test("a name that was just released is granted, though the release reaches the a
   expect(request.outcome).toBe("registration");
 });
 
-test("a peer that had declared this node down is asked again, and loses its grants", () => {
+test("a peer that had declared this node down gets open claims again and loses its grants", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [asked, granted] = [cluster.nameAt(b), cluster.nameAt(a)];
@@ -180,8 +186,8 @@ test("a peer that had declared this node down is asked again, and loses its gran
   c.hold(granted);
 });
 
-describe("replies of an arbiter", () => {
-  /** Node a claims a name at b, whose messages are all lost. The test sends b's replies itself. */
+describe("arbiter replies", () => {
+  /** Node a sends a claim to arbiter b, whose messages are all dropped. The test sends b's replies itself. */
   function claiming(cluster: NameCluster) {
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -189,7 +195,7 @@ describe("replies of an arbiter", () => {
     return { name, request: a.register(name, a.spawn()), reply: { scope: "default", claim: 1 } };
   }
 
-  test("a refusal without a holder makes the claimer ask again", () => {
+  test("a name claim is retried if the refusal names no holder", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.loses = () => false;
@@ -198,7 +204,7 @@ describe("replies of an arbiter", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("an arbiter that has queued the claim gets more time", () => {
+  test("a claim's timeout is extended when the arbiter reports it as queued", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.run(ARBITER_TIMEOUT_MS - 1);
@@ -207,7 +213,7 @@ describe("replies of an arbiter", () => {
     expect(request.outcome).toBe("pending");
   });
 
-  test("an abandoned claim is released at once, and again if its grant arrives", () => {
+  test("a cancelled name claim is released immediately, and again if a late grant arrives", () => {
     using cluster = new NameCluster();
     const { name, request, reply } = claiming(cluster);
     request.abandon();
@@ -216,7 +222,7 @@ describe("replies of an arbiter", () => {
     expect(cluster.count("claimReleased")).toBe(2);
   });
 
-  test("a second copy of a grant that was used is not released", () => {
+  test("a duplicate of a grant that was already used is not returned to the arbiter", () => {
     using cluster = new NameCluster();
     const { name, request, reply } = claiming(cluster);
     for (let copy = 0; copy < 2; copy += 1)
@@ -225,7 +231,7 @@ describe("replies of an arbiter", () => {
   });
 });
 
-test("a command that is repeated while it runs is executed once", () => {
+test("a name command that is resent while it runs is executed once", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.pause(c);
@@ -235,7 +241,7 @@ test("a command that is repeated while it runs is executed once", () => {
   expect([cluster.count("request"), cluster.count("response")]).toEqual([3, 1]);
 });
 
-test("only the latest replies are kept for repeated commands", () => {
+test("only the latest replies are cached for duplicate name commands", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const command = { kind: "unregister", name: "x", pid: undefined } as const;

@@ -12,7 +12,7 @@ import { metaOf } from "./meta.ts";
 
 const [here, there] = [nodeNamed("here"), nodeNamed("there")];
 const NORMAL = { kind: "normal" } as const;
-/** More than fit into the arrays that small groups and processes with few groups use. */
+/** More than fit into the arrays used for small groups and for processes with few groups. */
 const MANY = 12;
 const GROUPS = Array.from({ length: MANY }, (_, index) => `g${index}`);
 
@@ -43,7 +43,7 @@ const change = fc.record({
   meta: fc.constantFrom<unknown>(undefined, "short", "long".repeat(20), { nested: [1] }),
 });
 
-test("every reader agrees with the log after each change, and nothing is left at the end", () => {
+test("group queries match the log after each change, and no state is left at the end", () => {
   const check = fc.property(fc.array(change, { minLength: 60, maxLength: 120 }), (changes) => {
     const { budget, table, write } = setUp();
     const model = new Map<string, Map<Pid, Member>>(GROUPS.map((group) => [group, new Map()]));
@@ -81,7 +81,7 @@ test("every reader agrees with the log after each change, and nothing is left at
   fc.assert(check, { numRuns: 25, seed: 1 });
 });
 
-test("growthOf predicts the bytes that a join takes", () => {
+test("growthOf predicts how many bytes a group join adds", () => {
   const { budget, table, write } = setUp();
   const [first, second, third] = [makePid(here, 1), makePid(here, 2), makePid(here, 3)];
   const joins: [string, Pid[], unknown][] = [
@@ -104,7 +104,7 @@ test("growthOf predicts the bytes that a join takes", () => {
   );
 });
 
-test("a snapshot in parts adds up to the owner's table, with an event for each member", () => {
+test("a multi-part snapshot rebuilds a node's groups, with one event per member", () => {
   const { table: source, join } = setUp();
   for (const group of GROUPS) join(group, makePid(here, 1), group);
   const entries = source.entriesOf(here);
@@ -118,7 +118,7 @@ test("a snapshot in parts adds up to the owner's table, with an event for each m
   expect([table.snapshot(), table.digestOf(here)]).toEqual([source.snapshot(), source.digestOf(here)]);
 });
 
-test("readers share one frozen list until the group changes", () => {
+test("readers share one frozen member list until the group changes", () => {
   const { table, join } = setUp();
   join("g", makePid(here, 1));
   const { frozen } = table.memberList("g");
@@ -129,7 +129,7 @@ test("readers share one frozen list until the group changes", () => {
   expect([frozen.length, table.memberList("g").frozen.length]).toEqual([1, 2]);
 });
 
-test("each reader gets its own members and its own bytes, also in a mixed group", () => {
+test("each reader of a group gets its own copies of members and binary metadata", () => {
   const { table, join } = setUp();
   join("g", makePid(here, 1), "plain");
   join("g", makePid(here, 2), new Uint8Array([1]));

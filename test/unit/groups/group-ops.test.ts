@@ -18,7 +18,7 @@ test.each<MessageOf<typeof operations>>([
     joins: 70_000,
   },
   { kind: "memberDrop", group: "💥", serial: 36 },
-])("an operation arrives as it was sent: %j", (operation) => {
+])("a group operation survives encoding and decoding: %j", (operation) => {
   const [read] = operations.decodeAll(operations.encode(operation));
   expect({ ...read, meta: undefined }).toStrictEqual({ ...operation, meta: undefined });
   if (operation.kind === "memberPut" && read?.kind === "memberPut")
@@ -35,6 +35,6 @@ test.each([
   ["an empty group", [2, "", 1]],
   ["metadata that is not bytes", [1, "g", 1, "m", 1]],
   ["too little", [1, "g", 1]],
-])("an operation with %s is refused", (_title, wire) => {
+])("a group operation with %s is refused", (_title, wire) => {
   expect(() => operations.decodeAll(pack(wire))).toThrow(MalformedError);
 });

@@ -9,20 +9,20 @@ import { repeated } from "../marathon.ts";
 import { metaOf } from "./meta.ts";
 
 /*
- * Three owners change their own members; three replicas, one at each owner, learn of it through logs, snapshots and purges
- * in any interleaving. After every step each replica must show, of each owner, exactly what a model of that owner had at
- * the point of the log where the replica is. So convergence is only the special case in which all are at the end.
+ * Three nodes change their own group members. Each node's replica learns of the changes through logs, snapshots and
+ * purges, in any interleaving. After every step, each replica must match a model of each node at the log position it
+ * has reached. Convergence is the special case in which all replicas are at the end.
  */
 
 const NODES = ["n1", "n2", "n3"].map((name, index) =>
   makeNodeId(name, makeIncarnation(1_700_000_000_000, [index, 0])),
 );
-// Enough processes for a group to outgrow the array in which a small one is kept.
+// Enough processes for a group to outgrow the array used for small groups.
 const PROCESSES = 12;
 const GROUPS = ["g", "__proto__", "h"];
 const METAS = [undefined, "a", { b: 1 }];
 
-/** What one owner's members are: its own, simple account, by group and serial. */
+/** A simple reference model of one node's members, by group and process serial number. */
 type Model = ReadonlyMap<string, { readonly joins: number; readonly meta: unknown }>;
 
 type Command =
@@ -81,7 +81,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ kind: fc.constant("purge" as const), ...pair }),
 );
 
-test("whatever arrives in whatever order, a replica shows each owner's members as they were at its point of the log", () => {
+test("a group replica matches each node's members at its log position, in any delivery order", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
       const world = new World();
@@ -94,7 +94,7 @@ test("whatever arrives in whatever order, a replica shows each owner's members a
   );
 });
 
-test("the model, told only the commands, is what the owner's log adds up to", () => {
+test("replaying a node's group log gives the same members as the reference model", () => {
   fc.assert(
     fc.property(fc.array(command, { maxLength: 40 }), (commands) => {
       const owner = new LoggedOwner(NODES[0] as NodeId);
@@ -153,7 +153,10 @@ class World {
     for (const owner of this.owners) this.#checkDigest(replica.table, owner.node);
   }
 
-  /** Equal digests of an owner, wherever and whenever, are equal entries with equal numbers; and the other way round. */
+  /**
+   * Checks that two digests of a node's members are equal exactly when the entries and their sequence numbers are
+   * equal.
+   */
   #checkDigest(table: GroupTable, node: NodeId): void {
     const digest = `${node} ${table.digestOf(node)}`;
     const entries = [...table.entriesOf(node)].sort((left, right) => left.sequence - right.sequence);
@@ -165,7 +168,7 @@ class World {
   }
 }
 
-/** The writing side: a table that plans, a log, and for each point of the log what the members and a snapshot were. */
+/** The writer: a group table, its log, and the members and snapshot at each log position. */
 class LoggedOwner {
   readonly #table: GroupTable;
   readonly log: GroupOperation[] = [];
@@ -216,7 +219,7 @@ class LoggedOwner {
   }
 }
 
-/** The reading side: a watched table, where it is in each log, and what its events add up to. */
+/** The reader: a watched group table, its position in each log, and the state rebuilt from its events. */
 class Replica {
   readonly table: GroupTable;
   readonly positions = new Map<NodeId, number | "away">(NODES.map((node) => [node, 0]));
@@ -236,7 +239,7 @@ class Replica {
     return typeof position === "number" ? (owner.history[position]?.model ?? new Map()) : new Map();
   }
 
-  /** What an owner that was purged writes is let in again only behind a snapshot: the replication sees to that. */
+  /** After a node was purged, its entries are accepted again only after a snapshot, as in real replication. */
   deliver(owner: LoggedOwner, most: number): void {
     let position = this.positions.get(owner.node);
     if (typeof position !== "number") return;
@@ -278,7 +281,7 @@ class Replica {
   }
 }
 
-/** One command, as its meaning is told to users. */
+/** Applies a command to the model, following the documented semantics. */
 function obeyed(model: Model, command: Command): Model {
   const next = new Map(model);
   if (command.kind === "exit") {
@@ -297,7 +300,7 @@ function obeyed(model: Model, command: Command): Model {
   return next;
 }
 
-/** One operation, as its words say. */
+/** Applies a log operation to the model. */
 function logged(model: Model, operation: GroupOperation): Model {
   const next = new Map(model);
   if (operation.kind === "memberPut")
@@ -314,7 +317,7 @@ function serialIn(key: string): number {
   return Number(key.slice(key.lastIndexOf(" ") + 1));
 }
 
-/** What the reading methods say, in an order of its own. */
+/** Returns the results of the table's query methods, in a fixed order. */
 function readings(table: GroupTable): object {
   return {
     counters: table.counters,

@@ -16,7 +16,7 @@ const q2 = makePid(there, 2);
 const NODE_DOWN = { kind: "nodeDown", node: there, cause: "silent" } as const;
 
 describe("joining and leaving", () => {
-  test("a process joins, is listed at once, leaves, and the group is gone", () => {
+  test("a group lists a process as soon as it joins, and disappears when it leaves", () => {
     const { table, join, leave } = own();
     join("g", [p1]);
     expect(table.members("g")).toStrictEqual([{ pid: p1, meta: undefined, node: here, joins: 1 }]);
@@ -36,7 +36,7 @@ describe("joining and leaving", () => {
     }
   });
 
-  test("joined three times, twice of them in one call, it is listed once and must leave three times", () => {
+  test("a process that joined a group three times is listed once and must leave three times", () => {
     const { table, join, leave } = own();
     join("g", [p1]);
     join("g", [p1, p1]);
@@ -47,7 +47,7 @@ describe("joining and leaving", () => {
     expect(table.has("g", p1)).toBe(false);
   });
 
-  test("what a reader does to the members that it was given shows to no other reader", () => {
+  test("mutating a returned member list does not affect other readers", () => {
     const { table, join } = own();
     join("plain", [p1, p2], { size: 1 });
     join("anew", [p1, p2], new Map([["size", 1]]));
@@ -65,7 +65,7 @@ describe("joining and leaving", () => {
     }
   });
 
-  test("members that were read before a change show the change when they are read again", () => {
+  test("reading a group's members again reflects changes made since the first read", () => {
     const { table, join, leave } = own();
     join("g", [p1], 1);
     expect(table.members("g")).toMatchObject([{ pid: p1, joins: 1, meta: 1 }]);
@@ -78,14 +78,14 @@ describe("joining and leaving", () => {
     expect(table.members("g")).toHaveLength(1);
   });
 
-  test("leaving more often than joined is leaving", () => {
+  test("leaving a group more often than joining it just removes the member", () => {
     const { table, join, leave } = own();
     join("g", [p1]);
     leave("g", [p1, p1, p1]);
     expect(table.count("g")).toBe(0);
   });
 
-  test("who is no member does not leave: no operation comes of it", () => {
+  test("leaving a group without being a member writes no log entry", () => {
     const { table, join } = own();
     join("g", [p1]);
     expect(table.planLeave("g", [p2])).toStrictEqual([]);
@@ -93,7 +93,7 @@ describe("joining and leaving", () => {
     expect(table.planLeave("g", [p2, p1])).toStrictEqual([{ kind: "memberDrop", group: "g", serial: 1 }]);
   });
 
-  test("joining again keeps the metadata unless other is given", () => {
+  test("joining a group again keeps the metadata unless new metadata is given", () => {
     const { table, join } = own();
     join("g", [p1], { role: "writer" });
     join("g", [p1]);
@@ -102,7 +102,7 @@ describe("joining and leaving", () => {
     expect(table.members("g")).toMatchObject([{ joins: 3, meta: { role: "reader" } }]);
   });
 
-  test("an update with equal metadata, or of no member, comes to nothing", () => {
+  test("updating a non-member, or with equal metadata, writes no log entry", () => {
     const { table, join } = own();
     join("g", [p1], { role: "writer" });
     expect(table.planUpdate("g", p1, metaOf({ role: "writer" }))).toStrictEqual([]);
@@ -110,7 +110,7 @@ describe("joining and leaving", () => {
     expect(table.planUpdate("g", p1, metaOf({ role: "reader" }))).toHaveLength(1);
   });
 
-  test("planning changes nothing", () => {
+  test("planning a join, leave or update does not modify the group table", () => {
     const { table, join } = own();
     join("g", [p1]);
     const before = table.snapshot();
@@ -121,7 +121,7 @@ describe("joining and leaving", () => {
     expect(table.planJoin("g", [])).toStrictEqual([]);
   });
 
-  test("a process that ends is gone from all its groups at once", () => {
+  test("a process that exits is removed from all its groups at once", () => {
     const { table, join, apply } = own();
     join("g", [p1, p2]);
     join("h", [p1]);
@@ -133,8 +133,8 @@ describe("joining and leaving", () => {
   });
 });
 
-describe("what other nodes write", () => {
-  test("members of all nodes are members, and only those of this node are local", () => {
+describe("members on other nodes", () => {
+  test("a group lists members of all nodes, and only this node's as local", () => {
     const { table, join } = own();
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
@@ -152,7 +152,7 @@ describe("what other nodes write", () => {
     );
   });
 
-  test("two nodes' processes of one serial are two members", () => {
+  test("processes with the same serial number on two nodes are separate group members", () => {
     const { table, join } = own();
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
@@ -161,7 +161,7 @@ describe("what other nodes write", () => {
     expect(table.has("g", q1)).toBe(false);
   });
 
-  test("a node that is down takes its members with it, and nobody else's", () => {
+  test("when a node goes down, only its own members are removed from groups", () => {
     const { table, join } = own();
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
@@ -172,7 +172,7 @@ describe("what other nodes write", () => {
     expect(table.digestOf(there)).toBe(0);
   });
 
-  test("a snapshot replaces all that was known of its owner, and only of its owner", () => {
+  test("a snapshot replaces all group members of its node, and no others", () => {
     const { table, join } = own();
     join("g", [p1]);
     table.apply(there, 1, put("g", 1));
@@ -183,7 +183,7 @@ describe("what other nodes write", () => {
     expect(table.list()).toStrictEqual(["g"]);
   });
 
-  test("what it says of a member that is none, or of a node that is unknown, does no harm", () => {
+  test("group table ignores operations on unknown members and unknown nodes", () => {
     const { table } = own();
     table.watched = true;
     expect(table.apply(there, 1, { kind: "memberDrop", group: "g", serial: 1 })).toStrictEqual([]);
@@ -194,8 +194,8 @@ describe("what other nodes write", () => {
   });
 });
 
-describe("reading", () => {
-  test("a member whose metadata is no value, by a peer's fault, is shown without it", () => {
+describe("reading groups", () => {
+  test("a group member is shown without metadata if a peer sent malformed metadata", () => {
     const { table } = own();
     table.watched = true;
     const junk = { ...put("g", 1), meta: Value.fromBytes(Uint8Array.of(0xc1, 0xff)) };
@@ -208,7 +208,7 @@ describe("reading", () => {
     ]);
   });
 
-  test("unknown groups and processes are empty, not errors", () => {
+  test("querying an unknown group or process returns an empty result, not an error", () => {
     const { table } = own();
     expect(table.members("none")).toStrictEqual([]);
     expect(table.localMembers("none")).toStrictEqual([]);
@@ -220,7 +220,7 @@ describe("reading", () => {
     expect(table.snapshot("none")).toStrictEqual(new Map());
   });
 
-  test("what was read does not change with the table", () => {
+  test("a returned member list does not change when the group changes", () => {
     const { table, join, leave } = own();
     join("g", [p1]);
     const read = [
@@ -238,7 +238,7 @@ describe("reading", () => {
   });
 
   test.each(["__proto__", "constructor", "a.b", ">", "\r\n", "💥", "toString"])(
-    "%j is a group like another",
+    "%j works as an ordinary group name",
     (group) => {
       const { table, join, leave } = own();
       expect(table.has(group, p1)).toBe(false);
@@ -252,7 +252,7 @@ describe("reading", () => {
   );
 });
 
-// From nine members on a group is kept in another way; what it does must not show that.
+// Groups with nine or more members use a different data structure, which must behave the same.
 describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nodes", (size) => {
   const serials = Array.from({ length: size }, (_, index) => index + 1);
 
@@ -266,7 +266,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
     return node;
   }
 
-  test("lists, counts and finds them all", () => {
+  test("group table lists, counts and finds all members of a group", () => {
     const { table } = filled();
     expect(new Set(pids(table.members("g"))).size).toBe(2 * size);
     expect(pids(table.localMembers("g"))).toStrictEqual(
@@ -284,7 +284,7 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
     expect(table.has("g", makePid(there, size + 1))).toBe(false);
   });
 
-  test("is gone when all have left, from either end", () => {
+  test("a group disappears when all members have left, first to last or last to first", () => {
     const { table, leave } = filled();
     leave("g", serials.map((serial) => makePid(here, serial)).reverse());
     expect(table.nodesOf("g")).toStrictEqual(new Map([[there, size]]));
@@ -294,14 +294,14 @@ describe.each([1, 2, 8, 9, 10, 1_000])("a group of %i members on each of two nod
   });
 });
 
-describe("events", () => {
-  test("none are made while nobody watches", () => {
+describe("group events", () => {
+  test("group table creates no events while it has no watcher", () => {
     const { table } = own();
     expect(table.apply(there, 1, put("g", 1))).toStrictEqual([]);
     expect(table.reset(there, [])).toStrictEqual([]);
   });
 
-  test("joined, updated by another join and by metadata, left", () => {
+  test("group table emits events for a join, a repeated join, a metadata update and a leave", () => {
     const events = watchedHistory([
       put("g", 1, "a", 1),
       put("g", 1, "a", 2),
@@ -318,7 +318,7 @@ describe("events", () => {
     ]);
   });
 
-  test("a process's end is a leaving of each of its groups, with its reason", () => {
+  test("a process exit emits a leave event with the reason for each of its groups", () => {
     const reason = { kind: "error", error: "boom" } as const;
     const events = watchedHistory([
       put("g", 1),
@@ -332,7 +332,7 @@ describe("events", () => {
     ]);
   });
 
-  test("a node's end is a leaving of all its members, in the order of its log", () => {
+  test("a node going down emits leave events for all its members, in log order", () => {
     const { table } = own();
     table.watched = true;
     table.reset(there, [
@@ -345,7 +345,7 @@ describe("events", () => {
     ]);
   });
 
-  test("a snapshot tells only what differs", () => {
+  test("a group snapshot emits events only for differences", () => {
     const { table } = own();
     table.watched = true;
     for (const [index, group] of ["same", "goes", "changes"].entries())
@@ -364,12 +364,12 @@ describe("events", () => {
   });
 });
 
-test("the table is what the node machine calls a group reader", () => {
+test("GroupTable implements the GroupReader interface", () => {
   const reader: GroupReader = new GroupTable(here);
   expect(reader.list()).toStrictEqual([]);
 });
 
-/** A table with a log of its own: what the node machine does around it. */
+/** Returns a group table that numbers and applies its own operations, as a node would. */
 function own() {
   const table = new GroupTable(here);
   let sequence = 0;

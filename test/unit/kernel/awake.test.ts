@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { afterActiveTime } from "../../../src/kernel/active-time.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-test("a wait that counts only while the event loop goes takes its time, and can be withdrawn", () => {
+test("afterActiveTime runs its callback after the delay, and can be cancelled", () => {
   const clock = new VirtualClock();
   let runs = 0;
   const run = (): void => {

@@ -10,7 +10,7 @@ function queueOf(items: number): BoundedQueue<number> {
 }
 
 describe("a bounded queue", () => {
-  test("a bounded queue gives items back in the order in which it took them, whatever the mix of steps", () => {
+  test("a bounded queue returns items in FIFO order for any mix of operations", () => {
     const step = fc.oneof(
       {
         weight: 6,
@@ -47,7 +47,7 @@ describe("a bounded queue", () => {
     );
   });
 
-  test("a bounded queue refuses what is over its limit, which it can name, and takes again once there is room", () => {
+  test("a full bounded queue refuses items, names its limit, and accepts again when there is room", () => {
     const queue = queueOf(2);
     expect([queue.push(1), queue.push(2), queue.push(3)]).toEqual([true, true, false]);
     expect(queue.limit).toBe("mailbox");
@@ -56,24 +56,24 @@ describe("a bounded queue", () => {
     expect([queue.shift(), queue.shift(), queue.shift()]).toEqual([2, 4, undefined]);
   });
 
-  test("a bounded queue takes a limit of one item at least", () => {
+  test("a bounded queue requires a limit of at least one item", () => {
     expect(() => queueOf(0)).toThrow(InvariantError);
     expect(() => queueOf(1.5)).toThrow(InvariantError);
   });
 
-  test("a bounded queue holds on to nothing that was taken out", async () => {
+  test("a bounded queue keeps no reference to removed items", async () => {
     const queue = new BoundedQueue<object>({ name: "mailbox", items: 10 });
     queue.push({ oldest: true });
     queue.push({ oldest: false });
     const taken = new WeakRef(queue.shift() ?? {});
-    // A WeakRef holds its target until the end of the turn.
+    // A WeakRef keeps its target alive until the end of the event-loop turn.
     await nextTurn();
     collectGarbage();
     expect(taken.deref()).toBeUndefined();
     expect(queue.length).toBe(1);
   });
 
-  test("a bounded queue gives the room of a burst back as it drains", () => {
+  test("a bounded queue frees the memory of a burst as it drains", () => {
     const burst = 500_000;
     const queue = new BoundedQueue<object>({ name: "mailbox", items: burst });
     const item = {};

@@ -15,15 +15,15 @@ test.each<[string, Uint8Array, string?]>([
   ["UTF-8 that says it is ASCII", Buffer.from(TEXT), "us-ascii"],
   ["windows-1252", Buffer.from(TEXT.replace("€", "\x80"), "latin1"), "windows-1252"],
   ["ISO 8859-15", Buffer.from(TEXT.replace("€", "\xa4"), "latin1"), "ISO-8859-15"],
-])("text in %s is read", (_what, bytes, declared) => {
+])("decodeText reads %s", (_what, bytes, declared) => {
   expect(decodeText(bytes, declared)).toBe(TEXT);
 });
 
-test("nothing is nothing", () => {
+test("decodeText returns an empty string for empty input", () => {
   expect(decodeText(new Uint8Array())).toBe("");
 });
 
-test("bytes that are none of the encoding's text, and unknown encodings, are refused", () => {
+test("decodeText refuses invalid bytes and unknown encodings", () => {
   expect(() => decodeText(Buffer.from(TEXT, "latin1"))).toThrow(TypeError);
   expect(() => decodeText(utf16(`\ufeff${TEXT}`).subarray(0, -1))).toThrow(TypeError);
   expect(() => decodeText(Buffer.from(TEXT), "klingon")).toThrow(RangeError);

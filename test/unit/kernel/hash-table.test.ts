@@ -7,32 +7,35 @@ describe.each<[string, (index: number) => string | number]>([
   ["serials", (index) => index],
   ["numbers that differ above 32 bits", (index) => index * 2 ** 32],
   ["texts", (index) => (index === 0 ? "" : `name-ü-${index}`)],
-])("a table of %s", (_, keyOf) => {
-  test.each([3, 100, 10_000])("is like a Map while up to %i keys come and go", (keys) => {
-    const random = new SeededRandom(`table ${keys}`);
-    const table = new HashTable<string | number, number>();
-    const map = new Map<string | number, number>();
-    for (const setsOfTen of [9, 4, 1, 0, 5, 10]) {
-      let differences = 0;
-      for (let step = 0; step < 4 * keys + 100; step += 1) {
-        const key = keyOf(random.u32() % keys);
-        if (table.get(key) !== map.get(key) || table.has(key) !== map.has(key)) differences += 1;
-        if (step % 7 === 0 && table.firstKey() !== map.keys().next().value) differences += 1;
-        if (random.u32() % 10 < setsOfTen) for (const each of [table, map]) each.set(key, step);
-        else if (table.delete(key) !== map.delete(key)) differences += 1;
+])("a hash table of %s", (_, keyOf) => {
+  test.each([3, 100, 10_000])(
+    "hash table behaves like a Map while up to %i keys are added and removed",
+    (keys) => {
+      const random = new SeededRandom(`table ${keys}`);
+      const table = new HashTable<string | number, number>();
+      const map = new Map<string | number, number>();
+      for (const setsOfTen of [9, 4, 1, 0, 5, 10]) {
+        let differences = 0;
+        for (let step = 0; step < 4 * keys + 100; step += 1) {
+          const key = keyOf(random.u32() % keys);
+          if (table.get(key) !== map.get(key) || table.has(key) !== map.has(key)) differences += 1;
+          if (step % 7 === 0 && table.firstKey() !== map.keys().next().value) differences += 1;
+          if (random.u32() % 10 < setsOfTen) for (const each of [table, map]) each.set(key, step);
+          else if (table.delete(key) !== map.delete(key)) differences += 1;
+        }
+        expect(differences).toBe(0);
+        expect(table.size).toBe(map.size);
+        expect(table.firstKey()).toBe(map.keys().next().value);
+        expect(table.countOldest((step) => step % 5 > 0)).toBe(
+          [...map.values(), 0].findIndex((step) => step % 5 === 0),
+        );
+        expect(table.entries().join(" ")).toBe([...map].join(" "));
       }
-      expect(differences).toBe(0);
-      expect(table.size).toBe(map.size);
-      expect(table.firstKey()).toBe(map.keys().next().value);
-      expect(table.countOldest((step) => step % 5 > 0)).toBe(
-        [...map.values(), 0].findIndex((step) => step % 5 === 0),
-      );
-      expect(table.entries().join(" ")).toBe([...map].join(" "));
-    }
-  });
+    },
+  );
 });
 
-test.each([256, 2_048])("a table that is emptied while it grows past %i rows is like a Map", (rows) => {
+test.each([256, 2_048])("hash table behaves like a Map when emptied while growing past %i rows", (rows) => {
   for (const isOldestFirst of [true, false]) {
     const table = new HashTable<number, number>();
     const keys = Array.from({ length: rows + 1 }, (_, key) => key);
@@ -44,15 +47,15 @@ test.each([256, 2_048])("a table that is emptied while it grows past %i rows is 
   }
 });
 
-test("keys of the same hash stay apart", () => {
-  // Among so many, about 30 pairs share all 32 bits.
+test("hash table keeps keys with the same hash separate", () => {
+  // Among this many keys, about 30 pairs have the same 32-bit hash.
   const keys = 500_000;
   const table = new HashTable<string, number>();
   for (let index = 0; index < keys; index += 1) table.set(`${index}-${index}`, index);
   expect(table.size).toBe(keys);
 });
 
-test("a table that was large gives its memory back", () => {
+test("hash table frees its memory after shrinking", () => {
   const table = new HashTable<number, number>();
   for (let key = 0; key <= 500_000; key += 1) table.set(key, key);
   const full = heapUsed();

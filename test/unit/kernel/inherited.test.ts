@@ -8,7 +8,7 @@ import { parseOptions } from "../../../src/node/options.ts";
 
 const ADDED = ["extend", "secret", "servers"];
 
-/** As libraries once did: whatever reads the keys of an object with `in` finds these too. */
+/** Adds enumerable properties to Object.prototype while `run` runs, as some old libraries do. `for...in` sees them. */
 function withAdded<T>(run: () => T): T {
   for (const key of ADDED) Reflect.set(Object.prototype, key, () => "added");
   try {
@@ -18,8 +18,8 @@ function withAdded<T>(run: () => T): T {
   }
 }
 
-describe("what somebody gave to all objects of the program", () => {
-  test("what somebody gave to all objects of the program is no option", () => {
+describe("properties added to Object.prototype", () => {
+  test("properties added to Object.prototype are not read as options", () => {
     class Options {
       readonly cluster = "c";
       get limits() {
@@ -38,7 +38,7 @@ describe("what somebody gave to all objects of the program", () => {
     expect(withAdded(read)).toEqual(read());
   });
 
-  test("what somebody gave to all objects of the program does not hide an option that is unknown, or wrong", () => {
+  test("properties added to Object.prototype do not hide an unknown or invalid option", () => {
     expect(() => withAdded(() => parseOptions({ cluster: "c", extend: 1 }))).toThrow(
       /^Unknown option "extend" for startNode/,
     );
@@ -48,8 +48,8 @@ describe("what somebody gave to all objects of the program", () => {
   });
 });
 
-describe("an object of names that users chose", () => {
-  test("an object of names that users chose has nobody whom nobody named", () => {
+describe("objects with user-chosen keys", () => {
+  test("an object built from user-chosen keys has no inherited properties", () => {
     const named = byName([
       ["__proto__", 1],
       ["ann", 2],
@@ -61,7 +61,7 @@ describe("an object of names that users chose", () => {
     expect(named["constructor"]).toBeUndefined();
   });
 
-  test("an object of names that users chose is what presences are read as", () => {
+  test("the presences object has no inherited properties", () => {
     const table = new PresenceTable();
     table.set("a@0mwqi6o6xhqrpxhn5/1" as never, new ProcessPresences({ meta: [["toString", {}, "ref"]] }));
     const { presences } = table;
@@ -70,7 +70,7 @@ describe("an object of names that users chose", () => {
     expect("valueOf" in presences).toBe(false);
   });
 
-  test("an object of names that users chose says of an option called as an inherited thing what it says of any that is unknown", () => {
+  test("an option named constructor is refused like any other unknown option", () => {
     expect(() => parseServiceOptions({ constructor: 1 } as never)).toThrow(/^Unknown option "constructor"/);
   });
 });

@@ -2,8 +2,8 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { readJson } from "../../../src/kernel/json.ts";
 
-describe("JSON from outside", () => {
-  test("JSON from outside is read as JSON.parse does, whatever JavaScript can write", () => {
+describe("readJson", () => {
+  test("readJson matches JSON.parse for any output of JSON.stringify", () => {
     const values = fc.oneof(
       fc.jsonValue({ maxDepth: 4 }),
       fc.double({ noNaN: true, noDefaultInfinity: true }),
@@ -17,7 +17,7 @@ describe("JSON from outside", () => {
     );
   });
 
-  test("JSON from outside has its whole numbers as they were written, or is refused", () => {
+  test("readJson reads an integer exactly or refuses it", () => {
     fc.assert(
       fc.property(fc.bigInt({ min: -(2n ** 70n), max: 2n ** 70n }), (whole) => {
         let read: unknown;
@@ -43,7 +43,7 @@ describe("JSON from outside", () => {
     ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
     ['{"a":1,"\\u0061":1}', "a appears twice"],
     ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
-  ])("%.60s is refused by its place", (text, why) => {
+  ])("readJson refuses %.60s and reports the path", (text, why) => {
     expect(() => readJson(text)).toThrow(why);
   });
 
@@ -56,11 +56,11 @@ describe("JSON from outside", () => {
     ['[{"a":1},{"a":{"a":1}}]', [{ a: 1 }, { a: { a: 1 } }]],
     ['{"\\\\":"\\",\\"id\\":12345678901234567890"}', { "\\": '","id":12345678901234567890' }],
     ['{"a":"1","b":["a","a"]}', { a: "1", b: ["a", "a"] }],
-  ])("%s is taken", (text, value) => {
+  ])("readJson accepts %s", (text, value) => {
     expect(readJson(text)).toStrictEqual(value);
   });
 
-  test("JSON from outside may be nested deeply: whoever takes the value says how deep it may be", () => {
+  test("readJson accepts very deep nesting, leaving depth limits to the caller", () => {
     expect(() => readJson(`${'{"a":['.repeat(100_000)}1${"]}".repeat(100_000)}`)).not.toThrow();
   });
 });

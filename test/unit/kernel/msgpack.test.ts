@@ -6,7 +6,7 @@ import { pack, unpack } from "../../../src/kernel/msgpack.ts";
 
 const LONG = `\ufeff${"name;price\n".repeat(10)}`;
 
-test("a tree is read the same with or without a text that starts with U+FEFF beside it", () => {
+test("MessagePack data decodes the same with or without a string that starts with U+FEFF", () => {
   const leaf = fc.oneof(fc.bigInt(-(2n ** 63n), 2n ** 63n), fc.uint8Array(), fc.constant(undefined));
   const tree = fc.anything({
     maxKeys: 20,
@@ -43,7 +43,7 @@ for (const length of [0, 28, 29, 61, 62, 252, 253, 70000]) {
 }`;
 
 test.each(["true", "false"])(
-  "texts keep a leading U+FEFF when native decoding is disabled: %s",
+  "strings keep a leading U+FEFF when native decoding is disabled: %s",
   async (isDisabled) => {
     const env = { ...process.env, MSGPACKR_NATIVE_ACCELERATION_DISABLED: isDisabled };
     const words = ["--import", "tsx", "--input-type=module", "--eval", PROGRAM];

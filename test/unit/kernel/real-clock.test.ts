@@ -7,11 +7,11 @@ afterEach(() => {
   vi.resetModules();
 });
 
-/** As a test does it that loads the package itself, or a test runner that puts its timers there before everything else. */
+/** A user's test, or its test runner, may install fake timers before the package is loaded. */
 test.each([
   ["the global timers are", fakeGlobals],
   ["those of Node's modules are too", () => vi.useFakeTimers({ now: 5 })],
-])("a clock that is loaded where %s fake has the real ones", async (_which, fake) => {
+])("realClock uses real timers even if %s faked before it loads", async (_which, fake) => {
   vi.resetModules();
   fake();
   const { realClock } = await import("../../../src/kernel/real-clock.ts");
@@ -22,7 +22,7 @@ test.each([
 });
 
 function fakeGlobals(): void {
-  // First: what vitest knows of timers, for all files of this OS process, it learns from those that it finds now.
+  // Must come first: vitest saves the timers it finds now as the real ones, for all test files in this OS process.
   vi.setSystemTime(5);
   const neverRun = () => undefined;
   for (const name of ["setTimeout", "clearTimeout", "setImmediate"]) vi.stubGlobal(name, neverRun);

@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { copyString } from "../../../src/kernel/text.ts";
 import { heapUsed } from "../../support/heap.ts";
 
-test("a copy of a text is equal to it, also if it begins with a surrogate pair", () => {
+test("a copy of a string equals the original, even if it starts with a surrogate pair", () => {
   for (const text of ["a", "a name of some length", "😀 a name of some length"])
     expect(copyString(text)).toBe(text);
 });
 
-test("a copy of a slice does not keep the whole text in memory", () => {
+test("a copy of a substring does not keep the whole string in memory", () => {
   const whole = 100_000;
   const before = heapUsed();
   const copies = Array.from({ length: 200 }, () =>

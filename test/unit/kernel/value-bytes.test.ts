@@ -7,7 +7,7 @@ import { ownMessage, readPayload } from "../../../src/wire/payload.ts";
 const LENGTHS = [0, 1, 255, 256, 65_535, 65_536];
 
 const encode = (input: unknown, bytes = 1e6): Value => Value.encode(input, { name: "test", bytes }, "value");
-/** A slice of a larger Buffer, filled with the type bytes of byte arrays. */
+/** Returns a slice of a larger Buffer, filled with the MessagePack type bytes for binary data. */
 const bufferOf = (length: number): Buffer =>
   Buffer.alloc(length + 8, Buffer.of(0xc4, 0xc5, 0xc6, 0)).subarray(3, 3 + length);
 
@@ -36,23 +36,26 @@ function byteArraysIn(value: unknown, seen = new Set<unknown>()): Uint8Array[] {
   return parts.flatMap((part) => byteArraysIn(part, seen));
 }
 
-test.each(Object.entries(SHAPES))("bytes keep their class and get their own memory: %s", (_, shape) => {
-  for (const bytes of LENGTHS.flatMap((length) => [bufferOf(length), new Uint8Array(bufferOf(length))])) {
-    const sent = shape(bytes);
-    const frame = Buffer.concat([Buffer.of(0xc5, 0xc4), encode(sent).bytes, Buffer.of(0)]);
-    const value = Value.fromBytes(frame.subarray(2, -1));
-    const copies = [value.get(), value.mutableCopy(), ownMessage(readPayload(frame, 2, frame.length - 1))];
-    for (const copy of copies) {
-      const arrived = byteArraysIn(copy);
-      expect(isDeepStrictEqual(arrived, byteArraysIn(sent)), `${bytes.length} bytes`).toBe(true);
-      expect(arrived.map(({ buffer }) => buffer.byteLength)).toEqual(arrived.map(({ length }) => length));
-      // An unchanged state must have the same bytes, or every call would save it.
-      expect(Buffer.compare(encode(copy).bytes, value.bytes)).toBe(0);
+test.each(Object.entries(SHAPES))(
+  "decoded byte arrays keep their class and get their own memory: %s",
+  (_, shape) => {
+    for (const bytes of LENGTHS.flatMap((length) => [bufferOf(length), new Uint8Array(bufferOf(length))])) {
+      const sent = shape(bytes);
+      const frame = Buffer.concat([Buffer.of(0xc5, 0xc4), encode(sent).bytes, Buffer.of(0)]);
+      const value = Value.fromBytes(frame.subarray(2, -1));
+      const copies = [value.get(), value.mutableCopy(), ownMessage(readPayload(frame, 2, frame.length - 1))];
+      for (const copy of copies) {
+        const arrived = byteArraysIn(copy);
+        expect(isDeepStrictEqual(arrived, byteArraysIn(sent)), `${bytes.length} bytes`).toBe(true);
+        expect(arrived.map(({ buffer }) => buffer.byteLength)).toEqual(arrived.map(({ length }) => length));
+        // An unchanged state must have the same bytes, or every call would save it.
+        expect(Buffer.compare(encode(copy).bytes, value.bytes)).toBe(0);
+      }
     }
-  }
-});
+  },
+);
 
-test("Buffers are marked only in ways that earlier releases read", () => {
+test("Buffers are encoded in a way that earlier releases can read", () => {
   const tree = [Buffer.of(1), Uint8Array.of(2), bufferOf(256)];
   expect([...encode(tree).bytes.subarray(0, 13)]).toEqual([
     0x93, 0xc5, 0, 1, 1, 0xc4, 1, 2, 0xc6, 0, 0, 1, 0,
@@ -63,14 +66,14 @@ test("Buffers are marked only in ways that earlier releases read", () => {
   ]);
 });
 
-test("bytes from earlier releases are plain Uint8Arrays", () => {
+test("byte arrays from earlier releases decode as plain Uint8Arrays", () => {
   for (const length of LENGTHS) {
     const [bytes] = Value.fromBytes(pack([bufferOf(length)])).get() as unknown[];
     expect(bytes instanceof Uint8Array && !Buffer.isBuffer(bytes)).toBe(true);
   }
 });
 
-test("a Buffer meets a size limit exactly where a Uint8Array does", () => {
+test("a Buffer counts against a size limit exactly like a Uint8Array", () => {
   const shapes = [
     (bytes: Uint8Array) => bytes,
     (a: Uint8Array) => [{ a }, {}],
@@ -84,7 +87,7 @@ test("a Buffer meets a size limit exactly where a Uint8Array does", () => {
     }
 });
 
-test("metadata that changes from a Uint8Array to a Buffer is different", () => {
+test("changing metadata from a Uint8Array to a Buffer counts as a change", () => {
   expect(encode({ a: Uint8Array.of(1) }).equals(encode({ a: Buffer.of(1) }))).toBe(false);
   expect(encode({ a: Buffer.of(1), b: 2 }).equals(encode({ b: 2, a: Buffer.of(1) }))).toBe(true);
 });

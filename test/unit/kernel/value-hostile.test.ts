@@ -8,7 +8,7 @@ import { MAX_DEPTH, MAX_HOLES } from "../../../src/kernel/value-walk.ts";
 import { anyValue, encode } from "../any-value.ts";
 import { repeated } from "../marathon.ts";
 
-describe("hostile bytes", () => {
+describe("decoding malicious bytes", () => {
   function readOrRefuse(bytes: Uint8Array): void {
     const value = Value.fromBytes(bytes);
     try {
@@ -19,18 +19,18 @@ describe("hostile bytes", () => {
     expect(value.equals(Value.undefined)).toBeTypeOf("boolean");
   }
 
-  test("at random are read or refused as malformed", () => {
+  test("value decoder reads random bytes or refuses them as malformed", () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), readOrRefuse), { numRuns: repeated(2_000) });
   });
 
-  test("hostile bytes that a graph's mark is put in front of are read or refused as malformed", () => {
+  test("value decoder reads random bytes after a graph marker or refuses them as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => readOrRefuse(Uint8Array.of(0xc1, ...bytes))),
       { numRuns: repeated(2_000) },
     );
   });
 
-  test("hostile bytes that are a good value with some of them changed are read or refused as malformed", () => {
+  test("value decoder reads a corrupted value or refuses it as malformed", () => {
     const change = fc.record({ at: fc.nat(), to: fc.nat(255) });
     fc.assert(
       fc.property(anyValue, fc.array(change, { minLength: 1, maxLength: 5 }), (input, changes) => {
@@ -42,7 +42,7 @@ describe("hostile bytes", () => {
     );
   });
 
-  test("hostile bytes that are a graph of made-up nodes are read or refused as malformed", () => {
+  test("value decoder reads a random object graph or refuses it as malformed", () => {
     const part = fc.oneof(
       { weight: 3, arbitrary: fc.tuple(fc.integer({ min: -1, max: 6 })) },
       { weight: 2, arbitrary: fc.integer({ min: -2, max: 20 }) },
@@ -94,12 +94,12 @@ describe("hostile bytes", () => {
     ["a regular expression that is none", [[NODE.REGEXP, "(", ""]]],
     ["a hex number that is none", [[NODE.BIGINT, "0x1"]]],
     ["a box around an object", [[NODE.BOXED, [1]], [NODE.OBJECT]]],
-  ])("hostile bytes that claim %s are refused", (_what, nodes) => {
+  ])("value decoder refuses an object graph with %s", (_what, nodes) => {
     const bytes = Buffer.concat([Uint8Array.of(0xc1), pack(nodes)]);
     expect(() => Value.fromBytes(bytes).get()).toThrow(MalformedError);
   });
 
-  test("hostile bytes that nest deeper than any value are refused", () => {
+  test("value decoder refuses nesting beyond the depth limit", () => {
     for (const depth of [MAX_DEPTH + 1, 100_000]) {
       const bytes = new Uint8Array(depth + 1).fill(0x91);
       bytes[depth] = 0x01;
@@ -108,7 +108,7 @@ describe("hostile bytes", () => {
   });
 });
 
-/** Each node holds the next, and the last none: as many arrays, one in the other. */
+/** Returns graph nodes that encode `length` nested arrays. */
 function chainOf(length: number): readonly unknown[] {
   return Array.from({ length }, (_, index) =>
     index < length - 1 ? [NODE.ARRAY, [index + 1]] : [NODE.ARRAY],

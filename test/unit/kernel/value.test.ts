@@ -8,7 +8,7 @@ import { MAX_DEPTH, MAX_HOLES } from "../../../src/kernel/value-walk.ts";
 import { anyValue, encode } from "../any-value.ts";
 import { repeated } from "../marathon.ts";
 
-/** As another node gets it: from the middle of a larger buffer. */
+/** Encodes and decodes a value as a receiving node would: from the middle of a larger buffer. */
 function received(input: unknown): unknown {
   const { bytes } = encode(input);
   const frame = Buffer.concat([Buffer.alloc(11, 0xc1), bytes, Buffer.alloc(5, 0xff)]);
@@ -17,8 +17,8 @@ function received(input: unknown): unknown {
   return value;
 }
 
-describe("a value", () => {
-  test("a value arrives as it was sent, whatever it is", () => {
+describe("value encoding", () => {
+  test("any supported value survives encoding and decoding", () => {
     fc.assert(
       fc.property(anyValue, (input) => {
         expect(isDeepStrictEqual(received(input), input)).toBe(true);
@@ -59,21 +59,21 @@ describe("a value", () => {
     ["boxed primitives", [Object(1), Object("a"), Object(false), Object(3n), Object(-0)]],
     ["holes", Object.assign(new Array<number>(5), { 1: 1, 3: 2 })],
     ["an object without a prototype", Object.assign(Object.create(null), { a: 1 })],
-  ])("a value carries %s", (_what, input) => {
+  ])("value encoding preserves %s", (_what, input) => {
     expect(isDeepStrictEqual(received(input), input)).toBe(true);
   });
 
-  test("a Date of any class arrives as a Date: where tests set the time, it is of theirs", () => {
+  test("a Date subclass, as used by fake timers, decodes as a plain Date", () => {
     class Fake extends Date {}
     const date: unknown = received([new Fake(5)]);
     expect(isDeepStrictEqual(date, [new Date(5)])).toBe(true);
   });
 
-  test("a value carries an invalid Date", () => {
+  test("value encoding preserves an invalid Date", () => {
     expect(received(new Date(Number.NaN))).toEqual(new Date(Number.NaN));
   });
 
-  test("a value carries an own property named __proto__ as just that", () => {
+  test("value encoding keeps __proto__ as an ordinary own property", () => {
     const input: unknown = JSON.parse('{"__proto__": {"admin": true}, "a": {"__proto__": 1}}');
     const value = received(input) as { readonly admin?: boolean };
     expect(isDeepStrictEqual(value, input)).toBe(true);
@@ -82,7 +82,7 @@ describe("a value", () => {
     expect(({} as { readonly admin?: boolean }).admin).toBeUndefined();
   });
 
-  test("a value carries cycles and shared references of any shape", () => {
+  test("value encoding preserves cycles and shared references", () => {
     const edges = fc.array(fc.tuple(fc.nat(7), fc.nat(7)), { maxLength: 25 });
     const kinds = fc.array(fc.constantFrom("object", "array", "map", "set"), { minLength: 8, maxLength: 8 });
     fc.assert(
@@ -95,7 +95,7 @@ describe("a value", () => {
     );
   });
 
-  test("a value carries errors with what they say, as the built-in error that they extend", () => {
+  test("an error decodes as its built-in base class, with its message, code and cause", () => {
     class PaymentError extends RangeError {
       override readonly name = "PaymentError";
       readonly code = "E_PAYMENT";
@@ -123,7 +123,7 @@ describe("a value", () => {
     expect(received({ plain: new Error("\ud800 broken") })).toEqual({ plain: new Error("\ufffd broken") });
   });
 
-  test("a value carries values of another realm", () => {
+  test("value encoding accepts objects from another vm context", () => {
     const foreign: unknown = runInNewContext(
       "({ list: [1, 2], map: new Map([[1, 2]]), date: new Date(0), bytes: new Uint8Array([1]), error: new TypeError('x') })",
     );
@@ -136,7 +136,7 @@ describe("a value", () => {
     });
   });
 
-  test("a value takes only what a view shows, not the buffer behind it", () => {
+  test("encoding a Buffer slice or DataView does not leak the rest of its memory", () => {
     const secret = Buffer.from("shown, and secret");
     const { bytes } = encode([secret.subarray(0, 5), new DataView(secret.buffer, secret.byteOffset, 5)]);
     expect(Buffer.from(bytes).includes("shown")).toBe(true);
@@ -144,8 +144,8 @@ describe("a value", () => {
   });
 });
 
-describe("a value is taken by copy and given read-only", () => {
-  test("what is changed after encoding shows nowhere", () => {
+describe("values are copied when encoded and read-only when decoded", () => {
+  test("mutating an object after encoding does not change the encoded value", () => {
     fc.assert(
       fc.property(
         fc.object({ withMap: true, withSet: true, withTypedArray: true, withDate: false }),
@@ -159,7 +159,7 @@ describe("a value is taken by copy and given read-only", () => {
     );
   });
 
-  test("plain objects and arrays are frozen all the way down, in either way of writing", () => {
+  test("decoded objects and arrays are deeply frozen, in both tree and graph encodings", () => {
     for (const extra of [{}, { rich: new Map([["inner", [{ deep: [1] }]]]) }]) {
       const value = received({ list: [{ a: [] }], ...extra }) as {
         list: [{ a: [] }];
@@ -182,7 +182,7 @@ describe("a value is taken by copy and given read-only", () => {
     expect(value.get()).toBe(value.get());
   });
 
-  test("a getter is read once, and what it gives is what is sent", () => {
+  test("value encoding reads a getter once and sends that result", () => {
     let reads = 0;
     const input = {
       get count() {
@@ -193,7 +193,7 @@ describe("a value is taken by copy and given read-only", () => {
     expect(encode(input).get()).toEqual({ count: "once" });
   });
 
-  test("kept bytes are independent of the frame", () => {
+  test("an owned copy of a value does not share memory with its network frame", () => {
     const frame = Buffer.concat([encode({ a: "text" }).bytes]);
     const kept = Value.fromBytes(frame).ownedCopy();
     frame.fill(0);
@@ -202,7 +202,7 @@ describe("a value is taken by copy and given read-only", () => {
   });
 });
 
-describe("what is not a value is refused", () => {
+describe("unsupported values", () => {
   class Account {
     readonly id = 1;
   }
@@ -232,19 +232,19 @@ describe("what is not a value is refused", () => {
       [/\ud800/, new RegExp(String.fromCharCode(0xd800))],
       "message[1].source",
     ],
-  ])("%s, with the path to it", (_what, input, path) => {
+  ])("value encoding refuses %s and reports the path", (_what, input, path) => {
     const attempt = () => encode(input);
     expect(attempt).toThrow(InvalidArgumentError);
     expect(attempt).toThrow(expect.objectContaining({ path }));
   });
 
-  test("the message names the class", () => {
+  test("the error for an unsupported class instance names the class", () => {
     expect(() => encode({ a: new Account() })).toThrow(
       /^message\.a is an instance of Account\. It must be plain data/,
     );
   });
 
-  test("nesting is taken to its limit and refused over it, in either way of writing", () => {
+  test("value encoding accepts nesting up to the depth limit and refuses more", () => {
     for (const leaf of [1, new Date(0)]) {
       let nested: unknown = leaf;
       for (let depth = 0; depth < MAX_DEPTH; depth += 1) nested = depth % 2 === 0 ? [nested] : { in: nested };
@@ -256,13 +256,13 @@ describe("what is not a value is refused", () => {
     expect(() => encode(endless)).not.toThrow();
   });
 
-  test("holes are taken up to their limit", () => {
+  test("value encoding accepts sparse arrays up to the limit on holes", () => {
     expect((received(new Array(MAX_HOLES)) as unknown[]).length).toBe(MAX_HOLES);
     expect(() => encode([new Array(MAX_HOLES), new Array(1)])).toThrow(InvalidArgumentError);
     expect(() => encode(new Array(2 ** 32 - 1))).toThrow(InvalidArgumentError);
   });
 
-  test("size is judged on the bytes, and the limit is named", () => {
+  test("a value's size limit applies to its encoded bytes, and the error names the limit", () => {
     const small = { name: "metadataBytes", bytes: 10 };
     expect(Value.encode("123456789", small, "meta").bytes.length).toBe(10);
     const tooLong = () => Value.encode("1234567890", small, "meta");
@@ -279,7 +279,7 @@ describe("what is not a value is refused", () => {
     }
   });
 
-  test("a value far over its limit is refused without a look at all of it", () => {
+  test("a value far over its size limit is refused without being fully traversed", () => {
     let looks = 0;
     const list = Array.from({ length: 10_000 }, () => ({
       get part() {
@@ -292,8 +292,8 @@ describe("what is not a value is refused", () => {
   });
 });
 
-describe("equality", () => {
-  test("equality is that of the contents", () => {
+describe("value equality", () => {
+  test("encoded values are compared by content", () => {
     expect(encode({ a: 1, b: [2] }).equals(encode({ b: [2], a: 1 }))).toBe(true);
     expect(encode({ a: 1 }).equals(encode({ a: 2 }))).toBe(false);
     expect(encode({ a: 1, d: new Date(1) }).equals(encode({ d: new Date(1), a: 1 }))).toBe(true);
@@ -303,13 +303,13 @@ describe("equality", () => {
     expect(Value.undefined.get()).toBeUndefined();
   });
 
-  test("equality of malformed bytes is that of the bytes", () => {
+  test("malformed values are compared byte by byte", () => {
     const junk = Value.fromBytes(Uint8Array.of(0xc1, 0xff));
     expect(junk.equals(encode(1))).toBe(false);
     expect(junk.equals(Value.fromBytes(Uint8Array.of(0xc1, 0xff)))).toBe(true);
   });
 
-  test("equality never takes time exponential in the size of what is shared", () => {
+  test("comparing values with shared references does not take exponential time", () => {
     const doubled = (leaf: unknown) => {
       let value: unknown = [leaf];
       for (let level = 0; level < 100; level += 1) value = [value, value];
@@ -319,7 +319,7 @@ describe("equality", () => {
     expect(doubled({ a: 1, b: 2 }).equals(doubled({ a: 1, b: 2 }))).toBe(true);
   });
 
-  test("equality never compares the objects of a Set, or the keys of a Map, each with each", () => {
+  test("value comparison does not match objects in Sets or Map keys pairwise", () => {
     const set = encode(new Set([{ a: 1, b: 2 }]));
     expect(set.equals(encode(new Set([{ b: 2, a: 1 }])))).toBe(false);
     const map = encode(new Map([[{ a: 1, b: 2 }, 1]]));
@@ -345,7 +345,7 @@ function link(from: unknown, key: string, to: unknown): void {
   else (from as Record<string, unknown>)[key] = to;
 }
 
-/** Which object stands where, by number in the order of a walk: equal for values with the same references. */
+/** Describes a value's reference structure by numbering its objects in traversal order, so that two can be compared. */
 function shapeOf(root: unknown): unknown {
   const numbers = new Map<unknown, number>();
   const walk = (value: unknown): unknown => {
@@ -360,7 +360,7 @@ function shapeOf(root: unknown): unknown {
   return walk(root);
 }
 
-/** Changes everything in a value that can be changed. */
+/** Mutates every mutable part of a value. */
 function scramble(value: unknown, seen: Set<unknown>): void {
   if (typeof value !== "object" || value === null || seen.has(value)) return;
   seen.add(value);

@@ -4,7 +4,7 @@ import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.
 import { repeated } from "../marathon.ts";
 import { Cluster, type SimulatedNode } from "./cluster.ts";
 
-/** Longer than any time a judgement takes. */
+/** Longer than any failure detection timeout. */
 const QUIET_MS = 25_000;
 const SEEDS = repeated(48);
 
@@ -16,7 +16,7 @@ function running(cluster: Cluster): SimulatedNode[] {
   return [...cluster.nodes.values()].filter((node) => node.alive && node.membership.deadlineMs !== undefined);
 }
 
-/** One fault, on nodes other than the healthy ones, or between them. */
+/** Injects one random fault. The healthy nodes, and the links among them, are never affected. */
 function breakSomething(cluster: Cluster, random: Random, healthy: readonly SimulatedNode[]): void {
   const node = pick(
     random,
@@ -53,7 +53,7 @@ function breakSomething(cluster: Cluster, random: Random, healthy: readonly Simu
       cluster.start(nameOfNode(node.id), { replaces: true, server: node.server });
       break;
     case 8:
-      // A successor is started beside one that hangs, or lives on elsewhere.
+      // Starts a second node with the same name, while the first may be hung or still running.
       cluster.start(nameOfNode(node.id), { replaces: fraction(random) < 0.7 });
       break;
   }
@@ -70,8 +70,8 @@ function heal(cluster: Cluster): void {
   }
 }
 
-// Unlike the simulator, this notices a missing handover after one side has lost the other.
-test("whatever happened, when it stops all agree on who is there, hand over to each other, and one of a name is left", () => {
+// Unlike the simulator, this detects a missing state handover after only one side declared the other down.
+test("after random faults, nodes agree on membership, exchange state and have unique names", () => {
   const reached = { down: 0, rejoined: 0, duplicate: 0, replaced: 0, alive: 0 };
   for (let seed = 0; seed < SEEDS; seed += 1) {
     const random = new SeededRandom(`chaos ${seed}`);
@@ -89,7 +89,7 @@ test("whatever happened, when it stops all agree on who is there, hand over to e
     expect({ seed, wrong: cluster.disagreements() }).toEqual({ seed, wrong: [] });
     const names = running(cluster).map((node) => nameOfNode(node.id));
     expect({ seed, names: names.length }).toEqual({ seed, names: new Set(names).size });
-    // Nothing that befell the others told the healthy ones anything about each other.
+    // Faults on other nodes must never make the healthy nodes declare each other down.
     const ids = new Set(healthy.map((node) => node.id));
     const wrongDowns = cluster.of("down").filter(({ on, effect }) => ids.has(on) && ids.has(effect.node));
     expect({ seed, wrongDowns }).toEqual({ seed, wrongDowns: [] });
@@ -97,11 +97,11 @@ test("whatever happened, when it stops all agree on who is there, hand over to e
       reached[kind] += cluster.of(kind).length;
     reached.replaced += cluster.of("down").filter(({ effect }) => effect.cause === "replaced").length;
   }
-  // It means nothing unless all of this happened.
+  // The test is meaningful only if each of these events occurred often enough.
   for (const count of Object.values(reached)) expect(count).toBeGreaterThan(SEEDS / 3);
 });
 
-test("the same inputs lead to the same effects", () => {
+test("membership is deterministic: the same inputs produce the same effects", () => {
   const traces = [0, 1].map(() => {
     const cluster = new Cluster("again");
     const random = new SeededRandom("again");

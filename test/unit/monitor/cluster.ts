@@ -10,7 +10,7 @@ import type { MembershipMessage } from "../../../src/monitor/protocol.ts";
 import { DEFAULT_TIMES, type DetectionTimes } from "../../../src/monitor/settings.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-/** What one node does that a test may ask about. */
+/** A recorded effect of one node, for tests to inspect. */
 export interface Happening {
   readonly atMs: number;
   readonly on: NodeId;
@@ -26,15 +26,16 @@ export interface NodeOptions {
 }
 
 export interface LinkOptions {
-  /** Of a frame from one node to another, drawn anew for each; frames of one link keep their order. */
+  /** The range of a frame's random delay. Frames on one link stay in order. */
   readonly delayMs: readonly [number, number];
-  /** The chance that a membership message is lost. */
+  /** The probability that a membership message is lost. */
   readonly loss: number;
 }
 
 /**
- * What the layers above would do, in short: hand over when a peer comes up or begins anew, with each heartbeat again until it
- * is acknowledged. It is taken only where the sender is up, and forgotten when the sender goes down.
+ * A frame can also simulate the state handover of the higher layers. A node sends it when a peer comes up or rejoins,
+ * and repeats it with each heartbeat until it is acknowledged. The receiver accepts it only while the sender is up, and
+ * forgets it when the sender goes down.
  */
 type Frame = { readonly message?: MembershipMessage; readonly layer?: "handOver" | "taken" };
 
@@ -68,19 +69,19 @@ export class SimulatedNode {
   }
 }
 
-/** Nodes with nothing above membership, on a bus that promises what core NATS does. */
+/** Nodes that run only the membership layer, on a simulated bus with the guarantees of core NATS. */
 export class Cluster {
   readonly clock = new VirtualClock();
   readonly happenings: Happening[] = [];
   readonly nodes = new Map<NodeId, SimulatedNode>();
   link: LinkOptions = { delayMs: [1, 3], loss: 0 };
-  /** Whether what `from` publishes gets to `to`. */
+  /** Whether messages from `from` reach `to`. */
   reaches: (from: SimulatedNode, to: SimulatedNode) => boolean = () => true;
-  /** Whether the bus knows of what does not get through, and answers probes of it: else they are lost as well. */
+  /** Whether a probe across a broken link gets a "no responders" reply. If false, the probe is silently lost. */
   tellsOfCuts = true;
   loses: (from: SimulatedNode, message: MembershipMessage) => boolean = () => false;
   rewrites: (message: MembershipMessage) => MembershipMessage = (message) => message;
-  /** Added to the delay of a frame. */
+  /** Extra delay for a frame between two nodes. */
   extraDelayMs: (from: SimulatedNode, to: SimulatedNode) => number = () => 0;
   readonly #random: Random;
   readonly #lastArrival = new Map<string, number>();
@@ -98,7 +99,7 @@ export class Cluster {
     this.clock.advanceBy(ms);
   }
 
-  /** Later calls give later incarnations. */
+  /** Returns a new node id. Each call gives a later incarnation. */
   newId(name: string): NodeId {
     this.#incarnations += 1;
     return makeNodeId(name, this.#incarnations.toString(36).padStart(17, "0"));
@@ -132,7 +133,7 @@ export class Cluster {
     node.timer?.();
   }
 
-  /** It reads its socket, then looks at its timers. */
+  /** Resumes a frozen node. It reads its pending messages first, then runs its timers. */
   thaw(node: SimulatedNode): void {
     node.frozen = false;
     const backlog = node.backlog;
@@ -168,7 +169,7 @@ export class Cluster {
     });
   }
 
-  /** Of one kind, on one node or all. */
+  /** Returns the recorded effects of one kind, on one node or on all. */
   of<K extends MembershipEffect["kind"]>(
     kind: K,
     on?: SimulatedNode,
@@ -179,7 +180,7 @@ export class Cluster {
     );
   }
 
-  /** Which of the living nodes do not see exactly the other living ones. */
+  /** Describes each live node whose peer list is not exactly the other live nodes. */
   disagreements(): string[] {
     const living = [...this.nodes.values()].filter(
       (node) => node.alive && node.membership.deadlineMs !== undefined,

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { NodeDownCause } from "../../../src/kernel/exit-reason.ts";
 import { Cluster, type SimulatedNode } from "./cluster.ts";
 
-/** A cluster whose members all see each other, with nothing noted so far. */
+/** Returns a cluster whose nodes all see each other, with the recorded effects cleared. */
 function settled(
   count: number,
   prepare?: (cluster: Cluster) => void,
@@ -34,8 +34,8 @@ function mark(cluster: Cluster): void {
   startMs = cluster.nowMs;
 }
 
-describe("a connection that is gone", () => {
-  test("a killed node is down everywhere within the grace and one probe, at nearly the same time", () => {
+describe("a closed connection", () => {
+  test("all peers declare a killed node down within the grace period plus one probe", () => {
     const { cluster, nodes } = settled(5);
     mark(cluster);
     cluster.kill(at(nodes, 2));
@@ -49,7 +49,7 @@ describe("a connection that is gone", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("the grace ends exactly when it is over", () => {
+  test("a disconnected node is declared down exactly when the grace period ends", () => {
     const { cluster, nodes } = settled(2, (made) => {
       made.link = { delayMs: [1, 1], loss: 0 };
     });
@@ -59,12 +59,12 @@ describe("a connection that is gone", () => {
     const confirmedAt = cluster.of("probe", first).map(({ atMs }) => atMs);
     cluster.run(1_000);
     const [down] = cluster.of("down", first);
-    // The first probe that finds nobody, 1 ms later the second, 1 ms later the evidence.
+    // The first probe fails, the second follows 1 ms later, and its failure 1 ms after that starts the grace period.
     const firstRefused = confirmedAt.find((atMs) => confirmedAt.includes(atMs + 1));
     expect(down?.atMs).toBe((firstRefused ?? 0) + 2 + 750);
   });
 
-  test("a node that reconnects within the grace is never down", () => {
+  test("a node that reconnects within the grace period is never declared down", () => {
     const { cluster, nodes } = settled(4);
     cluster.disconnect(at(nodes, 1));
     cluster.run(600);
@@ -74,7 +74,7 @@ describe("a connection that is gone", () => {
     expect(at(nodes, 0).membership.counts.evidence).toBe(1);
   });
 
-  test("one answer that nobody is there means nothing", () => {
+  test("a single failed probe does not mark a node as disconnected", () => {
     const { cluster, nodes } = settled(3);
     cluster.feed(at(nodes, 0), { kind: "noResponders", node: at(nodes, 1).id });
     cluster.run(3_000);
@@ -83,7 +83,7 @@ describe("a connection that is gone", () => {
     expect(cluster.of("probe", at(nodes, 0))[0]?.effect.node).toBe(at(nodes, 1).id);
   });
 
-  test("neighbours in the ring that die together are found together", () => {
+  test("neighbours in the probe ring that die together are detected together", () => {
     const { cluster, nodes } = settled(6);
     mark(cluster);
     for (const index of [2, 3, 4]) cluster.kill(at(nodes, index));
@@ -95,7 +95,7 @@ describe("a connection that is gone", () => {
     }
   });
 
-  test("the one who looks after a peer tells the others, and nobody else does", () => {
+  test("only the node that probes a dead peer reports it to the cluster", () => {
     const { cluster, nodes } = settled(10);
     cluster.kill(at(nodes, 4));
     cluster.run(2_000);
@@ -104,7 +104,7 @@ describe("a connection that is gone", () => {
     expect(rumours.length).toBeLessThanOrEqual(3);
   });
 
-  test("a rumour about a live node ends with its heartbeat, and downs nobody", () => {
+  test("a live node refutes a false failure report with a heartbeat", () => {
     const { cluster, nodes } = settled(4);
     const [liar, about] = [at(nodes, 0), at(nodes, 1)];
     const message = { kind: "rumour", about: about.id, silent: false, silentMs: undefined } as const;
@@ -115,7 +115,7 @@ describe("a connection that is gone", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("an advisory is evidence at once, and a reconnect clears it", () => {
+  test("a disconnect advisory starts the grace period at once, but does not down a connected node", () => {
     const { cluster, nodes } = settled(3);
     mark(cluster);
     cluster.kill(at(nodes, 2));
@@ -129,10 +129,10 @@ describe("a connection that is gone", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node whose subject answers again is not down, heard or not, until its silence says so", () => {
+  test("a silent node that still passes probes is declared down only by the heartbeat timeout", () => {
     const { cluster, nodes } = settled(2);
     const [first, second] = [at(nodes, 0), at(nodes, 1)];
-    // It cannot be heard, but it can be probed.
+    // The node's messages are lost, but probes of it still succeed.
     cluster.reaches = (from) => from !== second;
     for (let time = 0; time < 2; time += 1) cluster.feed(first, { kind: "noResponders", node: second.id });
     expect(first.membership.counts.evidence).toBe(1);
@@ -143,7 +143,7 @@ describe("a connection that is gone", () => {
   });
 });
 
-test("a grace that ends without a fresh answer that nobody is there downs nobody", () => {
+test("a node is not declared down after the grace period without a recent failed probe", () => {
   const { cluster, nodes } = settled(2);
   const [first, second] = [at(nodes, 0), at(nodes, 1)];
   cluster.tellsOfCuts = false;
@@ -158,7 +158,7 @@ test("a grace that ends without a fresh answer that nobody is there downs nobody
   expect(cluster.of("down").length).toBe(1);
 });
 
-test("an answer from before a stall is not fresh after it", () => {
+test("a probe that failed before the observer stalled does not count after the stall", () => {
   const cluster = new Cluster();
   const times = { probeEveryMs: 500, disconnectGraceMs: 1_500 };
   const [observer, gone] = [cluster.start("a", { times }), cluster.start("b", { times })];
@@ -178,25 +178,25 @@ test("an answer from before a stall is not fresh after it", () => {
   expect(cluster.of("down", observer)).toEqual([]);
 });
 
-describe("silence", () => {
-  test("a suspect is asked, itself alone, and answers with a heartbeat to all", () => {
+describe("missing heartbeats", () => {
+  test("a suspected node is pinged directly, and replies with a heartbeat to all", () => {
     const { cluster, nodes } = settled(3);
     const quiet = at(nodes, 1);
-    // Its heartbeats get nowhere for a while; what the others ask gets through.
+    // The node's heartbeats are lost for a while, but it still receives pings.
     cluster.reaches = (from) => from !== quiet;
     cluster.tellsOfCuts = false;
     cluster.run(4_200);
     const asked = cluster.of("send").filter(({ effect }) => effect.message.kind === "rumour");
     expect(new Set(asked.map(({ effect }) => effect.to))).toEqual(new Set([quiet.id]));
     cluster.reaches = () => true;
-    // Asked once a second each, it need not wait for its own time to beat.
+    // Each peer pings it once a second, so it sends heartbeats ahead of its own schedule.
     cluster.happenings.length = 0;
     cluster.run(1_050);
     expect(cluster.of("beat", quiet).length).toBeGreaterThanOrEqual(2);
     expect(cluster.of("alive").length).toBe(2);
   });
 
-  test("a frozen node is suspect after three seconds, down after eight, and comes back whole", () => {
+  test("a frozen node is suspected after 3 s, down after 8 s, and rejoins when resumed", () => {
     const { cluster, nodes } = settled(4);
     const frozen = at(nodes, 1);
     mark(cluster);
@@ -216,12 +216,12 @@ describe("silence", () => {
     cluster.thaw(frozen);
     cluster.run(1_500);
     expect(cluster.disagreements()).toEqual([]);
-    // To it nothing had happened: it is told that the others begin anew with it, and loses nobody.
+    // The frozen node noticed nothing. It sees its peers rejoin, and declares none of them down.
     expect(cluster.of("down")).toEqual([]);
     expect(new Set(cluster.of("rejoined", frozen).map(({ effect }) => effect.node)).size).toBe(3);
   });
 
-  test("a stall shorter than the time to suspicion changes nothing", () => {
+  test("a stall shorter than suspectAfterMs does not make a node suspected", () => {
     const { cluster, nodes } = settled(4);
     for (let time = 0; time < 5; time += 1) {
       cluster.freeze(at(nodes, 1));
@@ -233,7 +233,7 @@ describe("silence", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a suspect that answers is refuted, not purged", () => {
+  test("a suspected node that replies is marked alive, not removed", () => {
     const { cluster, nodes } = settled(3);
     cluster.freeze(at(nodes, 2));
     cluster.run(5_000);
@@ -245,13 +245,13 @@ describe("silence", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node that was stopped itself finds its peers as fresh as it left them", () => {
+  test("a node that resumes after a long freeze does not suspect its peers", () => {
     const { cluster, nodes } = settled(3);
     const stopped = at(nodes, 0);
     cluster.freeze(stopped);
     cluster.run(60_000);
     cluster.happenings.length = 0;
-    // Nothing of the minute is left in its socket: it must not judge by its own absence.
+    // Drops the messages from the frozen minute. The node must not count its own freeze as its peers' silence.
     stopped.backlog = [];
     cluster.thaw(stopped);
     cluster.run(3_000);
@@ -260,7 +260,7 @@ describe("silence", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("evidence from before a stall needs proof from after it", () => {
+  test("a node that stalled probes a disconnected peer again before declaring it down", () => {
     const { cluster, nodes } = settled(3);
     const [observer, gone] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(gone);
@@ -276,7 +276,7 @@ describe("silence", () => {
     expect(cluster.of("down", observer)).toEqual([]);
   });
 
-  test("a node that stalls all the time still finds a dead peer in the end", () => {
+  test("a node that stalls constantly still detects a dead peer eventually", () => {
     const { cluster, nodes } = settled(3);
     const [slow, alive, dead] = [at(nodes, 0), at(nodes, 1), at(nodes, 2)];
     cluster.freeze(dead);
@@ -288,7 +288,7 @@ describe("silence", () => {
     expect(slow.up).toEqual([alive.id]);
   });
 
-  test("heartbeats of many nodes are rare, but a hang is noticed as soon", () => {
+  test("a large cluster sends heartbeats less often, but detects a hung node just as fast", () => {
     const { cluster, nodes } = settled(120);
     cluster.run(3_000);
     cluster.happenings.length = 0;
@@ -306,7 +306,7 @@ describe("silence", () => {
     expect(downs(cluster, frozen).length).toBe(119);
   });
 
-  test("a peer that beats more seldom than we do is given its time", () => {
+  test("a peer with a longer heartbeat interval gets a longer timeout", () => {
     const cluster = new Cluster();
     const quick = cluster.start("quick", {
       times: { heartbeatMs: 200, suspectAfterMs: 600, deadAfterMs: 1_600 },
@@ -317,7 +317,7 @@ describe("silence", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("what a node says about its own rhythm is believed up to a minute only", () => {
+  test("a peer's announced heartbeat interval is capped at one minute", () => {
     const cluster = new Cluster();
     const honest = cluster.start("honest");
     const liar = cluster.start("liar", { times: { heartbeatMs: 1_000_000_000 } });
@@ -330,8 +330,8 @@ describe("silence", () => {
   });
 });
 
-describe("the bus", () => {
-  test("peers outlive a drop of our own connection for the bus grace, and go down when it is over", () => {
+describe("bus outages", () => {
+  test("a disconnected node keeps its peers up for busGraceMs, then declares them down", () => {
     const { cluster, nodes } = settled(3);
     const cut = at(nodes, 0);
     mark(cluster);
@@ -346,13 +346,13 @@ describe("the bus", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a restart of the bus is not a mass death", () => {
+  test("a restart of the message bus causes no node to be declared down", () => {
     const { cluster, nodes } = settled(8);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(4_000);
     for (const node of nodes) {
       cluster.reconnect(node);
-      // Until the others are back too, every probe finds nobody.
+      // Probes of the nodes that have not reconnected yet fail.
       cluster.run(400);
     }
     cluster.run(5_000);
@@ -361,7 +361,7 @@ describe("the bus", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a peer that does not come back after a restart of the bus is down when the bus grace is over", () => {
+  test("a peer that does not reconnect after a bus restart is down after busGraceMs", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(1_000);
@@ -373,7 +373,7 @@ describe("the bus", () => {
     expect(downs(cluster, at(nodes, 0)).map(({ afterMs }) => afterMs)).toEqual(Array(3).fill(10_000));
   });
 
-  test("a peer that the bus names as gone, after it came back itself, is not waited for", () => {
+  test("a disconnect advisory after a bus restart downs the peer without waiting for busGraceMs", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(50);
@@ -387,7 +387,7 @@ describe("the bus", () => {
     );
   });
 
-  test("all nodes of another server that vanish at once get busGraceMs", () => {
+  test("nodes that all disappear from another bus server at once are down only after busGraceMs", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
@@ -408,7 +408,7 @@ describe("the bus", () => {
     }
   });
 
-  test("those on our own server are not waited for, nor those that the bus names", () => {
+  test("busGraceMs does not apply to peers on the same server or with a disconnect advisory", () => {
     const cluster = new Cluster();
     const observer = cluster.start("a-observer", { server: "s1" });
     const near = ["b", "c"].map((name) => cluster.start(name, { server: "s1" }));
@@ -420,7 +420,7 @@ describe("the bus", () => {
     expect(observer.up).toEqual([at(far, 1).id, at(far, 2).id]);
   });
 
-  test("which server a peer is on follows its reconnects", () => {
+  test("a node tracks which bus server a peer has reconnected to", () => {
     const cluster = new Cluster();
     const observer = cluster.start("a-observer", { server: "s1" });
     const moved = ["b", "c"].map((name) => cluster.start(name, { server: "s1" }));
@@ -436,7 +436,7 @@ describe("the bus", () => {
     expect(observer.up).toEqual([]);
   });
 
-  test("after its own reconnect a node believes nobody's absence before it has heard them", () => {
+  test("after reconnecting, a node gives peers it has not heard from yet the full busGraceMs", () => {
     const { cluster, nodes } = settled(3);
     const [back, other] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(back);
@@ -450,7 +450,7 @@ describe("the bus", () => {
     expect(back.up).not.toContain(other.id);
   });
 
-  test("nothing is sent while the bus is away", () => {
+  test("membership sends nothing while the bus is disconnected", () => {
     const { cluster, nodes } = settled(3);
     cluster.disconnect(at(nodes, 0));
     cluster.happenings.length = 0;
@@ -461,7 +461,7 @@ describe("the bus", () => {
   });
 });
 
-test("a goodbye is known in one hop, and nothing of that incarnation is heard afterwards", () => {
+test("a goodbye message marks a node down at once, and its later messages are ignored", () => {
   const { cluster, nodes } = settled(3);
   const leaver = at(nodes, 1);
   mark(cluster);

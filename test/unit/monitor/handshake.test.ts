@@ -12,7 +12,7 @@ const ids = new Cluster();
 const self = ids.newId("self");
 const peer = ids.newId("peer");
 
-/** One machine, fed by hand. */
+/** A single membership state machine that the test drives directly. */
 class Lone {
   readonly machine = new Membership({ self, times: DEFAULT_TIMES, versions: { min: 1, max: 1 } });
   nowMs = 0;
@@ -78,8 +78,8 @@ function kindsOf(effects: readonly MembershipEffect[]): string[] {
   return effects.map((effect) => effect.kind);
 }
 
-describe("coming up", () => {
-  test("coming up takes three messages between two nodes, and then no more", () => {
+describe("handshake", () => {
+  test("a handshake between two nodes takes exactly three messages", () => {
     const cluster = new Cluster();
     const first = cluster.start("first");
     cluster.run(1_000);
@@ -93,7 +93,7 @@ describe("coming up", () => {
     expect(cluster.of("send").length).toBe(2);
   });
 
-  test("the answer leaves before anything that the layers above do about it", () => {
+  test("a node sends its handshake reply before it reports the peer as up", () => {
     const lone = new Lone();
     const effects = lone.hear(
       peer,
@@ -103,7 +103,7 @@ describe("coming up", () => {
     expect(hellosIn(effects)[0]).toMatchObject({ echo: 9, nonce: 0, wantReply: false });
   });
 
-  test("nobody comes up by anything but an echo of a nonce that this node gave out", () => {
+  test("a peer counts as up only after it echoes a nonce from this node", () => {
     const lone = new Lone();
     lone.hear(peer, hello({ nonce: 5, wantReply: true }));
     lone.hear(peer, {
@@ -119,7 +119,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(peer)).toBe(false);
   });
 
-  test("a nonce that was given to another is worth nothing", () => {
+  test("handshake rejects a nonce that was issued to another peer", () => {
     const lone = new Lone();
     const [challenge] = hellosIn(lone.hear(ids.newId("other"), hello({ nonce: 5, wantReply: true })));
     lone.hear(peer, hello({ nonce: 6, wantReply: true }));
@@ -128,7 +128,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(peer)).toBe(false);
   });
 
-  test("a nonce is worth nothing after a while", () => {
+  test("handshake rejects an expired nonce", () => {
     const lone = new Lone();
     const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
     lone.run(6_000);
@@ -137,7 +137,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(peer)).toBe(false);
   });
 
-  test("an echo from before a peer went down does not bring it back", () => {
+  test("replaying an old handshake reply does not revive a down peer", () => {
     const lone = new Lone();
     const echoes = [hello({ echo: lone.broadcastNonce })];
     const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
@@ -147,7 +147,7 @@ describe("coming up", () => {
     lone.run(8_500);
     expect(lone.machine.downCause(peer)).toBe("silent");
     for (const echo of echoes) lone.hear(peer, echo);
-    // A hello to all from before counts no more for it, though it counts for others.
+    // The nonce of an earlier broadcast hello is now invalid for this peer, although other peers can still use it.
     expect(lone.machine.isUp(peer)).toBe(false);
     const [again] = hellosIn(lone.hear(peer, hello({ nonce: 6, wantReply: true })));
     lone.hear(peer, hello({ echo: again?.nonce ?? 0 }));
@@ -155,7 +155,7 @@ describe("coming up", () => {
     expect(lone.machine.downCause(peer)).toBeUndefined();
   });
 
-  test("an echo of what this node said before it was stopped for long proves nothing", () => {
+  test("handshake rejects a nonce issued before this node was frozen for a long time", () => {
     const lone = new Lone();
     const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
     lone.nowMs += 10_000;
@@ -164,7 +164,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(peer)).toBe(false);
   });
 
-  test("an incarnation whose tombstone had to go needs a newer nonce than it ever could have", () => {
+  test("old nonces stay invalid for a down node after its tombstone is evicted", () => {
     const tombstones = new Tombstones();
     tombstones.add(peer, "silent", 70);
     for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
@@ -173,7 +173,7 @@ describe("coming up", () => {
     expect(tombstones.floorOf(peer)).toBe(70);
   });
 
-  test("the nonce of a hello to all is void for a peer that has been down since", () => {
+  test("the nonce of a broadcast hello is invalid for a peer that went down since", () => {
     const lone = new Lone();
     lone.hear(peer, hello({ echo: lone.broadcastNonce }));
     for (let time = 0; time < 2; time += 1) lone.step({ kind: "noResponders", node: peer });
@@ -189,7 +189,7 @@ describe("coming up", () => {
     expect(lone.machine.isUp(other)).toBe(true);
   });
 
-  test("a stranger that keeps being heard is challenged at growing intervals", () => {
+  test("an unknown node that keeps sending gets handshake requests at growing intervals", () => {
     const lone = new Lone();
     lone.run(2_000);
     const effects: MembershipEffect[] = [];
@@ -203,7 +203,7 @@ describe("coming up", () => {
     expect(challenges.every(({ wantReply, anew }) => wantReply && anew)).toBe(true);
   });
 
-  test("a stranger that falls silent is challenged a few times, then forgotten", () => {
+  test("an unknown node that goes silent gets a few handshake requests, then is forgotten", () => {
     const lone = new Lone();
     lone.run(2_000);
     lone.hear(peer);
@@ -213,24 +213,24 @@ describe("coming up", () => {
     expect(lone.machine.gauges().strangers).toBe(0);
   });
 
-  test("strangers beyond the limit are counted, not kept", () => {
+  test("pending handshakes beyond the limit are counted and not stored", () => {
     const lone = new Lone();
     for (let index = 0; index < MAX_PENDING_HANDSHAKES + 50; index += 1) lone.hear(ids.newId(`x${index}`));
     expect(lone.machine.gauges().strangers).toBe(MAX_PENDING_HANDSHAKES);
     expect(lone.machine.counts.strangersRefused).toBe(50);
     const answers = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
-    // It can still let us in.
+    // The hello is still answered, so the peer can mark this node as up.
     expect(answers).toMatchObject([{ echo: 5, nonce: 0 }]);
   });
 
-  test("frames of this very node are no stranger's", () => {
+  test("a node does not start a handshake with itself", () => {
     const lone = new Lone();
     lone.hear(self, hello({ nonce: 5, wantReply: true }));
     expect(lone.machine.gauges().strangers).toBe(0);
   });
 });
 
-test("a successor that took over the name shuts out its predecessor for as long as it is up", () => {
+test("a replaced node cannot rejoin while its successor with the same name is up", () => {
   const lone = new Lone();
   const old = ids.newId("web");
   const young = ids.newId("web");
@@ -242,13 +242,13 @@ test("a successor that took over the name shuts out its predecessor for as long 
   expect([lone.machine.isUp(young), lone.machine.isUp(old)]).toEqual([false, true]);
 });
 
-describe("losing and finding each other", () => {
-  test("one that was given up and never noticed is told that the other begins anew", () => {
+describe("reconnecting after a partition", () => {
+  test("a node that was declared down without noticing gets a rejoined event for that peer", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
     cluster.happenings.length = 0;
-    // Nothing of second gets to first; second hears first all the time.
+    // Messages from second to first are lost, while the other direction works.
     cluster.tellsOfCuts = false;
     cluster.reaches = (from, to) => !(from === second && to === first);
     cluster.run(10_000);
@@ -263,12 +263,12 @@ describe("losing and finding each other", () => {
     expect(cluster.of("down", second)).toEqual([]);
   });
 
-  test("when the last of the three messages is lost, the one that handed over already is told to do so again", () => {
+  test("when the last handshake message is lost, the sender is asked to resend its state", () => {
     const cluster = new Cluster();
     const first = cluster.start("first");
     cluster.run(1_000);
     const second = cluster.start("second");
-    // first has answered; what second answers to that does not arrive.
+    // first has replied, and second's reply to that is lost.
     cluster.run(2);
     cluster.reaches = (from) => from !== second;
     cluster.run(10);
@@ -279,7 +279,7 @@ describe("losing and finding each other", () => {
     expect(cluster.of("rejoined", second).length).toBeGreaterThanOrEqual(1);
   });
 
-  test("two that lost each other are both told so, once, and neither to begin anew", () => {
+  test("two nodes that declared each other down each get one up event and no rejoined event", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
@@ -293,7 +293,7 @@ describe("losing and finding each other", () => {
     expect(cluster.of("rejoined")).toEqual([]);
   });
 
-  test("a hello to all after a reconnect makes nobody answer who knows the node already", () => {
+  test("peers that already know a node do not reply to its hello after a reconnect", () => {
     const cluster = new Cluster();
     const nodes = cluster.startMany(6);
     cluster.run(1_000);
@@ -310,21 +310,21 @@ describe("losing and finding each other", () => {
 });
 
 describe("discovery", () => {
-  test("a node that hears nobody is alone after the discovery time", () => {
+  test("a node that hears no peer starts alone after the discovery time", () => {
     const lone = new Lone();
     expect(kindsOf(lone.run(299))).not.toContain("discovered");
     expect(lone.run(1)).toContainEqual({ kind: "discovered", alone: true });
     expect(hellosIn(lone.run(2_000))).toEqual([]);
   });
 
-  test("it repeats its hello with the same nonce, so that a late answer still counts", () => {
+  test("discovery repeats its hello with the same nonce, so a late reply still counts", () => {
     const lone = new Lone();
     const hellos = [...hellosIn(lone.start), ...hellosIn(lone.run(299))];
     expect(hellos.length).toBeGreaterThanOrEqual(2);
     expect(new Set(hellos.map(({ nonce }) => nonce)).size).toBe(1);
   });
 
-  test("it is not over while somebody who was heard may still come up", () => {
+  test("discovery does not end while a handshake is in progress", () => {
     const lone = new Lone();
     lone.run(290);
     const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
@@ -333,7 +333,7 @@ describe("discovery", () => {
     expect(lone.run(100)).toContainEqual({ kind: "discovered", alone: false });
   });
 
-  test("it ends within three seconds if a node is heard that never replies", () => {
+  test("discovery ends within three seconds if a peer never completes its handshake", () => {
     const lone = new Lone();
     lone.run(290);
     const effects: MembershipEffect[] = [];
@@ -344,7 +344,7 @@ describe("discovery", () => {
     expect(effects).toContainEqual({ kind: "discovered", alone: true });
   });
 
-  test("it does not wait for those who are heard only after its time", () => {
+  test("discovery does not wait for nodes first heard after its deadline", () => {
     const lone = new Lone();
     lone.run(250);
     lone.hear(peer);
@@ -356,7 +356,7 @@ describe("discovery", () => {
     expect(kindsOf(effects).filter((kind) => kind === "discovered").length).toBe(1);
   });
 
-  test("it begins again when the bus was away", () => {
+  test("discovery restarts after the bus reconnects", () => {
     const lone = new Lone();
     lone.run(200);
     lone.step({ kind: "busDisconnected" });
@@ -366,15 +366,15 @@ describe("discovery", () => {
     expect(kindsOf(lone.run(1))).toContain("discovered");
   });
 
-  test("a stall at the start is no time of listening", () => {
+  test("a stall at startup does not count as discovery time", () => {
     const lone = new Lone();
     lone.nowMs += 5_000;
     expect(kindsOf(lone.step({ kind: "tick" }))).not.toContain("discovered");
   });
 });
 
-describe("versions", () => {
-  test("the highest common one is spoken", () => {
+describe("protocol versions", () => {
+  test("two nodes use the highest protocol version they both support", () => {
     const cluster = new Cluster();
     const old = cluster.start("old", { versions: { min: 1, max: 2 } });
     const young = cluster.start("young", { versions: { min: 2, max: 3 } });
@@ -383,7 +383,7 @@ describe("versions", () => {
     expect(young.membership.peer(old.id)?.version).toBe(2);
   });
 
-  test("a node that starts among nodes of other versions only is told so", () => {
+  test("a starting node reports incompatibility if no peer supports its protocol version", () => {
     const cluster = new Cluster();
     const old = cluster.start("old");
     cluster.run(1_000);
@@ -393,14 +393,14 @@ describe("versions", () => {
       { kind: "incompatible", node: old.id, theirs: [1, 1] },
     ]);
     expect(cluster.of("discovered", young)).toEqual([]);
-    // The others go on without it, and say so once.
+    // The existing node continues without the new one, and logs that once.
     expect(cluster.of("log", old).length).toBe(1);
     cluster.run(5_000);
     expect(cluster.of("log", old).length).toBe(1);
     expect(old.up).toEqual([]);
   });
 
-  test("a node that finds others of its version ignores the rest", () => {
+  test("a node that finds compatible peers ignores those with other protocol versions", () => {
     const cluster = new Cluster();
     cluster.start("old");
     cluster.start("mine", { versions: { min: 2, max: 2 } });
@@ -412,7 +412,7 @@ describe("versions", () => {
 });
 
 describe("scopes", () => {
-  test("a change is told to all, and told again to one that missed it", () => {
+  test("a change of open scopes is broadcast, and resent to a peer that missed it", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

@@ -7,7 +7,7 @@ function duplicates(cluster: Cluster, on: SimulatedNode): string[] {
   return cluster.of("duplicate", on).map(({ effect }) => effect.other);
 }
 
-/** One node, and a first one of the name that is at stake. */
+/** Starts a node named "web", whose name the test reuses, and one other node. */
 function beside(): { readonly cluster: Cluster; readonly other: SimulatedNode; readonly old: SimulatedNode } {
   const cluster = new Cluster();
   const other = cluster.start("other");
@@ -17,7 +17,7 @@ function beside(): { readonly cluster: Cluster; readonly other: SimulatedNode; r
 }
 
 describe("a node that restarts", () => {
-  test("a node that restarts takes the place of its predecessor within moments", () => {
+  test("a restarted node replaces its previous incarnation within milliseconds", () => {
     const cluster = new Cluster();
     const others = cluster.startMany(3);
     const old = cluster.start("web");
@@ -35,7 +35,7 @@ describe("a node that restarts", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node that restarts takes the place of a suspect at once, first the one down, then the other up", () => {
+  test("a restarted node replaces its suspected predecessor at once: down event first, then up", () => {
     const { cluster, other, old } = beside();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -48,7 +48,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("without having made sure that it is alone leaves its predecessor to be found like any other", () => {
+  test("a node that has not verified its name is free does not replace its predecessor", () => {
     const { cluster, other, old } = beside();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -59,7 +59,7 @@ describe("a node that restarts", () => {
     expect(other.membership.downCause(old.id)).toBe("silent");
   });
 
-  test("a node that restarts does not end a live node that merely has its name", () => {
+  test("a new node does not replace a live node with the same name", () => {
     const { cluster, other, old } = beside();
     cluster.start("web", { replaces: true });
     cluster.run(3_000);
@@ -67,8 +67,8 @@ describe("a node that restarts", () => {
   });
 });
 
-describe("two live nodes of one name", () => {
-  test("the earlier stays, the later is told to close, wherever they meet", () => {
+describe("two live nodes with the same name", () => {
+  test("of two live nodes with the same name, the older stays and the newer must close", () => {
     const { cluster, other, old } = beside();
     const young = cluster.start("web", { replaces: true });
     cluster.run(200);
@@ -79,7 +79,7 @@ describe("two live nodes of one name", () => {
     expect(other.membership.downCause(young.id)).not.toBe("silent");
   });
 
-  test("started together: one of them stays", () => {
+  test("of two nodes started together with the same name, exactly one stays", () => {
     const cluster = new Cluster();
     const first = cluster.start("web", { replaces: true });
     const second = cluster.start("web", { replaces: true });
@@ -87,7 +87,7 @@ describe("two live nodes of one name", () => {
     expect([duplicates(cluster, first).length, duplicates(cluster, second).length]).toEqual([0, 1]);
   });
 
-  test("found when a partition heals: the earlier stays and is up everywhere again", () => {
+  test("when a partition heals, the older of two nodes with the same name stays", () => {
     const cluster = new Cluster();
     const left = cluster.start("left");
     const right = cluster.start("right");
@@ -108,7 +108,7 @@ describe("two live nodes of one name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("the earlier, given up for the later while its connection was gone, is up again as soon as that has closed", () => {
+  test("a briefly disconnected node that was replaced is up again once the duplicate closes", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const cluster = new Cluster(`gone for a moment ${seed}`);
       cluster.link = { delayMs: [1, 20], loss: 0 };
@@ -120,7 +120,7 @@ describe("two live nodes of one name", () => {
       cluster.run(150);
       for (const node of others) expect(node.up).not.toContain(old.id);
       cluster.reconnect(old);
-      // Less than a heartbeat.
+      // Shorter than one heartbeat interval.
       cluster.run(250);
       expect(duplicates(cluster, young)).toEqual([old.id]);
       for (const node of others) expect(node.up).toContain(old.id);
@@ -128,7 +128,7 @@ describe("two live nodes of one name", () => {
     }
   });
 
-  test("one that was away, and replaced meanwhile, yields to its successor", () => {
+  test("a node that was replaced while frozen closes in favour of its successor", () => {
     const cluster = new Cluster();
     const others = cluster.startMany(2);
     const old = cluster.start("web");
@@ -144,13 +144,13 @@ describe("two live nodes of one name", () => {
     expect(duplicates(cluster, young)).toEqual([]);
     for (const node of others) {
       expect(node.up).toContain(young.id);
-      // While its successor is there nobody lets it in again, not even for a moment.
+      // While the successor is up, no peer accepts the old node again, even briefly.
       expect(cluster.of("up", node)).toEqual([]);
     }
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("one that was away yields only to a successor that is still there", () => {
+  test("a node that was replaced while frozen keeps running if its successor has died", () => {
     const cluster = new Cluster();
     cluster.startMany(2);
     const old = cluster.start("web");
@@ -167,7 +167,7 @@ describe("two live nodes of one name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a word to close that does not echo what this node just said closes nobody", () => {
+  test("a node ignores a duplicate-name message that does not echo its latest nonce", () => {
     const cluster = new Cluster();
     const early = cluster.newId("web");
     const node = cluster.start("web");
@@ -181,7 +181,7 @@ describe("two live nodes of one name", () => {
     expect(duplicates(cluster, node)).toEqual([]);
   });
 
-  test("they find each other though messages are lost", () => {
+  test("two nodes with the same name detect each other despite message loss", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const cluster = new Cluster(`lossy ${seed}`);
       cluster.link = { delayMs: [1, 40], loss: 0.4 };
@@ -194,7 +194,7 @@ describe("two live nodes of one name", () => {
   });
 });
 
-describe("the claim of a name", () => {
+describe("checking that a node name is free", () => {
   const other = new Cluster().newId("web");
 
   function run(
@@ -222,7 +222,7 @@ describe("the claim of a name", () => {
     }
   }
 
-  test("nobody there, twice: free", () => {
+  test("a node name is free after two probes find no responders", () => {
     const seen = run(
       new NodeNameClaim(DEFAULT_TIMES),
       [
@@ -235,7 +235,7 @@ describe("the claim of a name", () => {
     expect(seen).toEqual(["0 ask", "0 probeName", "2 probeName", "4 free"]);
   });
 
-  test("an answer: taken", () => {
+  test("a node name is taken if another node replies to the check", () => {
     const claim = new NodeNameClaim(DEFAULT_TIMES);
     claim.step({ kind: "start" }, { monotonicMs: 0, wallMs: 0 });
     const effects = claim.step({ kind: "answer", from: other }, { monotonicMs: 3, wallMs: 0 });
@@ -244,13 +244,13 @@ describe("the claim of a name", () => {
     expect(claim.deadlineMs).toBeUndefined();
   });
 
-  test("one that is there and says nothing gets as long as any silent node", () => {
+  test("a node name is free after deadAfterMs if its subscriber never replies", () => {
     const seen = run(new NodeNameClaim(DEFAULT_TIMES), [[0, { kind: "start" }]], 20_000);
     expect(seen.at(-1)).toBe("8000 free");
     expect(seen.filter((line) => line.endsWith("ask")).length).toBe(80);
   });
 
-  test("silence while the bus is away, or while this node stalls, is no silence", () => {
+  test("the node name check does not count time while disconnected or stalled", () => {
     const cut = run(
       new NodeNameClaim(DEFAULT_TIMES),
       [
@@ -269,7 +269,7 @@ describe("the claim of a name", () => {
     expect(late.map(({ kind }) => kind)).not.toContain("free");
   });
 
-  test("a running node answers for its name, and for no other", () => {
+  test("a running node replies to checks of its own name only", () => {
     const cluster = new Cluster();
     const node = cluster.start("web");
     const ask = { kind: "nodeNameAsk" } as const;

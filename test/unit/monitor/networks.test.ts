@@ -29,21 +29,21 @@ function timesToDown(cluster: Cluster, peer: SimulatedNode, ms: number): number[
 const discovered = (cluster: Cluster, node: SimulatedNode) => cluster.of("discovered", node)[0];
 
 describe("discovery", () => {
-  test("a node that is alone starts after discoveryMs", () => {
+  test("a node without peers starts after discoveryMs", () => {
     const cluster = new Cluster();
     const node = cluster.start("alone");
     cluster.run(5_000);
     expect(discovered(cluster, node)).toMatchObject({ atMs: 300, effect: { alone: true } });
   });
 
-  test.each([200, 1_000])("a node waits for a peer that is %i ms away", (delayMs) => {
+  test.each([200, 1_000])("a starting node waits for a peer that is %i ms away", (delayMs) => {
     const { cluster } = onServers({ near: 1 }, delayMs);
     const far = cluster.start("far", { server: "far" });
     cluster.run(5_000);
     expect(discovered(cluster, far)?.effect.alone).toBe(false);
   });
 
-  test("a node waits for a peer that is stalled", () => {
+  test("a starting node waits for a stalled peer", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
@@ -64,7 +64,7 @@ describe("discovery", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node that found no subscriber waits for one that appears during discovery", () => {
+  test("a starting node that found no peer waits for one that appears during discovery", () => {
     const cluster = new Cluster();
     cluster.extraDelayMs = (from, to) => (from === to ? 0 : 400);
     const first = cluster.start("first");
@@ -76,7 +76,7 @@ describe("discovery", () => {
     expect([first, second].map((node) => discovered(cluster, node)?.effect.alone)).toEqual([false, false]);
   });
 
-  test("nodes give up on a subscriber that hangs, warn, and find each other", () => {
+  test("starting nodes stop waiting for a hung subscriber, log a warning and find each other", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const startMs = cluster.nowMs;
@@ -88,7 +88,7 @@ describe("discovery", () => {
     }
   });
 
-  test("a node that missed the reports of a peer's end finds out when its discovery ends", () => {
+  test("a starting node that missed a peer's failure reports detects the failure after discovery", () => {
     const { cluster, node } = onServers({ s1: 2 });
     cluster.loses = (_, { kind }) => kind === "rumour";
     const starter = cluster.start("a");
@@ -98,7 +98,7 @@ describe("discovery", () => {
     expect(starter.up).toEqual([node("s1").id]);
   });
 
-  test("a node stops waiting when the subscriber is killed", () => {
+  test("a starting node stops waiting for a silent subscriber when that is killed", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
@@ -110,7 +110,7 @@ describe("discovery", () => {
 });
 
 describe("long round trips", () => {
-  test("a handshake with a distant peer does not make it resend its state", () => {
+  test("a handshake with a high-latency peer does not trigger a second state transfer", () => {
     const { cluster, node } = onServers({ near: 1 }, 1_000);
     const far = cluster.start("far", { server: "far" });
     cluster.run(8_000);
@@ -124,7 +124,7 @@ describe("long round trips", () => {
       expect(from.membership.roundTripMs(to.id)).toBeCloseTo(2_004, -1);
   });
 
-  test("a round trip that a stall inflated is measured again", () => {
+  test("a round-trip time inflated by a stall is measured again", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
@@ -136,7 +136,7 @@ describe("long round trips", () => {
     expect(second.membership.roundTripMs(node("s1").id)).toBeLessThan(10);
   });
 
-  test("round trips are measured again after a change of server, one with each heartbeat", () => {
+  test("after a server change, round-trip times are measured again, one per heartbeat", () => {
     const { cluster, nodes, node } = onServers({ near: 10 }, 200);
     const mover = node("near");
     const others = nodes.filter((each) => each !== mover);
@@ -150,7 +150,7 @@ describe("long round trips", () => {
     expect(measuredByMover()).toHaveLength(others.length);
   });
 
-  test("a node that is far from its server still detects a kill by probes", () => {
+  test("a node with high latency to its server still detects a killed peer by probes", () => {
     const cluster = new Cluster();
     cluster.link = { delayMs: [700, 700], loss: 0 };
     const [, victim] = [cluster.start("a"), cluster.start("b")];
@@ -160,8 +160,8 @@ describe("long round trips", () => {
   });
 });
 
-describe("paths between servers", () => {
-  test.each([1, 3])("a link that breaks for 9 s downs none of %i nodes behind it", (count) => {
+describe("links between bus servers", () => {
+  test.each([1, 3])("a 9 s outage of a server link marks none of the %i nodes behind it down", (count) => {
     const { cluster } = onServers({ hub: count, leaf: count });
     cluster.reaches = (from, to) => from.server === to.server;
     cluster.run(9_000);
@@ -170,22 +170,25 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test.each([8_300, 8_900, 9_500, 9_900])("a link that breaks or stalls for %i ms downs no node", (ms) => {
-    for (const tellsOfCuts of [true, false]) {
-      const { cluster } = onServers({ hub: 2, leaf: tellsOfCuts ? 1 : 2 });
-      cluster.tellsOfCuts = tellsOfCuts;
-      const endMs = cluster.nowMs + ms;
-      if (tellsOfCuts) cluster.reaches = (from, to) => from.server === to.server || cluster.nowMs >= endMs;
-      else
-        cluster.extraDelayMs = (from, to) =>
-          from.server === to.server ? 0 : Math.max(0, endMs - cluster.nowMs);
-      cluster.run(20_000);
-      expect(cluster.of("down")).toEqual([]);
-    }
-  });
+  test.each([8_300, 8_900, 9_500, 9_900])(
+    "a server link that breaks or stalls for %i ms marks no node down",
+    (ms) => {
+      for (const tellsOfCuts of [true, false]) {
+        const { cluster } = onServers({ hub: 2, leaf: tellsOfCuts ? 1 : 2 });
+        cluster.tellsOfCuts = tellsOfCuts;
+        const endMs = cluster.nowMs + ms;
+        if (tellsOfCuts) cluster.reaches = (from, to) => from.server === to.server || cluster.nowMs >= endMs;
+        else
+          cluster.extraDelayMs = (from, to) =>
+            from.server === to.server ? 0 : Math.max(0, endMs - cluster.nowMs);
+        cluster.run(20_000);
+        expect(cluster.of("down")).toEqual([]);
+      }
+    },
+  );
 
   test.each([true, false])(
-    "a kill is noticed quickly after a restart of the server (new release: %s)",
+    "a killed node is detected quickly after a bus server restart (new release: %s)",
     (isNew) => {
       const { cluster, nodes, node } = onServers({ s1: 2 });
       const first = node("s1");
@@ -203,7 +206,7 @@ describe("paths between servers", () => {
     },
   );
 
-  test("a link that breaks in one direction downs no node, although heartbeats arrive", () => {
+  test("a server link that breaks in only one direction marks no node down", () => {
     const { cluster } = onServers({ a: 3, b: 3 }, 75);
     cluster.reaches = (from, to) => from.server === to.server || from.server === "b";
     cluster.run(5_000);
@@ -213,7 +216,7 @@ describe("paths between servers", () => {
   });
 
   test.each([8_300, 9_000, 9_900])(
-    "the first heartbeat after %i ms of loss does not end the others' grace",
+    "one peer's heartbeat after a %i ms outage does not end the other peers' grace period",
     (ms) => {
       const { cluster } = onServers({ a: 2, b: 4 }, 75);
       cluster.tellsOfCuts = false;
@@ -225,7 +228,7 @@ describe("paths between servers", () => {
     },
   );
 
-  test("a server that is stopping gives the nodes that it cuts off busGraceMs", () => {
+  test("nodes disconnected by a stopping bus server get busGraceMs to reconnect", () => {
     const { cluster, nodes: all, node } = onServers({ s1: 5, other: 1 });
     const nodes = all.filter(({ server }) => server === "s1");
     for (const each of nodes) cluster.feed(each, { kind: "busStopping" });
@@ -241,14 +244,14 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toHaveLength(5);
   });
 
-  test("a server that is stopping does not delay the verdict on a node of another server", () => {
+  test("a stopping bus server does not delay failure detection for nodes on other servers", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.feed(node("a"), { kind: "busStopping" });
     cluster.kill(node("b"));
     expect(timesToDown(cluster, node("b"), 1_200)).toHaveLength(2);
   });
 
-  test("a link that breaks again after a witness replied leaves the peer its busGraceMs", () => {
+  test("a peer keeps its busGraceMs if the server link breaks again after a brief recovery", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.disconnect(node("b"));
     cluster.run(400);
@@ -257,21 +260,21 @@ describe("paths between servers", () => {
     expect(cluster.of("down", node("a"))).toEqual([]);
   });
 
-  test("a link that stays broken downs the nodes behind it after busGraceMs", () => {
+  test("nodes behind a broken server link are declared down after busGraceMs", () => {
     const { cluster, node } = onServers({ hub: 2, leaf: 2 });
     cluster.reaches = (from, to) => from.server === to.server;
     const times = timesToDown(cluster, node("leaf"), 12_000);
     expect(times.map((ms) => Math.floor(ms / 1_000))).toEqual([10, 10]);
   });
 
-  test("nodes that are killed together beside a witness are down everywhere within a second", () => {
+  test("killed nodes are down within a second if another node on their server still replies", () => {
     const { cluster, node } = onServers({ a: 2, b: 4 }, 75);
     for (const index of [1, 2, 3]) cluster.kill(node("b", index));
     cluster.run(1_100);
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("an advisory about a replaced connection downs no node, even without a grace period", () => {
+  test("a disconnect advisory for a replaced connection marks no node down, even with no grace period", () => {
     const cluster = new Cluster();
     const times = { disconnectGraceMs: 0 };
     const [observer, moved] = [cluster.start("a", { times }), cluster.start("b", { times })];
@@ -281,7 +284,7 @@ describe("paths between servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a witness that hangs is replaced by another", () => {
+  test("if the node pinged to check a remote server hangs, another node there is pinged", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));
@@ -289,7 +292,7 @@ describe("paths between servers", () => {
   });
 });
 
-describe("a queue between servers", () => {
+describe("a congested link between bus servers", () => {
   /** Delays what the hub sends to the leaf by 25 s, while data of the first hub node keeps arriving at the first leaf node. */
   function congest() {
     const world = onServers({ hub: 3, leaf: 2 });
@@ -302,13 +305,13 @@ describe("a queue between servers", () => {
     return world;
   }
 
-  test("neither the receiver of the data nor a node beside it declares the senders down", () => {
+  test("nodes behind a congested link do not declare the senders down", () => {
     const { cluster } = congest();
     cluster.run(40_000);
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node that hangs behind the queue is down once the queue has emptied", () => {
+  test("a hung node behind a congested link is declared down once the congestion clears", () => {
     const { cluster, node } = congest();
     cluster.freeze(node("hub", 2));
     const times = timesToDown(cluster, node("hub", 2), 40_000);
@@ -320,25 +323,28 @@ describe("a queue between servers", () => {
     ]);
   });
 
-  test("frames without replies excuse silence only for a minute", () => {
+  test("incoming data postpones failure detection for at most a minute if pings get no reply", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.tellsOfCuts = false;
-    // Only the pings are lost, so the witness keeps the observer as a peer.
+    // Only the pings are lost, so the pinged node still sees the observer as up.
     cluster.loses = (from, message) => from === node("a") && message.kind === "hello";
     cluster.freeze(node("b"));
     const [, remote] = timesToDown(cluster, node("b"), 75_000);
     expect(Math.round((remote ?? 0) / 10_000)).toBe(7);
   });
 
-  test.each([0, 1_000])("a hang %i ms away is down after deadAfterMs if no link is full", (delayMs) => {
-    const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
-    for (const server of ["b", "c"]) cluster.freeze(node(server));
-    cluster.run(8_050 + delayMs);
-    expect(cluster.of("down")).toHaveLength(6);
-  });
+  test.each([0, 1_000])(
+    "a hung node %i ms away is down after deadAfterMs if no link is congested",
+    (delayMs) => {
+      const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
+      for (const server of ["b", "c"]) cluster.freeze(node(server));
+      cluster.run(8_050 + delayMs);
+      expect(cluster.of("down")).toHaveLength(6);
+    },
+  );
 });
 
-describe("hangs in a cluster with rare heartbeats", () => {
+describe("hung nodes in a cluster with infrequent heartbeats", () => {
   /** Twenty nodes with these times have heartbeats as rare, relative to their timeouts, as 1,000 nodes with the defaults. */
   const times = { heartbeatMs: 20, suspectAfterMs: 600, deadAfterMs: 1_600 };
   function large() {
@@ -348,16 +354,19 @@ describe("hangs in a cluster with rare heartbeats", () => {
     return { cluster, nodes };
   }
 
-  test.each([1, 5])("%i neighbours that hang are down everywhere after deadAfterMs", (count) => {
-    const { cluster, nodes } = large();
-    for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
-    cluster.run(1_500);
-    expect(cluster.of("down")).toEqual([]);
-    cluster.run(350);
-    expect(cluster.of("down")).toHaveLength(count * (20 - count));
-  });
+  test.each([1, 5])(
+    "%i hung neighbours in the probe ring are declared down everywhere after deadAfterMs",
+    (count) => {
+      const { cluster, nodes } = large();
+      for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
+      cluster.run(1_500);
+      expect(cluster.of("down")).toEqual([]);
+      cluster.run(350);
+      expect(cluster.of("down")).toHaveLength(count * (20 - count));
+    },
+  );
 
-  test("a stall shorter than deadAfterMs downs no node", () => {
+  test("a stall shorter than deadAfterMs marks no node down", () => {
     const { cluster, nodes } = large();
     for (const node of nodes.slice(3, 5)) cluster.freeze(node);
     cluster.run(1_400);
@@ -366,7 +375,7 @@ describe("hangs in a cluster with rare heartbeats", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a report by a node that cannot hear its successor makes no other node suspect it", () => {
+  test("a failure report caused by one broken link does not make other nodes suspect the peer", () => {
     const { cluster, nodes } = large();
     cluster.tellsOfCuts = false;
     cluster.reaches = (from, to) => from !== nodes[4] || to !== nodes[3];
@@ -375,7 +384,7 @@ describe("hangs in a cluster with rare heartbeats", () => {
     expect(cluster.of("suspect").map(({ on }) => on)).toEqual([nodes[3]?.id]);
   });
 
-  test("only the neighbour asks a node that stalls briefly", () => {
+  test("a briefly stalled node is pinged only by its neighbour in the probe ring", () => {
     const { cluster, nodes } = large();
     for (const node of nodes.slice(3, 4)) cluster.freeze(node);
     cluster.run(1_200);
@@ -383,7 +392,7 @@ describe("hangs in a cluster with rare heartbeats", () => {
     expect(new Set(asks.map(({ on }) => on))).toEqual(new Set([nodes[2]?.id]));
   });
 
-  test("a node that hears nobody reports nobody", () => {
+  test("a node that receives nothing from any peer sends no failure reports", () => {
     const { cluster, nodes } = large();
     cluster.tellsOfCuts = false;
     cluster.reaches = (_, to) => to !== nodes[3];

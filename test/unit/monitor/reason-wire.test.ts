@@ -21,8 +21,8 @@ function carriedError(error: unknown): unknown {
   return reason.kind === "error" ? reason.error : undefined;
 }
 
-describe("a reason between nodes", () => {
-  test("a reason between nodes arrives as it was", () => {
+describe("exit reasons on the wire", () => {
+  test("every exit reason survives encoding and decoding", () => {
     const causes: NodeDownCause[] = ["left", "disconnected", "silent", "replaced"];
     const reasons: ExitReason[] = [
       { kind: "normal" },
@@ -37,7 +37,7 @@ describe("a reason between nodes", () => {
     for (const reason of reasons) expect(carried(reason)).toEqual(reason);
   });
 
-  test("an error arrives as one of its name, message and code", () => {
+  test("an error in an exit reason keeps its name, message and code across nodes", () => {
     class PaymentError extends Error {
       override readonly name = "PaymentError";
       readonly code = "NO_MONEY";
@@ -50,7 +50,7 @@ describe("a reason between nodes", () => {
     expect(carriedError(new Error("plain"))).not.toHaveProperty("code");
   });
 
-  test("what is thrown and no error arrives as a value, or as what it looked like", () => {
+  test("a thrown non-error reaches other nodes as its value or as a description", () => {
     expect(carriedError("boom")).toBe("boom");
     expect(carriedError({ status: 7 })).toEqual({ status: 7 });
     expect(carriedError(undefined)).toBe(undefined);
@@ -58,7 +58,7 @@ describe("a reason between nodes", () => {
     expect((carriedError("x".repeat(100_000)) as Error).message.length).toBeLessThan(100);
   });
 
-  test("nothing that is thrown makes it throw, and it stays small", () => {
+  test("encoding an exit reason never throws and stays small, whatever was thrown", () => {
     const hostile = new Error("x");
     Object.defineProperty(hostile, "message", {
       get() {
@@ -91,14 +91,14 @@ describe("a reason between nodes", () => {
     );
   });
 
-  test("bytes that are none are refused", () => {
+  test("malformed exit reasons are refused", () => {
     for (const wire of [null, [], [99], [6, node, 4], [6, node, -1], [2, ["", "", null, 5]], [5], "normal"]) {
       expect(() => exitReason.read(wire)).toThrow(MalformedError);
     }
   });
 });
 
-test("every message survives the wire", () => {
+test("every membership and monitor message survives encoding and decoding", () => {
   const table = defineMessages({ ...membershipMessages, ...monitorMessages });
   const messages = [
     {

@@ -11,7 +11,7 @@ function setUp() {
   return { wired, here: wired.side(0), there: wired.side(1) };
 }
 
-test("cancelled monitors of processes and nodes never fire and leave nothing", () => {
+test("cancelled process and node monitors never fire and leave no state", () => {
   const { wired, here, there } = setUp();
   const monitors = [here, there].flatMap((side, index) => {
     wired.feed(here, { kind: "watchNode", monitor: 100 + index, node: side.id });
@@ -29,7 +29,7 @@ test("cancelled monitors of processes and nodes never fire and leave nothing", (
   expect(here.fired).toEqual([]);
 });
 
-test("watches of a watcher that has lost all its last messages end after a silence", () => {
+test("a node drops a peer's monitors after a timeout if the peer's last messages were lost", () => {
   const { wired, here, there } = setUp();
   const monitor = wired.watch(here, wired.spawn(there));
   wired.flow();
@@ -41,7 +41,7 @@ test("watches of a watcher that has lost all its last messages end after a silen
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("watches of a peer that had declared this node down end when it rejoins", () => {
+test("a node drops a peer's old monitors when that peer rejoins", () => {
   const { wired, here, there } = setUp();
   wired.watch(here, wired.spawn(there));
   wired.flow();
@@ -52,7 +52,7 @@ test("watches of a peer that had declared this node down end when it rejoins", (
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("a check must match in count, in digest and in the exits that it has seen", () => {
+test("a monitor checksum must match in count, digest and number of exits seen", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
@@ -70,7 +70,7 @@ test("a check must match in count, in digest and in the exits that it has seen",
   ]);
 });
 
-test("a watcher that lags behind the remembered exits must send its full list", () => {
+test("a watcher that missed more exits than are retained must resend its full monitor list", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
   record.recordExits(serials);
@@ -79,7 +79,7 @@ test("a watcher that lags behind the remembered exits must send its full list", 
   expect([MAX_EXITS_IN_FLIGHT, MAX_EXITS_IN_FLIGHT + 1].map(checkMissing)).toEqual(["behind", "different"]);
 });
 
-test("only live processes of this node are alive, also right after a lookup", () => {
+test("only running local processes are reported alive, even right after a lookup", () => {
   const { wired, here, there } = setUp();
   const pid = wired.spawn(here);
   expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([
@@ -91,7 +91,7 @@ test("only live processes of this node are alive, also right after a lookup", ()
   expect(here.local.isAlive(pid)).toBe(false);
 });
 
-test("requests for a watch list back off until the list arrives", () => {
+test("requests for a peer's monitor list back off until the list arrives", () => {
   const wired = new Wired(2);
   const [watcher, watched] = [wired.side(0), wired.side(1)];
   wired.loses = ({ kind }) => kind === "watch" || kind === "watchAll";
@@ -103,7 +103,7 @@ test("requests for a watch list back off until the list arrives", () => {
   expect(watched.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("a burst of exits in flight to a distant watcher causes no repair", () => {
+test("a burst of exits in flight to a high-latency watcher causes no monitor resync", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 2_000 });
   const serials = Array.from({ length: 5 * MAX_EXITS_IN_FLIGHT }, (_, index) => index + 1);
   record.recordExits(serials);

@@ -11,7 +11,7 @@ function setUp(): { wired: Wired; here: Side; there: Side } {
 }
 
 describe("a monitor", () => {
-  test("a monitor of a process of another node fires when it ends, with its reason, once", () => {
+  test("a monitor of a remote process fires once, with the exit reason", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     const monitor = wired.watch(here, pid);
@@ -25,7 +25,7 @@ describe("a monitor", () => {
     expect(here.monitors.gauges().monitors).toBe(0);
   });
 
-  test("a monitor of a process of this node fires in the same step", () => {
+  test("a monitor of a local process fires synchronously when the process exits", () => {
     const { wired, here } = setUp();
     const pid = wired.spawn(here);
     const monitors = [wired.watch(here, pid), wired.watch(here, pid)];
@@ -34,7 +34,7 @@ describe("a monitor", () => {
     expect(wired.sent).toEqual([]);
   });
 
-  test("a monitor of what is dead already fires at once, with the true reason while that is remembered", () => {
+  test("a monitor of a dead process fires at once, with the exit reason if still known", () => {
     const { wired, here, there } = setUp();
     const dead = wired.spawn(there);
     wired.exit(there, dead, { kind: "leaseLost", name: "leader" });
@@ -49,7 +49,7 @@ describe("a monitor", () => {
     expect(there.fired.map(({ down }) => down.reason)).toEqual([{ kind: "leaseLost", name: "leader" }]);
   });
 
-  test("a monitor of a pid of a node that is not up fires at once", () => {
+  test("a monitor of a process on a down or unknown node fires at once", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     const stranger = makeNodeId("stranger", "1".repeat(17));
@@ -60,14 +60,14 @@ describe("a monitor", () => {
     expect(reasons).toEqual([{ kind: "noSuchProcess" }, { kind: "nodeDown", node: there.id, cause: "left" }]);
   });
 
-  test("a monitor of a pid with a serial that no node gives out fires at once, and breaks no frame", () => {
+  test("a monitor of a pid with an out-of-range serial number fires at once and sends nothing", () => {
     const { wired, here, there } = setUp();
     wired.watch(here, `${there.id}/zzzzzzzzzzz` as Pid);
     expect(here.fired.map(({ down }) => down.reason.kind)).toEqual(["noSuchProcess"]);
     expect(wired.sent).toEqual([]);
   });
 
-  test("a monitor of a node fires when it goes down, and at once when it is", () => {
+  test("a node monitor fires when the node goes down, or at once if it is already down", () => {
     const { wired, here, there } = setUp();
     wired.feed(here, { kind: "watchNode", monitor: 1, node: there.id });
     wired.feed(here, { kind: "watchNode", monitor: 2, node: here.id });
@@ -81,7 +81,7 @@ describe("a monitor", () => {
     ]);
   });
 
-  test("a monitor fires when the node of its process goes down, and not again when it is back and the process ends", () => {
+  test("a process monitor fires when the node goes down, and not again when the process later exits", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     wired.watch(here, pid);
@@ -95,7 +95,7 @@ describe("a monitor", () => {
     expect(here.fired.length).toBe(1);
   });
 
-  test("a monitor that was cancelled does not fire, and the others of that process do", () => {
+  test("a cancelled monitor does not fire, but other monitors of the same process do", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     const [cancelled, kept] = [wired.watch(here, pid), wired.watch(here, pid)];
@@ -108,8 +108,8 @@ describe("a monitor", () => {
   });
 });
 
-describe("what is lost is found", () => {
-  test("a watch that is lost is found", () => {
+describe("monitors recover from lost messages", () => {
+  test("a monitor still fires if its watch message was lost", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     wired.loses = (message) => message.kind === "watch";
@@ -120,7 +120,7 @@ describe("what is lost is found", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("a check with the right count but a wrong digest is refused", () => {
+  test("a monitor checksum with the right count but a wrong digest triggers a resync", () => {
     const { wired, here, there } = setUp();
     const [former, next] = [wired.spawn(there), wired.spawn(there)];
     const monitor = wired.watch(here, former);
@@ -135,7 +135,7 @@ describe("what is lost is found", () => {
     expect(here.fired.map(({ down }) => down.pid)).toEqual([next]);
   });
 
-  test("an end, of one process among many", () => {
+  test("all monitors fire even if some exit messages are lost", () => {
     const { wired, here, there } = setUp();
     const pids = Array.from({ length: 20 }, () => wired.spawn(there));
     for (const pid of pids) wired.watch(here, pid);
@@ -151,7 +151,7 @@ describe("what is lost is found", () => {
     expect(here.fired.length).toBe(10);
   });
 
-  test("the last end, without saying everything again", () => {
+  test("a lost final exit message is resent without a full monitor resync", () => {
     const { wired, here, there } = setUp();
     const pid = wired.spawn(there);
     wired.watch(here, pid);
@@ -165,7 +165,7 @@ describe("what is lost is found", () => {
     expect(there.monitors.counts.repairs).toBe(0);
   });
 
-  test("an unwatch, also the last one", () => {
+  test("remote monitors are removed even if all unwatch messages are lost", () => {
     const { wired, here, there } = setUp();
     const monitors = [wired.watch(here, wired.spawn(there)), wired.watch(here, wired.spawn(there))];
     wired.flow();
@@ -179,7 +179,7 @@ describe("what is lost is found", () => {
     expect(here.monitors.deadlineMs).toBeUndefined();
   });
 
-  test("everything, when the other side lost this node and begins anew", () => {
+  test("monitors are restored on a peer that had declared this node down", () => {
     const { wired, here, there } = setUp();
     const pids = [wired.spawn(there), wired.spawn(there)] as const;
     for (const pid of pids) wired.watch(here, pid);
@@ -196,7 +196,7 @@ describe("what is lost is found", () => {
     expect(here.fired.length).toBe(2);
   });
 
-  test("what ended while either side was cut off, at its reconnect", () => {
+  test("exits missed during a disconnect are reported when either node reconnects", () => {
     for (const which of [0, 1]) {
       const { wired, here, there } = setUp();
       const pid = wired.spawn(there);
@@ -211,7 +211,7 @@ describe("what is lost is found", () => {
     }
   });
 
-  test("a part of a long list", () => {
+  test("a long monitor list is resent if one of its parts is lost", () => {
     const { wired, here, there } = setUp();
     const pids = Array.from({ length: SERIALS_PER_MESSAGE * 2 + 5 }, () => wired.spawn(there));
     wired.loses = (message) => message.kind === "watch";
@@ -230,7 +230,7 @@ describe("what is lost is found", () => {
   });
 });
 
-test("ends that are under way make no check differ", () => {
+test("exit messages in flight cause no monitor checksum mismatch", () => {
   const { wired, here, there } = setUp();
   const pids = Array.from({ length: 100 }, () => wired.spawn(there));
   for (const pid of pids) wired.watch(here, pid);
@@ -239,7 +239,7 @@ test("ends that are under way make no check differ", () => {
     wired.exit(there, pid);
     if (index % 20 === 10) {
       wired.nowMs += 1_000;
-      // The check overtakes nothing: it leaves here before those ends are read.
+      // The watcher sends its checksum before it has read the exit messages in flight.
       wired.feed(here, { kind: "tick" });
     }
   }
@@ -248,7 +248,7 @@ test("ends that are under way make no check differ", () => {
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("after one repair nothing is left to repair, whatever was told before", () => {
+test("one monitor resync is enough, regardless of exits reported earlier", () => {
   const { wired, here, there } = setUp();
   const pids = Array.from({ length: 10 }, () => wired.spawn(there));
   for (const pid of pids) wired.watch(here, pid);
@@ -264,7 +264,7 @@ test("after one repair nothing is left to repair, whatever was told before", () 
   wired.run(10_000);
   expect(there.monitors.counts.repairs).toBe(1);
 
-  // The other side counts from the beginning again.
+  // After a rejoin, the watched node restarts its count of exits.
   wired.down(there, here);
   wired.up(there, here);
   wired.feed(here, { kind: "peerRejoined", node: there.id });
@@ -276,13 +276,13 @@ test("after one repair nothing is left to repair, whatever was told before", () 
   expect(here.fired.length).toBe(6);
 });
 
-test("a watch that is taken back while its process ends makes no check differ", () => {
+test("cancelling a monitor while its process exits causes no checksum mismatch", () => {
   const { wired, here, there } = setUp();
   const [ended, lives] = [wired.spawn(there), wired.spawn(there)];
   const monitor = wired.watch(here, ended);
   wired.watch(here, lives);
   wired.flow();
-  // Each says so before it hears of the other, and the check follows; then one that has ended is watched again.
+  // The exit and unwatch messages cross, and a checksum follows. Then the exited process is watched again.
   wired.exit(there, ended);
   wired.feed(here, { kind: "unwatch", monitor });
   wired.nowMs += 1_000;
@@ -297,7 +297,7 @@ test("a watch that is taken back while its process ends makes no check differ", 
   expect(there.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("where nothing was lost, nothing is repaired", () => {
+test("monitors never resync when no message is lost", () => {
   const { wired, here, there } = setUp();
   for (let turn = 0; turn < 20; turn += 1) {
     const pids = [wired.spawn(there), wired.spawn(there), wired.spawn(there)] as const;
@@ -313,7 +313,7 @@ test("where nothing was lost, nothing is repaired", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(20);
 });
 
-test("nothing is repaired when a watch begins long after the last one ended", () => {
+test("a new monitor long after the previous one ended causes no resync", () => {
   const { wired, here, there } = setUp();
   for (let turn = 0; turn < 3; turn += 1) {
     const pid = wired.spawn(there);
@@ -328,7 +328,7 @@ test("nothing is repaired when a watch begins long after the last one ended", ()
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("one check goes to each node that is watched, once per interval, and none where nothing is", () => {
+test("one monitor checksum per interval goes to each watched node, and none to others", () => {
   const wired = new Wired(4);
   const [here, there, other] = [wired.side(0), wired.side(1), wired.side(2)];
   for (let count = 0; count < 50; count += 1) wired.watch(here, wired.spawn(there));
@@ -341,7 +341,7 @@ test("one check goes to each node that is watched, once per interval, and none w
   expect(wired.sent.length).toBe(10);
 });
 
-test("many ends are told in bounded messages", () => {
+test("many process exits are reported in messages of bounded size", () => {
   const { wired, here, there } = setUp();
   const pids = Array.from({ length: SERIALS_PER_MESSAGE }, (_, index) => makePid(there.id, index + 1));
   wired.loses = (message) => message.kind === "watch";
@@ -353,7 +353,7 @@ test("many ends are told in bounded messages", () => {
   expect(here.fired.length).toBe(SERIALS_PER_MESSAGE);
 });
 
-test("what a node holds for a watcher is gone when the watcher is, and when the processes are", () => {
+test("a node frees remote monitors when the process exits or the watcher goes down", () => {
   const { wired, here, there } = setUp();
   const pids = [wired.spawn(there), wired.spawn(there), wired.spawn(there)] as const;
   for (const pid of pids) wired.watch(here, pid);
@@ -364,7 +364,7 @@ test("what a node holds for a watcher is gone when the watcher is, and when the 
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("a node that is not up is not listened to", () => {
+test("a node ignores monitor requests from a peer that is not up", () => {
   const { wired, here, there } = setUp();
   const pid = wired.spawn(there);
   wired.down(there, here);
@@ -373,7 +373,7 @@ test("a node that is not up is not listened to", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("the reasons of the latest ten thousand ends are kept", () => {
+test("a node keeps the exit reasons of its last 10,000 processes", () => {
   const local = new LocalProcesses(makeNodeId("n", "0".repeat(17)));
   const pidOf = (serial: number): Pid => makePid(makeNodeId("n", "0".repeat(17)), serial);
   for (let serial = 1; serial <= MAX_EXIT_REASONS + 1; serial += 1) {

@@ -20,7 +20,10 @@ export class Side {
   }
 }
 
-/** Nodes joined by links that keep the order, and may lose. Who is up where is said by the test. */
+/**
+ * Nodes that run only monitors, on FIFO links that can lose messages. The test decides which peers each node sees as
+ * up.
+ */
 export class Wired {
   readonly sides: Side[];
   nowMs = 0;
@@ -67,7 +70,7 @@ export class Wired {
     this.feed(on, { kind: "peerDown", node: peer.id, cause });
   }
 
-  /** Delivers what is under way: all of it, or the first few. */
+  /** Delivers the messages in flight: all of them, or the first `most`. */
   flow(most = Number.POSITIVE_INFINITY): void {
     for (let count = 0; count < most; count += 1) {
       const frame = this.#queue.shift();

@@ -4,7 +4,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryNetwork } from "../../../src/testing/memory-bus.ts";
 import { Shells } from "../../support/shells.ts";
 
-/** The cause of a call that fails. */
+/** Returns the `cause` of the error that a call rejects with. */
 async function causeOf(shells: Shells, call: Promise<unknown>): Promise<unknown> {
   const error = await shells.until(call.catch((thrown: unknown) => thrown));
   expect(error).toBeInstanceOf(CallFailedError);
@@ -18,8 +18,8 @@ function onBusOf(maxPayload: number): Shells {
   return Object.assign(shells, { network });
 }
 
-describe("the caller is told at once why there is no answer", () => {
-  test("when the bus does not carry it", async () => {
+describe("replies that cannot be sent", () => {
+  test("a call fails at once if its reply is too large for the bus", async () => {
     const shells = onBusOf(100_000);
     const [a, b] = await shells.startAll("a", "b");
     const callee = b.spawn((length) => "x".repeat(length as number));
@@ -34,7 +34,7 @@ describe("the caller is told at once why there is no answer", () => {
     expect(b.stats().messages.repliesDropped).toBe(0);
   });
 
-  test("when the bus does not even carry what the handler threw", async () => {
+  test("a call fails at once if the handler's error is too large for the bus", async () => {
     const shells = onBusOf(4_096);
     const [a, b] = await shells.startAll("a", "b");
     const callee = b.spawn((length) => {
@@ -46,7 +46,7 @@ describe("the caller is told at once why there is no answer", () => {
     });
   });
 
-  test("when the outbound queue is full", async () => {
+  test("a call fails at once if the outbound queue has no room for its reply", async () => {
     const shells = new Shells("full");
     const a = await shells.start("a");
     const b = await shells.start("b", { limits: { outboundBytes: 20_000 } });
@@ -68,11 +68,11 @@ describe("the caller is told at once why there is no answer", () => {
   });
 });
 
-describe("where the bus takes less in one message when it is back, the caller is told at once", () => {
+describe("reconnecting to a bus with a smaller payload limit", () => {
   const setUp = async () => {
     const shells = new Shells("less than before");
     const [a, b] = await shells.startAll("a", "b");
-    /** The connection is away for 100 ms. Then `call` has this much time to fail. */
+    /** Reconnects after 100 ms with a smaller payload limit, and returns the error that `call` then fails with. */
     const reconnect = async (name: string, call: Promise<unknown>) => {
       await shells.run(100);
       shells.network.maxPayload = 4_096;
@@ -89,7 +89,7 @@ describe("where the bus takes less in one message when it is back, the caller is
   };
   const options = { timeoutMs: 60_000 };
 
-  test("a caller is told at once that its call does not get there, where the bus takes less when it is back", async () => {
+  test("a queued call fails at once if it exceeds the payload limit after a reconnect", async () => {
     const { a, b, reconnect, shells } = await setUp();
     shells.network.disconnect("a");
     const call = a.call(b.spawn(), "x".repeat(50_000), options);
@@ -102,17 +102,20 @@ describe("where the bus takes less in one message when it is back, the caller is
   test.each<[string, () => unknown, RegExp]>([
     ["the answer", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
     ["what the handler threw", () => Promise.reject(new Error("x".repeat(50_000))), /too large to send/],
-  ])("that %s does not", async (_what, handler, words) => {
-    const { a, b, reconnect, shells } = await setUp();
-    const callee = b.spawn(async () => {
-      await new Promise<void>((resolve) => shells.clock.after(50, resolve));
-      return handler();
-    });
-    const call = a.call(callee, "", options);
-    await shells.run(20);
-    shells.network.disconnect("b");
-    const error = await reconnect("b", call);
-    expect(error).toBeInstanceOf(CallFailedError);
-    expect((error as CallFailedError).cause).toMatchObject({ message: expect.stringMatching(words) });
-  });
+  ])(
+    "a call fails at once if %s exceeds the payload limit after a reconnect",
+    async (_what, handler, words) => {
+      const { a, b, reconnect, shells } = await setUp();
+      const callee = b.spawn(async () => {
+        await new Promise<void>((resolve) => shells.clock.after(50, resolve));
+        return handler();
+      });
+      const call = a.call(callee, "", options);
+      await shells.run(20);
+      shells.network.disconnect("b");
+      const error = await reconnect("b", call);
+      expect(error).toBeInstanceOf(CallFailedError);
+      expect((error as CallFailedError).cause).toMatchObject({ message: expect.stringMatching(words) });
+    },
+  );
 });

@@ -5,7 +5,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { Shells } from "../../support/shells.ts";
 
-/** As from JavaScript, where nobody checks the keys. */
+/** Options as a JavaScript caller may pass them, without type checks on the keys. */
 type Loose = Record<string, unknown>;
 
 const METHODS: readonly (readonly [
@@ -55,33 +55,30 @@ afterEach(() => {
   Reflect.deleteProperty(Object.prototype, "everywhere");
 });
 
-test.each(METHODS)(
-  "%s refuses a key that it does not know, and names those it does",
-  async (method, taken, use) => {
-    const shells = new Shells("unknown options");
-    const leases = new MemoryLeases({ clock: shells.clock, random: new SeededRandom("leases") });
-    const node = await shells.start("a", { leases });
-    const refused = async (options: Loose): Promise<unknown> => {
-      try {
-        return await use(node, options);
-      } catch (error) {
-        return error;
-      }
-    };
-    const error = await refused({ timeout: 5 });
-    expect(error).toBeInstanceOf(InvalidArgumentError);
-    expect(error).toMatchObject({
-      path: "options.timeout",
-      value: 5,
-      message: `Unknown option "timeout" for ${method}(). Known options: ${taken}.`,
-    });
-    expect(await refused({ ...["x"] })).toMatchObject({ path: "options.0" });
-    expect(node.names.count() + node.groups.list().length).toBe(0);
-    expect(node.stats().pendingRequests).toBe(0);
-  },
-);
+test.each(METHODS)("%s refuses an unknown option and lists the known ones", async (method, taken, use) => {
+  const shells = new Shells("unknown options");
+  const leases = new MemoryLeases({ clock: shells.clock, random: new SeededRandom("leases") });
+  const node = await shells.start("a", { leases });
+  const refused = async (options: Loose): Promise<unknown> => {
+    try {
+      return await use(node, options);
+    } catch (error) {
+      return error;
+    }
+  };
+  const error = await refused({ timeout: 5 });
+  expect(error).toBeInstanceOf(InvalidArgumentError);
+  expect(error).toMatchObject({
+    path: "options.timeout",
+    value: 5,
+    message: `Unknown option "timeout" for ${method}(). Known options: ${taken}.`,
+  });
+  expect(await refused({ ...["x"] })).toMatchObject({ path: "options.0" });
+  expect(node.names.count() + node.groups.list().length).toBe(0);
+  expect(node.stats().pendingRequests).toBe(0);
+});
 
-test("what all objects inherit is not taken for an option", async () => {
+test("inherited object properties are not treated as options", async () => {
   const shells = new Shells("inherited");
   const [node] = await shells.startAll("a");
   Object.assign(Object.prototype, { everywhere: true });
@@ -89,7 +86,7 @@ test("what all objects inherit is not taken for an option", async () => {
   expect(node.groups.count("g", {})).toBe(1);
 });
 
-test("Infinity is as long a wait as there can be", async () => {
+test("a timeout of Infinity means the longest possible wait", async () => {
   const shells = new Shells("without limit");
   const [node] = await shells.startAll("a");
   const found = node.names.waitFor("late", { timeoutMs: Number.POSITIVE_INFINITY });

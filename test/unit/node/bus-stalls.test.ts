@@ -3,7 +3,7 @@ import { Shells } from "../../support/shells.ts";
 
 const NAMES = Array.from({ length: 3_000 }, (_, index) => `user-${index}`);
 
-/** A node with many names, and a second bus server behind a link that needs seconds for them. */
+/** A node with many names, and a second bus server behind a link that needs seconds to transfer them. */
 async function behindSlowLink() {
   const shells = new Shells("slow link");
   const link = shells.network.linkServers("hub", "leaf", { delayMs: 50, bytesPerSecond: 50_000 });
@@ -12,7 +12,7 @@ async function behindSlowLink() {
   return { shells, link, hub, holder, bus: shells.network.bus("edge", { serverId: "leaf" }) };
 }
 
-test("a start waits for the names of a peer that is suspected during the transfer", async () => {
+test("a starting node waits for a peer's names even if the peer is suspected meanwhile", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   await shells.until(Promise.all(NAMES.map((name) => hub.names.register(name, holder))));
   const counted = shells.begin("edge", { bus }).then((edge) => edge.names.count());
@@ -23,7 +23,7 @@ test("a start waits for the names of a peer that is suspected during the transfe
   expect(await shells.until(counted)).toBe(NAMES.length);
 });
 
-test("a scope waits for the names of a peer that is suspected during the transfer", async () => {
+test("opening a scope waits for a peer's names even if the peer is suspected meanwhile", async () => {
   const { bus, holder, hub, link, shells } = await behindSlowLink();
   const edge = await shells.start("edge", { bus });
   const { names } = await shells.until(hub.scope("users"));
@@ -67,7 +67,7 @@ test("a peer that hangs while the bus server replies is down after deadAfterMs",
   expect(downs()).toBe(1);
 });
 
-test("a stall of the bus server that ends in a reconnect does not excuse a later hang", async () => {
+test("after a bus stall ends in a reconnect, a hung peer is still detected", async () => {
   const { downs, shells } = await onStallingServer();
   const resume = shells.network.stall("a");
   await shells.run(6_000);
@@ -81,7 +81,7 @@ test("a stall of the bus server that ends in a reconnect does not excuse a later
   expect(downs()).toBe(1);
 });
 
-test("a second stall of the bus server is excused like the first", async () => {
+test("a second stall of the bus server is tolerated like the first", async () => {
   const { downs, shells } = await onStallingServer();
   for (let stalls = 0; stalls < 2; stalls += 1) {
     const resumes = ["a", "b"].map((name) => shells.network.stall(name));

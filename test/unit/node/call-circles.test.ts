@@ -8,7 +8,7 @@ import { Shells } from "../../support/shells.ts";
 const sleep = (shells: Shells, ms: number) =>
   new Promise<void>((resolve) => void shells.clock.after(ms, resolve));
 
-/** Passes on what it is asked to the first of those who are still to be asked, in its own name. */
+/** A handler that gets a list of pids, and calls the first one with the rest of the list. */
 const passOn =
   (node: ClusterNode, before?: () => Promise<void>) =>
   async (path: unknown, { self }: { self: Process }): Promise<unknown> => {
@@ -18,7 +18,7 @@ const passOn =
     return node.call(next, rest, { from: self });
   };
 
-/** What a call ended with, behind all the failures that passed it on. */
+/** Returns the innermost cause of an error. */
 function rootOf(error: unknown): unknown {
   return error instanceof Error && error.cause !== undefined ? rootOf(error.cause) : error;
 }
@@ -29,8 +29,8 @@ async function timed<T>({ clock }: Shells, promise: Promise<T>): Promise<readonl
   return [outcome, clock.now().monotonicMs - beganAtMs];
 }
 
-describe("a call that waits for itself is refused", () => {
-  test("when a handler calls its own process", async () => {
+describe("call cycles that would deadlock", () => {
+  test("a handler that calls its own process fails with CallCircleError", async () => {
     const shells = new Shells("self");
     const a = await shells.start("a");
     const errors: unknown[] = [];
@@ -45,12 +45,12 @@ describe("a call that waits for itself is refused", () => {
     expect(await shells.until(a.call(lonely, "value"))).toBe(1);
   });
 
-  test("when it comes back over other nodes, with the circle in the error", async () => {
+  test("a call cycle across nodes fails, and the error lists the cycle", async () => {
     const shells = new Shells("three");
     const nodes = await shells.startAll("a", "b", "c");
     const [a, b, c] = nodes.map((node) => node.spawn(passOn(node)).pid) as [Pid, Pid, Pid];
     expect(await shells.until(nodes[2].call(a, [b, c]))).toBe("the end");
-    // `a` only leads there.
+    // `a` starts the chain of calls, but is not part of the cycle.
     const [error, tookMs] = await shells.until(timed(shells, nodes[2].call(a, [b, c, b])));
     expect(error).toBeInstanceOf(CallFailedError);
     expect(rootOf(error)).toMatchObject({ name: "CallCircleError", code: "CALL_CIRCLE" });
@@ -58,7 +58,7 @@ describe("a call that waits for itself is refused", () => {
     expect(tookMs).toBeLessThan(300);
   });
 
-  test("a little later, when it was not made at the beginning of a handler", async () => {
+  test("a call cycle is also detected if the handler calls after an await", async () => {
     const shells = new Shells("later");
     const [a, b] = await shells.startAll("a", "b");
     const first = a.spawn(passOn(a, () => sleep(shells, 10)));
@@ -70,8 +70,8 @@ describe("a call that waits for itself is refused", () => {
   });
 });
 
-describe("no call is refused", () => {
-  test("no call is refused that the handler does not wait for", async () => {
+describe("calls that are not deadlocks", () => {
+  test("a handler may call its own process if it does not await the result", async () => {
     const shells = new Shells("not awaited");
     const a = await shells.start("a");
     const later: Promise<unknown>[] = [];
@@ -94,14 +94,14 @@ describe("no call is refused", () => {
     expect(await shells.until(Promise.all(later))).toEqual(["second", "second", "second"]);
   });
 
-  test("to a process that has a handler free for it", async () => {
+  test("a process may call itself if its concurrency leaves a handler free", async () => {
     const shells = new Shells("concurrency");
     const a = await shells.start("a");
     const free = a.spawn(passOn(a), { concurrency: 2 });
     expect(await shells.until(a.call(free, [free.pid]))).toBe("the end");
   });
 
-  test("no call is refused that others make in the name of a busy process", async () => {
+  test("a call made on behalf of a busy process is not reported as a deadlock", async () => {
     const shells = new Shells("others");
     const [a, b] = await shells.startAll("a", "b");
     const busy = a.spawn(async (message) => {
@@ -115,7 +115,7 @@ describe("no call is refused", () => {
     expect(await shells.until(long)).toBe("long");
   });
 
-  test("no call is refused that does not say whom it is from", async () => {
+  test("a call cycle without the from option times out instead of being detected", async () => {
     const shells = new Shells("anonymous");
     const a = await shells.start("a");
     const silent = a.spawn((_message, { self }) => a.call(self, 1, { timeoutMs: 1_000 }));

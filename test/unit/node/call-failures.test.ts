@@ -18,7 +18,7 @@ function failDeepInside(): never {
   }
 }
 
-/** Longer than a chain of causes is followed. */
+/** Throws an error whose chain of causes is longer than the limit. */
 function chained(): never {
   let error = new Error("cause 9");
   for (let depth = 8; depth >= 0; depth -= 1) error = new Error(`cause ${depth}`, { cause: error });
@@ -59,7 +59,7 @@ const failures: Readonly<Record<string, () => never>> = {
   },
 };
 
-/** What a caller is told by a callee beside it, and by one elsewhere. */
+/** Returns the cause that a caller gets from a local process and from a remote one. */
 async function causesOf(failure: string): Promise<readonly unknown[]> {
   const shells = new Shells("call failures");
   const nodes = await shells.startAll("a", "b");
@@ -73,8 +73,8 @@ async function causesOf(failure: string): Promise<readonly unknown[]> {
   return causes;
 }
 
-describe("the cause of a failed call, near and far,", () => {
-  test("the cause of a failed call, near and far, tells where the handler threw, and what lay behind it", async () => {
+describe("errors of local and remote calls", () => {
+  test("a failed call's error includes the handler's stack trace and nested causes", async () => {
     for (const cause of await causesOf("failDeepInside")) {
       expect(cause).toBeInstanceOf(Error);
       expect(cause).not.toBeInstanceOf(PaymentError);
@@ -91,7 +91,7 @@ describe("the cause of a failed call, near and far,", () => {
     }
   });
 
-  test("the cause of a failed call, near and far, is cut short where it is long, deep or goes round", async () => {
+  test("a failed call's error truncates long stacks and deep or circular causes", async () => {
     const depthOf = (error: unknown): number =>
       error instanceof Error && error.cause !== undefined ? 1 + depthOf(error.cause) : 0;
     for (const cause of await causesOf("chained")) expect(depthOf(cause)).toBe(4);
@@ -102,7 +102,7 @@ describe("the cause of a failed call, near and far,", () => {
     }
   });
 
-  test("the cause of a failed call, near and far, is told as far as it can be read, and a thrown value stays one", async () => {
+  test("a failed call's error survives throwing getters, and keeps a thrown non-error value", async () => {
     for (const cause of await causesOf("hostile")) {
       const { message, stack, cause: behind } = cause as Error;
       expect([message, stack, behind]).toEqual(["shy", "Error: shy", undefined]);
@@ -111,10 +111,10 @@ describe("the cause of a failed call, near and far,", () => {
   });
 });
 
-describe("on the wire, the trace of a failure", () => {
+describe("error traces on the wire", () => {
   const reason = { kind: "error", error: new Error("x") } as const;
 
-  test("may be absent, as from an older version", () => {
+  test("a failure message without a trace, as older versions send it, is accepted", () => {
     const encoded = userMessages.encode({
       kind: "failure",
       call: 1,
@@ -130,7 +130,7 @@ describe("on the wire, the trace of a failure", () => {
     expect(attachTrace(reason.error, undefined)).toBe(reason.error);
   });
 
-  test("of more causes than are followed is malformed", () => {
+  test("a failure message with more causes than the limit is malformed", () => {
     const cause = { error: new Error("c"), stack: undefined, fields: undefined };
     const trace = { stack: undefined, fields: undefined, causes: [cause, cause, cause, cause] };
     const encode = (causes: (typeof trace)["causes"]) =>

@@ -32,7 +32,7 @@ async function start(seed: string, saveMs = 0) {
   return { shells, host, client, Cart, cart, stats: () => host.stats().objects.byType["cart"] };
 }
 
-test("the host counts calls, reads, hooks and their latency", async () => {
+test("an object host records counts and latency of calls, reads and hooks", async () => {
   const { shells, cart, client, stats } = await start("latency", 20);
   await shells.until(Promise.all([cart.wait(300), cart.add(), cart.items()]));
   const { add, items, onStart, wait } = stats()?.methods ?? {};
@@ -48,7 +48,7 @@ test("the host counts calls, reads, hooks and their latency", async () => {
   });
 });
 
-test("methods and error codes cannot create unlimited labels", async () => {
+test("method names and error codes cannot create unlimited metric labels", async () => {
   const { shells, cart, client, stats } = await start("labels");
   const codes = [undefined, "has a blank", ...Array.from({ length: 20 }, (_, index) => `E${index}`), "E0"];
   for (const code of codes) await shells.until(failureOf(cart.fail(code)));
@@ -60,7 +60,7 @@ test("methods and error codes cannot create unlimited labels", async () => {
   expect(client.stats().calls.object.failures).toEqual({ CALL_FAILED: 23, INVALID_ARGUMENT: 1 });
 });
 
-test("queued calls count as mailbox bytes, and refused ones by limit", async () => {
+test("metrics count queued calls as mailbox bytes, and refused calls by limit", async () => {
   const { shells, cart, stats } = await start("refusals");
   const calls = [];
   for (let index = 0; index < 6; index += 1) {
@@ -77,7 +77,7 @@ test("queued calls count as mailbox bytes, and refused ones by limit", async () 
   });
 });
 
-test("a watch that waits for a change is not a slow call", async () => {
+test("metrics do not count a watch that waits for a change as a slow call", async () => {
   const { shells, cart, Cart, client, stats } = await start("watch");
   client.watch(Cart, "ann", "items");
   await shells.run(3_000);
@@ -86,7 +86,7 @@ test("a watch that waits for a change is not a slow call", async () => {
   expect(stats()?.methods["items"]).toMatchObject({ calls: 2, latency: { count: 2, sumMs: 0 } });
 });
 
-test("the caller counts failed calls to processes by code", async () => {
+test("the caller's metrics count failed process calls by error code", async () => {
   const { shells, client, host } = await start("processes");
   const broken = host.spawn(() => Promise.reject(new Error("no")));
   const silent = host.spawn(() => new Promise(() => undefined));

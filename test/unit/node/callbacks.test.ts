@@ -12,7 +12,7 @@ import { allowLeftovers } from "../../support/leaks.ts";
 import type { Shells } from "../../support/shells.ts";
 import { failureOf, startStage } from "../features/objects/stage.ts";
 
-/** Stands in for a callback. `proper` is what a well-behaved one returns. */
+/** Replaces a user callback. `proper` is the value that a correct callback would return. */
 type Probe = (proper: unknown, argument?: unknown) => never;
 
 interface Stage {
@@ -23,9 +23,9 @@ interface Stage {
 }
 
 interface Callback {
-  /** How a warning names it, and what it runs for. */
+  /** The fields by which a warning identifies the callback. */
   readonly logged: object;
-  /** Makes `a` run the probe. Resolves with what a caller gets, if there is one. */
+  /** Makes node `a` run the callback. Resolves with the caller's result, if there is a caller. */
   run(stage: Stage, probe: Probe): Promise<unknown>;
 }
 
@@ -165,7 +165,7 @@ const CALLBACKS: Record<string, Callback> = {
   },
 };
 
-/** Empties and fills whatever can be changed. */
+/** Overwrites every mutable part of a value. */
 function vandalise(value: unknown, depth = 0): void {
   if (typeof value !== "object" || value === null || value instanceof AbortSignal || depth > 3) return;
   for (const [key, part] of Object.entries(value)) {
@@ -211,8 +211,8 @@ function storage(): AsyncLocalStorage<string> {
   return request;
 }
 
-describe.each(Object.entries(CALLBACKS))("%s", (name, callback) => {
-  test.each(Object.keys(BEHAVIOURS))("%s", async (behaviour) => {
+describe.each(Object.entries(CALLBACKS))("user callback: %s", (name, callback) => {
+  test.each(Object.keys(BEHAVIOURS))("a node keeps working when a user callback %s", async (behaviour) => {
     if (name === "upgrade" && behaviour === "hangs") allowLeftovers("objectBytes");
     const unhandled = collectRejections();
     const request = storage();
@@ -221,7 +221,7 @@ describe.each(Object.entries(CALLBACKS))("%s", (name, callback) => {
       contexts.push(request.getStore());
       return BEHAVIOURS[behaviour]?.(proper, argument);
     }) as Probe;
-    // Everything, the start of the nodes included, happens in a request.
+    // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
     await request.run("ann", async () => {
       const stage = await setUp(name);
       const { a, b, shells } = stage;
@@ -245,7 +245,7 @@ describe.each(Object.entries(CALLBACKS))("%s", (name, callback) => {
 });
 
 describe("async context", () => {
-  test("enterWith in one handler does not reach the next", async () => {
+  test("AsyncLocalStorage.enterWith in one handler does not leak into the next", async () => {
     const request = storage();
     const { a, b, shells } = await setUp("enterWith");
     const process = a.spawn((user: string) => {
@@ -257,7 +257,7 @@ describe("async context", () => {
     expect(await shells.until(Promise.all(calls))).toEqual([undefined, undefined, undefined, undefined]);
   });
 
-  test("a thenable that starts its work in then() sees no context either", async () => {
+  test("a thenable returned by a handler does not see the caller's async context", async () => {
     const request = storage();
     const { a, shells } = await setUp("thenable");
     const query = new Proxy(
@@ -268,7 +268,7 @@ describe("async context", () => {
     expect(await request.run("ann", () => shells.until(a.call(process, 1)))).toBeUndefined();
   });
 
-  test("a caller keeps its context, and stores, loggers and abort listeners get none", async () => {
+  test("a caller keeps its async context, and stores, loggers and abort listeners get none", async () => {
     const request = storage();
     const seen = new Map<string, Set<unknown>>();
     const note = (where: string): void =>
@@ -313,19 +313,22 @@ describe("async context", () => {
 });
 
 describe.each(["a", "b"] as const)(
-  "a caller on node %s that times out behind a slow callback is told",
+  "the timeout error of a caller on node %s that waits behind a slow callback",
   (from) => {
-    test.each([5_000, 60])("of a handler, with a timeout of %i ms", async (timeoutMs) => {
-      const stage = await setUp("behind a handler");
-      const process = stage.a.spawn(never);
-      stage.a.send(process, 1);
-      await stage.shells.run(300);
-      const error = await stage.shells.until(failureOf(stage[from].call(process, 2, { timeoutMs })));
-      const blockedBy = expect.stringContaining(`handler (process ${process.pid}) is still running`);
-      expect(error).toMatchObject({ code: "TIMEOUT", message: blockedBy, blockedBy });
-    });
+    test.each([5_000, 60])(
+      "a timeout error names the handler that blocked the call (timeout: %i ms)",
+      async (timeoutMs) => {
+        const stage = await setUp("behind a handler");
+        const process = stage.a.spawn(never);
+        stage.a.send(process, 1);
+        await stage.shells.run(300);
+        const error = await stage.shells.until(failureOf(stage[from].call(process, 2, { timeoutMs })));
+        const blockedBy = expect.stringContaining(`handler (process ${process.pid}) is still running`);
+        expect(error).toMatchObject({ code: "TIMEOUT", message: blockedBy, blockedBy });
+      },
+    );
 
-    test("of an object's call, but not if that has finished", async () => {
+    test("a timeout error names the blocking object method only if it is still running", async () => {
       const stage = await setUp("behind a call");
       const { shells } = stage;
       const calls = { checkout: never, slow: () => pause(shells.clock, 1_000) };
@@ -342,14 +345,14 @@ describe.each(["a", "b"] as const)(
       });
     });
 
-    test("of a read", async () => {
+    test("a timeout error names the object read that is still running", async () => {
       const stage = await setUp("behind a read");
       host(stage, { reads: { look: never } });
       const read = stage[from].call({ object: "box", key: "k" }, { call: "look" });
       await expect(stage.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
     });
 
-    test("of onStart, and of the start of a singleton", async () => {
+    test("a timeout error names a blocking onStart hook or singleton start", async () => {
       const stage = await setUp("behind a start");
       const { type } = host(stage, { onStart: never });
       stage.a.singleton("job", never);
@@ -366,7 +369,7 @@ describe.each(["a", "b"] as const)(
   },
 );
 
-test("many slow callbacks of one name give ten warnings a minute, and hide no other", async () => {
+test("slow-callback warnings are limited to ten a minute per callback name", async () => {
   const { a, shells } = await setUp("flood");
   const hang = (): void => a.send(a.spawn(never), 1);
   for (let count = 0; count < 25; count += 1) hang();
@@ -379,7 +382,7 @@ test("many slow callbacks of one name give ten warnings a minute, and hide no ot
   expect(shells.log.at(-1)?.details).toMatchObject({ callback: "handler", suppressed: 15 });
 });
 
-test("async functions where a synchronous one is needed are refused, without an unhandled rejection", async () => {
+test("an async function is refused where a synchronous one is required, without an unhandled rejection", async () => {
   const unhandled = collectRejections();
   const { shells } = await startStage("sync");
   const rejects = (() => Promise.reject(new Error("boom"))) as () => never;

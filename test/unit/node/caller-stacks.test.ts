@@ -48,7 +48,7 @@ async function start() {
   return { a, failure, logged, shells };
 }
 
-test("a failure names each hop once, and has the thrown error's plain fields", async () => {
+test("a nested call's error lists each hop once, and keeps the thrown error's plain fields", async () => {
   const { a, failure, logged } = await start();
   const error = await failure(a.call({ name: "orders" }, 0));
   expect(error.message).toBe(
@@ -60,7 +60,7 @@ test("a failure names each hop once, and has the thrown error's plain fields", a
   expect((await failure(a.call({ name: "stuck" }, 0))).message).toMatch(/^call\(\) to "stuck" timed out/);
 });
 
-test("calls, object calls and registrations reject with their caller's frame", async () => {
+test("errors of calls, object calls and registrations include the caller's stack frame", async () => {
   const { a, failure, shells } = await start();
   const requests = [
     () => a.call({ name: "orders" }, 0),
@@ -73,7 +73,7 @@ test("calls, object calls and registrations reject with their caller's frame", a
     await shells.run(200);
     const returningCaller = () => request();
     expect((await failure(returningCaller())).stack).toContain("returningCaller");
-    // Past the limit on captures, only the async stack is left.
+    // Once the limit on captured stacks is reached, only the async stack trace is available.
     for (let call = 0; call < 200; call += 1) a.call({ name: "billing" }, 0).catch(() => undefined);
     const awaitingCaller = async () => void (await request());
     expect((await failure(awaitingCaller())).stack).toContain("awaitingCaller");

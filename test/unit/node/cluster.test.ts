@@ -4,7 +4,7 @@ import { DuplicateNodeError, InvalidArgumentError, TimeoutError } from "../../..
 import { Shells } from "../../support/shells.ts";
 
 describe("nodes", () => {
-  test("two nodes see each other, and each knows itself", async () => {
+  test("two nodes list each other and themselves", async () => {
     const shells = new Shells("see each other");
     const [a, b] = await shells.startAll("a", "b");
     expect(a.nodes().map((node) => node.id)).toEqual([a.id, b.id]);
@@ -13,7 +13,7 @@ describe("nodes", () => {
     expect([a.name, a.cluster]).toEqual(["a", "test"]);
   });
 
-  test("nodes of another cluster or secret are strangers", async () => {
+  test("nodes with a different cluster name or secret do not see each other", async () => {
     const shells = new Shells("strangers");
     const a = await shells.start("a", { secret: "correct horse" });
     const b = await shells.start("b", { secret: "battery staple" });
@@ -25,18 +25,18 @@ describe("nodes", () => {
     expect(d.stats().frames.dropped.mac).toBeGreaterThan(0);
   });
 
-  test("nodes that share a secret meet, also while it is being changed", async () => {
+  test("nodes that share a secret connect, even during secret rotation", async () => {
     const shells = new Shells("rotation");
     const a = await shells.start("a", { secret: "old secret" });
     const b = await shells.start("b", { secret: ["new secret", "old secret"] });
     const c = await shells.start("c", { secret: ["old secret", "new secret"] });
     expect(b.nodes()).toHaveLength(2);
-    // a does not know the new one, which is why the new one first goes behind the old everywhere.
+    // a does not know the new secret. That is why a rotation first adds it in second place on every node.
     expect(a.nodes().map((node) => node.name)).toEqual(["a", "c"]);
     expect(c.nodes()).toHaveLength(3);
   });
 
-  test("watchNodes gives the state, then who comes and goes", async () => {
+  test("watchNodes yields the current nodes, then each join and leave", async () => {
     const shells = new Shells("watch nodes");
     const a = await shells.start("a");
     const watch = a.watchNodes();
@@ -52,14 +52,14 @@ describe("nodes", () => {
     });
   });
 
-  test("a live node of the name refuses the newcomer, and nothing of the newcomer is left", async () => {
+  test("starting a node with a live node's name fails and leaves nothing open", async () => {
     const shells = new Shells("duplicate");
     const a = await shells.start("a");
     const bus = shells.network.bus("second a");
     const error = await shells.until(shells.begin("a", { bus }).catch((thrown: unknown) => thrown));
     expect(error).toBeInstanceOf(DuplicateNodeError);
     expect((error as DuplicateNodeError).other).toBe(a.id);
-    // Its connection is closed: the name is free on the network.
+    // The refused node's connection is closed, so its name is free on the network.
     const again = shells.network.bus("second a").connectNow({
       clientName: "x",
       clock: shells.clock,
@@ -71,7 +71,7 @@ describe("nodes", () => {
     await again.close();
   });
 
-  test("a killed node is replaced by one of its name at once", async () => {
+  test("a new node with the same name replaces a killed node at once", async () => {
     const shells = new Shells("replace");
     const [a, b] = await shells.startAll("a", "b");
     const down = b.monitor({ node: a.id }).down;
@@ -95,7 +95,7 @@ describe("nodes", () => {
     expect(await shells.start("b")).toMatchObject({ name: "b" });
   });
 
-  test("startNode gives up after limits.startMs", async () => {
+  test("startNode times out after limits.startMs", async () => {
     const shells = new Shells("start timeout");
     const a = await shells.start("a");
     shells.network.pause("a");
@@ -107,7 +107,7 @@ describe("nodes", () => {
     expect(a.name).toBe("a");
   });
 
-  test("aborting the signal later stops the node", async () => {
+  test("aborting startNode's signal after the start stops the node", async () => {
     const shells = new Shells("abort later");
     const controller = new AbortController();
     const a = await shells.start("a", { signal: controller.signal });
@@ -117,7 +117,7 @@ describe("nodes", () => {
 });
 
 describe("scopes", () => {
-  test("a scope is shared by the nodes that opened it, and apart from the others", async () => {
+  test("a scope is shared by the nodes that opened it, and isolated from other scopes", async () => {
     const shells = new Shells("scopes");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const [scopeA, scopeB] = await shells.until(Promise.all([a.scope("jobs"), b.scope("jobs")]));
@@ -134,7 +134,7 @@ describe("scopes", () => {
     expect(a.nodes().map((node) => node.scopes.includes("jobs"))).toEqual([true, true, false]);
   });
 
-  test("a scope whose opening is refused at once leaves nothing behind", async () => {
+  test("a scope that fails to open leaves no state behind", async () => {
     const shells = new Shells("refused scopes");
     const { parts } = await shells.startShell("a");
     const { core, scopes } = parts;
@@ -146,7 +146,7 @@ describe("scopes", () => {
     expect(scopes.hasHash(core.subjects.scopeHash("jobs"))).toBe(true);
   });
 
-  test("what others say in a scope is let in while the bus thinks about whether this node may listen", async () => {
+  test("a node accepts a scope's messages while the bus is still confirming its subscription", async () => {
     const shells = new Shells("hesitant bus");
     const a = await shells.start("a");
     const inner = shells.network.bus("b");

@@ -13,7 +13,7 @@ import { Shells } from "../../support/shells.ts";
 const MIB = 2 ** 20;
 const LIMIT_BYTES = 1_024 * MIB;
 
-/** A heap and a machine whose use the test sets, as fractions of their limits. */
+/** Fake heap and system memory, whose usage the test sets as fractions of their limits. */
 class ScriptedMemory implements MemorySource {
   #reading: MemoryUse[] = [];
   #onCollection: ((reading: readonly MemoryUse[]) => void)[] = [];
@@ -51,7 +51,7 @@ describe("MemoryGauge", () => {
     return { budget, gauge, memory };
   }
 
-  test("is full at three quarters of the heap, or of the machine", () => {
+  test("memory gauge reports full at 75% of the heap or of system memory", () => {
     const { gauge, memory } = setUp();
     memory.collect(0.74, 0.74);
     expect(gauge.pressure).toBeLessThan(1);
@@ -61,7 +61,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeGreaterThan(1);
   });
 
-  test("does not take garbage for live data, up to what V8 would leave uncollected", () => {
+  test("memory gauge does not count uncollected garbage as live data", () => {
     const { gauge, memory } = setUp();
     memory.collect(0.55);
     memory.use(0.77);
@@ -70,7 +70,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeGreaterThan(1);
   });
 
-  test("follows what the budgets take and release between collections", () => {
+  test("memory gauge tracks budgeted bytes between garbage collections", () => {
     const { budget, gauge, memory } = setUp();
     budget.used = 0.7 * LIMIT_BYTES;
     expect(gauge.pressure).toBeLessThan(0.1);
@@ -80,7 +80,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeLessThan(0.6);
   });
 
-  test("takes a fall in use for a collection", () => {
+  test("memory gauge treats a drop in usage as a garbage collection", () => {
     const { gauge, memory } = setUp();
     memory.use(0.8);
     expect(gauge.pressure).toBeLessThan(1);
@@ -95,20 +95,20 @@ test.each([
   ["--max-semi-space-size=64", 1_216, 1_024],
   ["", 1_000, 900],
   ["--max-old-space-size-percentage=1", 433, 241],
-])("with %j and a heap limit of %i MiB, the old generation has %i", (flags, heapMib, oldMib) => {
+])("with flags %j and a heap limit of %i MiB, V8's old generation is %i MiB", (flags, heapMib, oldMib) => {
   expect(oldGenerationLimit(heapMib * MIB, flags)).toBe(oldMib * MIB);
 });
 
 test.each([
   ["anon 900\nshmem 100\nfile 9000\ninactive_anon 5\n", 1_000],
   ["cache 9000\nrss 7\ntotal_rss 2000\ntotal_rss_huge 0\n", 2_000],
-])("a container's use is read from %j, without its file cache", (text, bytes) => {
+])("a container's memory usage is read from %j, excluding the file cache", (text, bytes) => {
   const folder = mkdtempSync(join(tmpdir(), "cgroup-"));
   onTestFinished(() => rmSync(folder, { recursive: true }));
   const files = [join(folder, "missing"), join(folder, "memory.stat")] as const;
   writeFileSync(files[1], text);
   expect(containerBytes(5_000, [...files])).toBe(bytes);
-  // A use above the limit is that of the whole machine, so the process's own is taken.
+  // A value above the limit is the whole machine's usage, so the process's own usage is used instead.
   expect(containerBytes(500, [...files])).toBeGreaterThan(MIB);
 });
 
@@ -142,7 +142,7 @@ const objects: Filler = (node) => {
   return (index) => node.object(Note, `${index}`).write();
 };
 
-/** A node whose default for the limit is 100 KB, as if its heap were tiny, unless `limits` sets it. */
+/** Starts a node whose default for this limit is 100 KB, as if its heap were tiny. `limits` can override it. */
 async function start(limit: string, limits: NodeOptions["limits"] = {}, other = limit) {
   const [shells, memory] = [new Shells("default limits"), new ScriptedMemory()];
   const logger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -185,7 +185,7 @@ describe.each([
     return { memory, refusalsOf };
   }
 
-  test("the default refuses only while memory is short", async () => {
+  test("a default byte limit refuses data only while memory is low", async () => {
     const { memory, refusalsOf } = await setUp();
     memory.collect(0.6);
     expect(await refusalsOf(100)).toEqual([]);
@@ -195,20 +195,20 @@ describe.each([
     expect(await refusalsOf(2)).toEqual([]);
   });
 
-  test("the default allows its share of the heap even then", async () => {
+  test("a default byte limit allows its share of the heap even when memory is low", async () => {
     const { memory, refusalsOf } = await setUp();
     memory.collect(0.9);
     expect(await refusalsOf(8)).toEqual([]);
     expect(await refusalsOf(30)).toEqual([limit]);
   });
 
-  test("a given limit refuses although memory is plentiful", async () => {
+  test("an explicit byte limit applies even when memory is plentiful", async () => {
     const { refusalsOf } = await setUp({ [limit]: 100_000 });
     expect(await refusalsOf(38)).toEqual([limit]);
   });
 });
 
-test("a process that has filled the heap leaves room for one that keeps up", async () => {
+test("a process whose mailbox fills the heap leaves room for a process that keeps up", async () => {
   const { memory, node, shells } = await start("inboundBytes");
   const [stuck, quick] = [node.spawn(() => NEVER), node.spawn(() => "answer")];
   for (let sent = 0; sent < 100; sent += 1) node.send(stuck, TEXT);
@@ -218,7 +218,7 @@ test("a process that has filled the heap leaves room for one that keeps up", asy
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("while memory is short, what a mailbox has taken beyond its default is missing for the tables", async () => {
+test("when memory is low, a mailbox over its default share reduces the limit for tables", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);
@@ -230,7 +230,7 @@ test("while memory is short, what a mailbox has taken beyond its default is miss
   expect(join).not.toThrow();
 });
 
-test("name operations stop queueing before memory is full, and calls go on", async () => {
+test("name operations stop queueing before memory is full, while calls still work", async () => {
   const { memory, node, shells } = await start("pendingBytes");
   const holder = node.spawn(() => "answer");
   const register = (index: number) =>
@@ -242,7 +242,7 @@ test("name operations stop queueing before memory is full, and calls go on", asy
   expect(await shells.until(Promise.all(burst))).not.toContain("pendingBytes");
 });
 
-test("by default, idle objects are evicted only while memory is short", async () => {
+test("by default, idle objects are evicted only while memory is low", async () => {
   const { memory, node, shells } = await start("objectBytes");
   node.host(Note, { store: memoryObjects() });
   for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());
@@ -252,7 +252,7 @@ test("by default, idle objects are evicted only while memory is short", async ()
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 
-test("idle objects take nothing from the mailboxes' default, and go when other code needs the memory", async () => {
+test("idle objects do not reduce the mailbox limit, and are evicted when memory is needed", async () => {
   const { memory, node, shells } = await start("objectBytes", {}, "inboundBytes");
   node.host(Note, { store: memoryObjects() });
   for (let key = 0; key < 100; key += 1) await shells.until(node.object(Note, `${key}`).write());
@@ -265,7 +265,7 @@ test("idle objects take nothing from the mailboxes' default, and go when other c
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 
-test("by default, a slow reader of a watch gets a resync only while memory is short", async () => {
+test("by default, a slow watcher gets a resync only while memory is low", async () => {
   const { memory, node, shells } = await start("watchBytes");
   const events = node.groups.watch("readers")[Symbol.asyncIterator]();
   await shells.until(events.next());

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { simulate } from "../../../src/testing.ts";
 import { Shells } from "../../support/shells.ts";
 
-test("a node waits for its only peer, which is stalled, and knows its names", async () => {
+test("a starting node waits for its only peer, which is stalled, and gets its names", async () => {
   const shells = new Shells("stalled peer");
   const first = await shells.start("first");
   await shells.until(first.names.register("billing", first.spawn()));
@@ -13,7 +13,7 @@ test("a node waits for its only peer, which is stalled, and knows its names", as
   expect((await shells.until(starting)).names.whereis("billing")).toBeDefined();
 });
 
-test("waiting for a subscriber that never replies does not make the start time out", async () => {
+test("a subscriber that never replies does not make a node's start time out", async () => {
   const shells = new Shells("hung peer");
   await shells.start("first");
   shells.network.partition([["first"]], { blackHole: true });
@@ -21,7 +21,7 @@ test("waiting for a subscriber that never replies does not make the start time o
   expect(second.nodes()).toHaveLength(1);
 });
 
-test("a node that replaces an unreachable node of its name does not wait for it twice", async () => {
+test("a node that replaces an unreachable node with the same name waits for it only once", async () => {
   const shells = new Shells("half-open");
   await shells.start("web");
   shells.network.partition([["web"]], { blackHole: true });
@@ -39,7 +39,7 @@ async function withSilentHolder() {
   return shells;
 }
 
-test("a node waits for a peer that others suspect, and knows its names", async () => {
+test("a starting node waits for a peer that others suspect, and gets its names", async () => {
   const shells = await withSilentHolder();
   const found = shells.begin("late").then((node) => node.names.whereis("billing"));
   await shells.run(6_000);
@@ -50,14 +50,14 @@ test("a node waits for a peer that others suspect, and knows its names", async (
 test.each([
   ["until it is down", 60_000, 8],
   ["for half of startMs", 7_000, 4],
-])("a node waits for a hanging peer %s", async (_, startMs, seconds) => {
+])("a starting node waits for a hung peer %s", async (_, startMs, seconds) => {
   const shells = await withSilentHolder();
   const beganMs = shells.clock.now().monotonicMs;
   await shells.start("late", { limits: { startMs } });
   expect(Math.round((shells.clock.now().monotonicMs - beganMs) / 1_000)).toBe(seconds);
 });
 
-/** A running node, and a slow link to a second server, on which the test starts another. */
+/** A running node, and a slow link to a second bus server on which the test starts another node. */
 async function withDistantServer(seed: string) {
   const shells = new Shells(seed);
   shells.network.linkServers("near", "far", { delayMs: 150 });
@@ -68,11 +68,11 @@ async function withDistantServer(seed: string) {
 }
 
 test.each(["stops", "is killed"])(
-  "a start does not wait for the silence of a peer that %s meanwhile",
+  "a starting node does not wait for a timeout when a peer %s meanwhile",
   async (how) => {
     for (let afterMs = 100; afterMs <= 600; afterMs += 50) {
       const { begin, shells } = await withDistantServer(`${how} ${afterMs}`);
-      // It is not the starting node's successor in the ring.
+      // This node is not the starting node's successor in the probe ring.
       const leaver = await shells.until(begin("vanishes", "near"));
       const beganMs = shells.clock.now().monotonicMs;
       const started = begin("late", "far");
@@ -86,7 +86,7 @@ test.each(["stops", "is killed"])(
 );
 
 test.each([550, 600, 650])(
-  "a node that dies %i ms into each of its starts does not block another",
+  "a node that crashes %i ms into every start does not block another node's start",
   async (lifeMs) => {
     await simulate({
       seed: "1",

@@ -5,7 +5,10 @@ import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { DELAY_MS, ROUND_TRIP_MS, times, twoRegions } from "../../support/distant-nodes.ts";
 import { Shells } from "../../support/shells.ts";
 
-/* Each test backs one row of the table on long round trips in docs/nats.md, with a value above the row's and one below. */
+/*
+ * Each test checks one row of the table on long round trips in docs/nats.md, with one value above the row's and one
+ * below.
+ */
 
 function around(above: number, below: number) {
   return [
@@ -28,7 +31,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(2 * ROUND_TRIP_MS, ROUND_TRIP_MS / 2))(
-    "discoveryMs of $ms lets two first nodes find each other: $isEnough",
+    "discoveryMs of $ms lets the first two nodes find each other: $isEnough",
     async ({ isEnough, ms }) => {
       const { begin, link, shells } = twoRegions({ failureDetection: { discoveryMs: ms } });
       // NATS servers learn of a subscription only when it has crossed the link. The simulated ones would know at once.
@@ -54,7 +57,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(5 * ROUND_TRIP_MS, ROUND_TRIP_MS))(
-    "callMs of $ms covers calls to objects that move: $isEnough",
+    "callMs of $ms is enough for calls to objects that move between nodes: $isEnough",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { callMs: ms } });
       const { east, west } = await startBoth();
@@ -81,7 +84,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(15 * ROUND_TRIP_MS, 5 * ROUND_TRIP_MS))(
-    "drainMs of $ms hands over a singleton whose handler hangs: $isEnough",
+    "drainMs of $ms is enough to hand over a singleton whose handler hangs: $isEnough",
     async ({ isEnough, ms }) => {
       const { shells, startBoth } = twoRegions({ limits: { drainMs: ms } });
       const { east, west } = await startBoth();
@@ -100,7 +103,7 @@ describe("settings for round trips of 2 s", () => {
   );
 
   test.each(around(4.1 * ROUND_TRIP_MS, 2.5 * ROUND_TRIP_MS))(
-    "ttlMs of $ms gets and keeps a strict name: $isEnough",
+    "ttlMs of $ms is enough to acquire and keep a lease: $isEnough",
     async ({ isEnough, ms }) => {
       const shells = new Shells("distant leases");
       const leases = new MemoryLeases({

@@ -12,18 +12,18 @@ function sendBurst(from: ClusterNode, to: ClusterNode, count: number): () => num
   return () => received;
 }
 
-test("a full window repeats no acknowledgement request within a round trip", async () => {
+test("a sender with a full flow-control window requests one acknowledgement per round trip", async () => {
   const { shells, startBoth } = twoRegions({ failureDetection: { heartbeatMs: 10_000 } });
   const { east, west } = await startBoth();
   sendBurst(east, west, 100);
   await shells.run(200);
   const { sent } = east.stats().frames;
   await shells.run(ROUND_TRIP_MS - 300);
-  // One heartbeat may fall into this time.
+  // One heartbeat may be sent during this time.
   expect(east.stats().frames.sent - sent).toBeLessThanOrEqual(1);
 });
 
-test("flushed() does not take a distant peer for stalled", async () => {
+test("flushed() does not mistake a high-latency peer for a stalled one", async () => {
   const { shells, startBoth } = twoRegions({ failureDetection: { heartbeatMs: 500, suspectAfterMs: 1_500 } });
   const { east, west } = await startBoth();
   sendBurst(east, west, 100);
@@ -31,7 +31,7 @@ test("flushed() does not take a distant peer for stalled", async () => {
   expect(east.stats().outbound.queuedBytes).toBeLessThan(10_000);
 });
 
-test("a burst uses half of a distant link's bandwidth", () =>
+test("a burst of messages uses at least half of a high-latency link's bandwidth", () =>
   run(
     async (sim, [a, b]) => {
       const received = sendBurst(a, b, 1_000);
@@ -41,7 +41,7 @@ test("a burst uses half of a distant link's bandwidth", () =>
     { nodes: 2, delayMs: [970, 1_000], bytesPerSecond: 500_000 },
   ));
 
-test("after an outage, messages wait for a distant peer to reconnect", () =>
+test("after an outage, messages wait for a high-latency peer to reconnect", () =>
   run(
     async (sim, [a, b]) => {
       for (const node of [a, b]) sim.disconnect(node);

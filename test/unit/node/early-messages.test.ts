@@ -31,8 +31,8 @@ class Keeping {
   }
 }
 
-describe("messages of nodes that are not up yet", () => {
-  test("they are handed out in order, once, and are void after their time", () => {
+describe("messages that arrive before the sender's handshake completes", () => {
+  test("messages buffered during a handshake are delivered once, in order, or expire", () => {
     const { clock, early, deadlines } = new Keeping();
     const [node, silent] = [nodeOf(1), nodeOf(2)];
     for (const byte of [1, 2, 3]) early.add(node, { family: USER_FAMILY, content: new Uint8Array([byte]) });
@@ -44,18 +44,21 @@ describe("messages of nodes that are not up yet", () => {
     expect(deadlines.size).toBe(0);
   });
 
-  test.each([0, 1, 1_000])("segments of %i bytes are bounded by the memory that they take", (bytes) => {
-    const keeping = new Keeping();
-    const offered = 200_000;
-    for (let index = 0; index < offered; index += 1) keeping.keep(nodeOf(index % 1_000), bytes);
-    let kept = 0;
-    for (let index = 0; index < 1_000; index += 1) kept += keeping.early.take(nodeOf(index)).length;
-    expect(kept + keeping.dropped).toBe(offered);
-    // An array of bytes takes some two hundred besides the bytes.
-    expect(kept * (bytes + 200)).toBeLessThan(16 * MIB);
-    expect(kept).toBeGreaterThan(5_000);
-    // What was handed out makes room.
-    keeping.keep(nodeOf(1), bytes);
-    expect(keeping.early.take(nodeOf(1)).length).toBe(1);
-  });
+  test.each([0, 1, 1_000])(
+    "the handshake buffer is bounded by real memory use for segments of %i bytes",
+    (bytes) => {
+      const keeping = new Keeping();
+      const offered = 200_000;
+      for (let index = 0; index < offered; index += 1) keeping.keep(nodeOf(index % 1_000), bytes);
+      let kept = 0;
+      for (let index = 0; index < 1_000; index += 1) kept += keeping.early.take(nodeOf(index)).length;
+      expect(kept + keeping.dropped).toBe(offered);
+      // Each Uint8Array has about 200 bytes of overhead.
+      expect(kept * (bytes + 200)).toBeLessThan(16 * MIB);
+      expect(kept).toBeGreaterThan(5_000);
+      // Delivering the buffered messages has freed their space.
+      keeping.keep(nodeOf(1), bytes);
+      expect(keeping.early.take(nodeOf(1)).length).toBe(1);
+    },
+  );
 });

@@ -10,7 +10,7 @@ const LIMITED = { limits: { outboundBytes: 4 * MB } };
 
 const upTo = (count: number): number[] => Array.from({ length: count }, (_, index) => index);
 
-/** Node a publishes numbered messages. b and c have a member each, which answers calls too. */
+/** Node a publishes numbered messages to a group. b and c each have one member, which also answers calls. */
 async function setUp(links: { a?: SlowLink; b?: SlowLink } = {}, options: Partial<NodeOptions> = {}) {
   const shells = new Shells("flow");
   const start = (name: string, link: SlowLink = {}) =>
@@ -33,7 +33,7 @@ async function setUp(links: { a?: SlowLink; b?: SlowLink } = {}, options: Partia
     sent += 1;
     return new Uint8Array(message);
   };
-  /** Six megabytes a second. */
+  /** Publishes at 6 MB per second. */
   const publishFor = async (ms: number): Promise<void> => {
     for (let passedMs = 0; passedMs < ms; passedMs += 50) {
       for (const _ of upTo(10)) a.groups.publish("g", next());
@@ -50,7 +50,7 @@ async function setUp(links: { a?: SlowLink; b?: SlowLink } = {}, options: Partia
 }
 
 describe("a slow link", () => {
-  test("heartbeats and calls to other nodes pass the data that waits for a slow uplink", async () => {
+  test("heartbeats and calls to other nodes overtake data queued for a slow uplink", async () => {
     const { a, msOf, next, onB, onC, shells, suspicions } = await setUp({ a: { up: 500 * KB } });
     for (const _ of upTo(200)) a.send(onB.pid, next());
     await shells.run(5_000);
@@ -61,7 +61,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("a broadcast crosses a slow uplink once", async () => {
+  test("a broadcast is sent only once over a slow uplink", async () => {
     const { a, next, onB, onC, shells, suspicions } = await setUp({ a: { up: MB } });
     for (const _ of upTo(200)) a.groups.publish("g", next());
     await shells.run(6_600);
@@ -69,7 +69,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("a receiver behind a slow link holds up nobody, and answers other nodes quickly", async () => {
+  test("a receiver behind a slow link does not delay others, and still replies quickly", async () => {
     const { c, msOf, onB, onC, publishFor, shells, suspicions } = await setUp({ b: { down: 500 * KB } });
     await publishFor(1_000);
     expect(onC.got).toEqual(upTo(200));
@@ -80,7 +80,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("a slow receiver over the limit gets no publish refused while it waits for a busy uplink", async () => {
+  test("a slow receiver over its limit does not make publish fail while the uplink is busy", async () => {
     const { a, next, onC, shells } = await setUp({ a: { up: 4 * MB }, b: { down: MB } }, LIMITED);
     for (const _ of upTo(600)) {
       a.groups.publish("g", next());
@@ -90,14 +90,14 @@ describe("a slow link", () => {
     expect(onC.got).toEqual(upTo(600));
   });
 
-  test("a slow receiver that loses messages keeps a short queue, so it recovers soon", async () => {
+  test("a slow receiver that loses messages keeps a short queue, so it recovers quickly", async () => {
     const { a, onC, publishFor } = await setUp({ b: { down: MB } }, LIMITED);
     await publishFor(6_000);
     expect(a.stats().outbound.queuedBytes).toBeLessThan(1.5 * MB);
     expect(onC.got).toEqual(upTo(1_200));
   });
 
-  test("a receiver that has no window gets everything, and does not blame its backlog on its peers", async () => {
+  test("a receiver without flow control gets all messages, and its backlog marks no peer down", async () => {
     const { a, onB, publishFor, shells, suspicions } = await setUp({ b: { down: 500 * KB, isOld: true } });
     await publishFor(1_000);
     await shells.run(200);
@@ -109,7 +109,7 @@ describe("a slow link", () => {
 });
 
 describe("a receiver that does not read", () => {
-  test("a burst arrives whole after a pause, behind the log entries before it, and flushed() waits for it", async () => {
+  test("a paused receiver gets a whole burst after earlier log entries, and flushed() waits for it", async () => {
     const { a, b, next, onB, shells } = await setUp();
     const known: number[] = [];
     const looker = b.spawn(() => void known.push(b.groups.count("late"), onB.got.length));
@@ -130,7 +130,7 @@ describe("a receiver that does not read", () => {
     expect(known).toEqual([1, 5_000]);
   });
 
-  test("beyond the limit it alone loses messages, which are counted, and calls to it are refused", async () => {
+  test("only the stalled receiver loses messages beyond the limit, and calls to it are refused", async () => {
     const { a, onB, onC, publishFor, shells } = await setUp({}, LIMITED);
     shells.network.pause("b");
     await publishFor(1_500);
@@ -145,7 +145,7 @@ describe("a receiver that does not read", () => {
     expect(onB.got.length + a.stats().messages.undelivered).toBe(300);
   });
 
-  test("a message that nobody else would get is refused, and a member on the sender's node gets its own", async () => {
+  test("sending only to a stalled receiver is refused, but local group members still get the message", async () => {
     const { a, c, member, next, onC, publishFor, shells } = await setUp({}, LIMITED);
     c.groups.leave("g", onC.pid);
     await shells.run(100);
@@ -158,7 +158,7 @@ describe("a receiver that does not read", () => {
     expect(got).toHaveLength(1);
   });
 
-  test("flushed() stops waiting for it after suspectAfterMs, and its queue is released when it is down", async () => {
+  test("flushed() skips a stalled receiver after suspectAfterMs, and its queue is freed when it is down", async () => {
     const { a, msOf, onB, publishFor, shells } = await setUp();
     shells.network.pause("b");
     await publishFor(200);
@@ -170,7 +170,7 @@ describe("a receiver that does not read", () => {
     expect(a.stats().messages.undelivered).toBeGreaterThan(20);
   });
 
-  test("broadcasts do not pile up for a node that is down and still subscribed", async () => {
+  test("broadcasts do not pile up for a node that is down but still subscribed", async () => {
     const { a, b, onC, member, publishFor, shells } = await setUp();
     member(await shells.start("d"));
     shells.network.pause("b");
@@ -184,7 +184,7 @@ describe("a receiver that does not read", () => {
     expect(b.stats().frames.bytesReceived).toBeLessThan(9 * MB);
   });
 
-  test("stop() hands what is queued to the bus", async () => {
+  test("stop() flushes queued messages to the bus", async () => {
     const { a, onB, publishFor, shells } = await setUp();
     shells.network.pause("b");
     await publishFor(200);
@@ -196,7 +196,7 @@ describe("a receiver that does not read", () => {
 });
 
 describe("a lost connection", () => {
-  test("queued messages follow the unconfirmed ones after a reconnect, also in smaller frames", async () => {
+  test("after a reconnect, unconfirmed messages are resent before queued ones, even in smaller frames", async () => {
     const { a, next, onB, onC, shells } = await setUp();
     for (const _ of upTo(2_000)) a.groups.publish("g", next(KB));
     shells.network.disconnect("a");
@@ -208,7 +208,7 @@ describe("a lost connection", () => {
     expect([onB.got, onC.got]).toEqual([upTo(2_500), upTo(2_500)]);
   });
 
-  test("a window opens again after its acknowledgements were lost", async () => {
+  test("a flow-control window reopens after its acknowledgements were lost", async () => {
     const { a, next, onB, shells } = await setUp();
     const hear = shells.network.deafen("b", "a");
     for (const _ of upTo(40)) a.send(onB.pid, next());

@@ -14,7 +14,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("groups and messages", () => {
-  test("publish reaches every member once, in order, and says how many", async () => {
+  test("publish reaches every group member once, in order, and returns the member count", async () => {
     const shells = new Shells("publish");
     const nodes = await shells.startAll("a", "b", "c");
     const [a] = nodes;
@@ -42,7 +42,7 @@ describe("groups and messages", () => {
     expect(extra.reduce((sum, count) => sum + count, 0)).toBe(9);
   });
 
-  test("with onRefused a message that cannot be sent is dropped, counted and told; nothing throws", async () => {
+  test("with onRefused, an unsendable message is dropped, counted and reported instead of throwing", async () => {
     const shells = new Shells("refused");
     const refused: string[] = [];
     const onRefused = ({ code }: { readonly code: string }): void => {
@@ -91,7 +91,7 @@ describe("groups and messages", () => {
     expect(seen).toEqual(Array.from({ length: 60 }, (_, index) => index));
   });
 
-  test("a message is a copy, read-only where it is received", async () => {
+  test("a receiver gets a read-only copy of a message", async () => {
     const shells = new Shells("copies");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];
@@ -107,7 +107,7 @@ describe("groups and messages", () => {
     for (const copy of seen) expect(Object.isFrozen((copy as { list: unknown }).list)).toBe(true);
   });
 
-  test("a handler is told whether somebody waits for its answer", async () => {
+  test("a handler can see whether the sender expects a reply", async () => {
     const shells = new Shells("isCall");
     const [a, b] = await shells.startAll("a", "b");
     const seen: boolean[] = [];
@@ -121,7 +121,7 @@ describe("groups and messages", () => {
     expect(seen).toEqual([false, true, false, true]);
   });
 
-  test("a handler can ask whether its caller still waits", async () => {
+  test("a handler can check whether its caller is still waiting", async () => {
     const shells = new Shells("isAwaited");
     const [a, b] = await shells.startAll("a", "b");
     const seen: (() => boolean)[] = [];
@@ -147,7 +147,7 @@ describe("groups and messages", () => {
     expect(answers()).toEqual([true, false, false, false, true, false, false, false]);
   });
 
-  test("call gives what the handler returns, or why it does not", async () => {
+  test("call resolves with the handler's result, or rejects with the reason it failed", async () => {
     const shells = new Shells("call");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];
@@ -183,7 +183,7 @@ describe("groups and messages", () => {
     await expect(shells.until(a.call(b.spawn(), 1))).rejects.toThrow("no handler");
   });
 
-  test("a call to what is gone rejects at once", async () => {
+  test("a call to a target that no longer exists rejects at once", async () => {
     const shells = new Shells("dead callee");
     const [a, b] = await shells.startAll("a", "b");
     const stuck = b.spawn(() => new Promise(() => {}));
@@ -205,7 +205,7 @@ describe("groups and messages", () => {
     expect(a.stats().pendingCalls).toBe(0);
   });
 
-  test("a pid with a number that no node gives out is that of no process", async () => {
+  test("a pid with an out-of-range serial number is treated as a missing process", async () => {
     const shells = new Shells("made-up pid");
     const [a, b] = await shells.startAll("a", "b");
     const madeUp = `${b.id}/zzzzzzzzzzz` as Pid;
@@ -218,7 +218,7 @@ describe("groups and messages", () => {
     expect(b.stats().messages.malformed).toBe(0);
   });
 
-  test("a call times out, and one not begun by then is never begun", async () => {
+  test("a call that times out before its handler starts is never run", async () => {
     const shells = new Shells("call timeout");
     const [a, b] = await shells.startAll("a", "b");
     let finish: (() => void) | undefined;
@@ -240,7 +240,7 @@ describe("groups and messages", () => {
     expect(a.stats().messages.lateReplies).toBe(1);
   });
 
-  test("multicall tells who answered what, and who did not", async () => {
+  test("multicall returns each target's reply or failure", async () => {
     const shells = new Shells("multicall");
     const [a, b] = await shells.startAll("a", "b");
     const one = a.spawn(() => 1);
@@ -266,7 +266,7 @@ describe("groups and messages", () => {
     });
   });
 
-  test("joining counts, leaving counts down, and members are listed once", async () => {
+  test("group joins and leaves are reference-counted, and each member is listed once", async () => {
     const shells = new Shells("joins");
     const [a, b] = await shells.startAll("a", "b");
     const process = a.spawn();
@@ -290,7 +290,7 @@ describe("groups and messages", () => {
     expect(() => a.groups.join("g", process)).toThrow(NoSuchProcessError);
   });
 
-  test("a process that ends while its metadata is read joins nothing", async () => {
+  test("a process that exits while its metadata is being encoded does not join the group", async () => {
     const shells = new Shells("ends in a getter");
     const a = await shells.start("a");
     const process = a.spawn();
@@ -304,7 +304,7 @@ describe("groups and messages", () => {
     expect(a.groups.list()).toEqual([]);
   });
 
-  test("pick: nearest, round robin, and by a key that moves little", async () => {
+  test("groups.pick selects the nearest member, by round robin, or by consistent hashing", async () => {
     const shells = new Shells("pick");
     const [a, b] = await shells.startAll("a", "b");
     const here = a.spawn();
@@ -328,7 +328,7 @@ describe("groups and messages", () => {
     expect(() => a.groups.pick("g", "best" as never)).toThrow(InvalidArgumentError);
   });
 
-  test("what is said while the connection is away arrives afterwards, once and in order", async () => {
+  test("messages sent while disconnected arrive after the reconnect, once and in order", async () => {
     const shells = new Shells("outage");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];
@@ -342,7 +342,7 @@ describe("groups and messages", () => {
       }
     };
     await chatter(100);
-    // Out of the node, and not yet at the other: the bus loses it, and tells nobody.
+    // These messages have left the sender but not arrived yet, so the bus loses them silently.
     for (let more = 0; more < 10; more += 1) {
       a.send(receiver, number);
       number += 1;
@@ -358,7 +358,7 @@ describe("groups and messages", () => {
     expect(a.nodes()).toHaveLength(2);
   });
 
-  test("when the bus itself was away, what was said meanwhile waits for those who come back later", async () => {
+  test("messages sent during a bus outage wait for nodes that reconnect later", async () => {
     const shells = new Shells("bus restart");
     const [a, b] = await shells.startAll("a", "b", "c");
     const seen: unknown[] = [];
@@ -372,7 +372,7 @@ describe("groups and messages", () => {
     await shells.run(300);
     shells.network.reconnect("b");
     await shells.run(100);
-    // c may come back yet, and messages to all must not overtake those to b.
+    // c may still reconnect, and broadcasts must not overtake messages to b.
     expect(seen).toEqual([]);
     const flushed = a.flushed();
     await shells.run(2_000);
@@ -381,7 +381,7 @@ describe("groups and messages", () => {
     expect(a.stats().outbound.queuedBytes).toBe(0);
   });
 
-  test("while the connection is away, sends beyond the limit throw, and flushed waits for room", async () => {
+  test("while disconnected, sends beyond the buffer limit throw, and flushed() waits for room", async () => {
     const shells = new Shells("outbound limit");
     const a = await shells.start("a", { limits: { outboundBytes: 10_000 } });
     const b = await shells.start("b");
@@ -410,7 +410,7 @@ describe.each([
   ["can", { level: 1 }],
   ["cannot", { at: new Date(1) }],
 ])("members whose metadata %s be frozen", (_can, meta) => {
-  test("are shared as one frozen list until the group changes", async () => {
+  test("sharedMembers returns the same frozen list until the group changes", async () => {
     const [a] = await new Shells("shared members").startAll("a");
     expect(a.groups.sharedMembers("g")).toBe(a.groups.sharedMembers("g"));
     const process = a.spawn();
@@ -424,7 +424,7 @@ describe.each([
     expect(() => a.groups.sharedMembers("")).toThrow(InvalidArgumentError);
   });
 
-  test("are the caller's own when they are listed or picked", async () => {
+  test("listing or picking group members returns copies that the caller owns", async () => {
     const [a] = await new Shells("own members").startAll("a");
     a.groups.join("g", a.spawn(), { meta });
     const read = () => [...a.groups.members("g"), ...a.groups.localMembers("g"), a.groups.pick("g")];

@@ -19,19 +19,19 @@ function membersOf(value: object): string[] {
   return [...names].sort();
 }
 
-test("handles have only their public members", async () => {
+test("public handles expose no internal members", async () => {
   const { host, lease, process } = await handles();
   expect(membersOf(host)).toEqual(["close"]);
   expect(membersOf(process)).toEqual(["exit", "exited", "pid", "signal"]);
   expect(membersOf(lease).join(" ")).toBe("isHeld name pid release remainingMs scope signal token");
 });
 
-test("a handler gets the same handle as spawn returned", async () => {
+test("a handler gets the same process handle that spawn returned", async () => {
   const { node, process, shells } = await handles();
   expect(await shells.until(node.call(process, undefined))).toBe(true);
 });
 
-test("handles print a few fields", async () => {
+test("inspecting a handle prints only a few fields", async () => {
   const { host, lease, node, process } = await handles();
   const print = (value: unknown) => inspect(value, { breakLength: Number.POSITIVE_INFINITY });
   const pubsub = createPubSub(node);

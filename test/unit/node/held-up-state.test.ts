@@ -4,7 +4,7 @@ import { Shells } from "../../support/shells.ts";
 const warningsOf = (shells: Shells) =>
   shells.log.filter(({ level }) => level === "warn").map(({ message }) => message);
 
-test("an outage of the bus is told of once, when it lasts; a short one is not", async () => {
+test("a long bus outage is logged once, and a short one is not logged", async () => {
   const shells = new Shells("outage");
   const [a] = await shells.startAll("a", "b");
   shells.network.disconnect("a");
@@ -18,7 +18,7 @@ test("an outage of the bus is told of once, when it lasts; a short one is not", 
   await shells.until(a.stop());
 });
 
-test("entries larger than the outbound queue reach the others, if late, and a warning says why", async () => {
+test("log entries larger than the outbound queue still reach peers, with a warning", async () => {
   const shells = new Shells("a short queue");
   const a = await shells.start("a", { limits: { outboundBytes: 2_048 } });
   const b = await shells.start("b");

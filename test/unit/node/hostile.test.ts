@@ -9,7 +9,7 @@ import { REPEATED_FAMILY, STATE, type Stream, USER } from "../../../src/wire/fra
 import { repeatedStream, userMessages } from "../../../src/wire/message-wire.ts";
 import { Shells } from "../../support/shells.ts";
 
-/** A member of the cluster that has gone bad, and a sound node with a process that writes down what it gets. */
+/** Starts a malicious node, and a normal node with a process that records the messages it receives. */
 async function setUp(seed: string) {
   const shells = new Shells(seed);
   const bad = await shells.startShell("bad");
@@ -28,11 +28,11 @@ async function setUp(seed: string) {
   return { bad, good, process, say, seen, shells, to };
 }
 
-/** Of what is for a pid. */
+/** Unset, because these messages are addressed to a pid and not to a strict name. */
 const holding = undefined;
 
-describe("a member that has gone bad", () => {
-  test("a member that has gone bad cannot speak for the processes of others", async () => {
+describe("a malicious cluster member", () => {
+  test("a malicious node cannot send messages as another node's process", async () => {
     const { bad, good, process, say, seen, to } = await setUp("impostor");
     const own = makePid(bad.parts.core.self, 1);
     const payload = pack("hi");
@@ -71,7 +71,7 @@ describe("a member that has gone bad", () => {
     expect(good.stats().messages.malformed).toBe(3);
   });
 
-  test("a member that has gone bad cannot answer calls that were made to others", async () => {
+  test("a malicious node cannot reply to calls made to other nodes", async () => {
     const { bad, good, say, shells } = await setUp("false answer");
     const stuck = good.spawn(() => new Promise(() => {}));
     const call = good.call(stuck, 1, { timeoutMs: 500 }).catch((error: unknown) => error);
@@ -83,7 +83,7 @@ describe("a member that has gone bad", () => {
     expect(bad.phase).toBe("running");
   });
 
-  test("a member that has gone bad cannot harm a node by any bytes: they are dropped and counted, and what is sound arrives", async () => {
+  test("arbitrary bytes from a malicious node are dropped, and valid messages still arrive", async () => {
     const { good, say, seen, shells, to } = await setUp("hostile bytes");
     const sound = repeatedStream({ kind: "send", to, from: undefined, holding, span: undefined });
     const streams: Stream[] = [
@@ -97,7 +97,7 @@ describe("a member that has gone bad", () => {
       fc.uint8Array({ maxLength: 40 }).map((prelude) => ({ family: REPEATED_FAMILY, prelude }) as const),
       fc.integer({ min: 3, max: 255 }).map((family) => ({ family: family as 2, prelude: new Uint8Array(0) })),
     );
-    // Wrong UTF-8 in a text, and no end of nesting, are among what msgpack bytes can hold.
+    // MessagePack bytes can contain invalid UTF-8 and unbounded nesting, among other things.
     const anyBytes = fc.oneof(
       fc.uint8Array({ maxLength: 60 }),
       fc.anything().map((value) => {
@@ -130,7 +130,7 @@ describe("a member that has gone bad", () => {
     expect(shells.log.filter((line) => line.level === "error")).toEqual([]);
   });
 
-  test("a member that has gone bad cannot answer questions about leases that it was not asked, and is told the truth about others'", async () => {
+  test("unsolicited lease replies from a malicious node are counted and do not affect leases", async () => {
     const shells = new Shells("lease lies");
     const { clock } = shells;
     const leases = new MemoryLeases({ clock, random: new SeededRandom("lease lies") });
@@ -159,12 +159,12 @@ describe("a member that has gone bad", () => {
       } as const;
       await say({ ...question, ...wrong });
     }
-    // To a node without lease servers: each of the answers.
+    // The malicious node has no lease servers, so it counts each of the four replies as unsolicited.
     expect(bad.parts.core.counts.messages.unasked).toBe(4);
     expect(told.isHeld()).toBe(true);
   });
 
-  test("a member that has gone bad cannot make anybody read lease messages that are malformed", async () => {
+  test("malformed lease messages from a malicious node are dropped and counted", async () => {
     const { good, say } = await setUp("malformed leases");
     const malformed = [
       [100, -1, "default", "x", 1, 1],
@@ -178,7 +178,7 @@ describe("a member that has gone bad", () => {
     expect(good.stats()).toMatchObject({ messages: { malformed: malformed.length, unasked: 0 }, bugs: 0 });
   });
 
-  test("a member that has gone bad floods one mailbox, and the rest goes on", async () => {
+  test("a malicious node that floods one mailbox does not affect other processes", async () => {
     const { bad, good, seen, shells } = await setUp("flood");
     const slow = good.spawn(() => new Promise(() => {}), { mailbox: 5 });
     const stream = repeatedStream({
@@ -191,7 +191,7 @@ describe("a member that has gone bad", () => {
     for (let count = 0; count < 1_000; count += 1) bad.parts.core.outbox.sendTo(good.id, stream, pack(count));
     good.groups.publish("g", "fine");
     await shells.run(20);
-    // One is being handled, and four more wait.
+    // One message is being handled, and four more are queued.
     expect(good.stats()).toMatchObject({ messages: { mailboxFull: 995 }, mailboxes: 4 });
     expect(seen).toEqual(["fine"]);
     expect(shells.log.filter((line) => line.message.includes("mailbox is full"))).toHaveLength(1);
@@ -203,8 +203,8 @@ describe("a member that has gone bad", () => {
   });
 });
 
-describe("a stranger", () => {
-  test("a stranger that never comes up is not listened to, and what it said is forgotten", async () => {
+describe("a node without a handshake", () => {
+  test("messages from a node that never completes the handshake are discarded", async () => {
     const shells = new Shells("stranger");
     const good = await shells.start("good");
     const seen: unknown[] = [];
@@ -214,7 +214,7 @@ describe("a stranger", () => {
     shells.network.partition([["good"], ["other"]]);
     await shells.eventually(() => good.nodes().length === 1);
     const pid: Pid = process.pid;
-    // It hears nothing, so it cannot take part in a greeting, but it is heard.
+    // The other node is paused: it can send, but cannot receive, so it never completes the handshake.
     expect(nodeOfPid(pid)).toBe(good.id);
     shells.network.heal();
     shells.network.pause("other");

@@ -26,7 +26,7 @@ const giveUps: Readonly<Record<string, GiveUp>> = {
   },
 };
 
-/** What keeps a call from its callee, `b`, for a while. */
+/** Faults that delay a call on its way to node `b`. Each returns a function that ends the fault. */
 const obstacles: Readonly<Record<string, (shells: Shells) => () => void>> = {
   "the caller has no bus": ({ network }) => {
     network.disconnect("a");
@@ -55,15 +55,15 @@ async function setUp(seed: string) {
   return { a, b, begun, callee, shells };
 }
 
-describe("a call that its caller gave up", () => {
+describe("a call whose caller has stopped waiting", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`${how}, while ${why}, is never begun`, async () => {
+      test(`a call that the caller abandons ${how} while ${why} is never run`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])
           await expect(shells.until(giveUp(a, callee, attempt, shells))).rejects.toThrow();
-        // Nothing can stop what begins at the same moment.
+        // Leaves a short gap, because a call that starts at the very moment of its cancellation cannot be stopped.
         await shells.run(10);
         goOn();
         expect(await shells.until(a.call(callee, "after"))).toBeUndefined();
@@ -75,7 +75,7 @@ describe("a call that its caller gave up", () => {
     }
   }
 
-  test("since its callee's node seemed dead is never begun when that goes on", async () => {
+  test("a call that failed because its target node froze is not run when that node resumes", async () => {
     const shells = new Shells("seemed dead");
     const clock = new ProcessClock(shells.clock, () => 0);
     const a = await shells.start("a");
@@ -95,7 +95,7 @@ describe("a call that its caller gave up", () => {
     expect(b.stats()).toMatchObject({ bugs: 0, messages: { malformed: 0, unknown: 0 } });
   });
 
-  test("while it waits in the mailbox is never begun", async () => {
+  test("a call aborted while it is queued in the mailbox is never run", async () => {
     const { a, b, begun, shells } = await setUp("mailbox");
     const slow = b.spawn((message) => {
       begun.push(message);
@@ -113,7 +113,7 @@ describe("a call that its caller gave up", () => {
     expect(b.stats().messages.expiredCalls).toBe(1);
   });
 
-  test("a call that waits elsewhere is never begun when its caller's node has stopped", async () => {
+  test("a queued remote call is never run after the caller's node has stopped", async () => {
     const { a, b, begun, shells } = await setUp("caller's node stops");
     const busy = b.spawn(async (message) => {
       begun.push(message);
@@ -128,7 +128,7 @@ describe("a call that its caller gave up", () => {
     expect(begun).toEqual(["first"]);
   });
 
-  test("a call that its caller gave up is forgotten, also when its callee ends before its turn comes", async () => {
+  test("a cancelled call leaves no state, even if the target process exits before running it", async () => {
     const shells = new Shells("forgotten");
     const [a, b] = [await shells.start("a"), await shells.startShell("b")];
     const { message, outbox } = b.parts.core;
@@ -143,9 +143,9 @@ describe("a call that its caller gave up", () => {
   });
 });
 
-describe("a call that is still wanted", () => {
+describe("a delayed call whose caller is still waiting", () => {
   for (const [why, hinder] of Object.entries(obstacles)) {
-    test(`a call that is still wanted is carried out late, and in order, where ${why} for a while`, async () => {
+    test(`delayed calls still run, in order, when ${why} for a while`, async () => {
       const { a, begun, callee, shells } = await setUp(why);
       const goOn = hinder(shells);
       a.send(callee, 1);
@@ -159,7 +159,7 @@ describe("a call that is still wanted", () => {
     });
   }
 
-  test("a call that is still wanted is carried out although the caller's clock had stood still", async () => {
+  test("calls still run after the caller's clock has paused", async () => {
     const shells = new Shells("clock");
     let behindMs = 0;
     const clock: Clock = {

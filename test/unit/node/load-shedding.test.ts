@@ -94,36 +94,40 @@ describe.each([3, 10])("at %i times its capacity", (load) => {
     ["an object that uses the CPU", objects(1), 20, 50, true],
     ["a node with many objects that use the CPU", objects(400), 20, 50, true],
     ["an object with reads that use the CPU", objects(1, "read"), 20, 50, true],
-  ])("%s keeps answering, and refuses the rest early", async (name, callee, costMs, perSecond, usesCpu) => {
-    const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
-    for (let tick = 0; tick < 150; tick += 1) {
-      void send((load * perSecond) / 25, 1_000);
-      await shells.run(40);
-    }
-    await shells.run(2_000);
-    const steady = ended.filter(({ atMs }) => atMs >= 4_500 && atMs < 6_000);
-    const failed = steady.filter(({ error }) => error !== undefined);
-    expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 1.5 * perSecond);
-    expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
-    expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
-    const refused = ended.filter(({ error }) => isRefusal(error));
-    const wasBegun = new Set(begun);
-    expect(refused.filter(({ number }) => wasBegun.has(number))).toEqual([]);
-    expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
-    expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
-    if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
-    expect(server.stats()).toMatchObject({ inboundBytes: 0 });
-    // A refusal in the last turn before the timeout may be for a call that the server's busy clock shows as expired.
-    const shed = refused.filter(({ tookMs }) => tookMs < 1_000 - costMs);
-    expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(shed.length);
-  });
+  ])(
+    "under overload, %s keeps replying and refuses excess calls early",
+    async (name, callee, costMs, perSecond, usesCpu) => {
+      const { begun, ended, send, server, shells } = await setUp(callee, () => costMs, usesCpu);
+      for (let tick = 0; tick < 150; tick += 1) {
+        void send((load * perSecond) / 25, 1_000);
+        await shells.run(40);
+      }
+      await shells.run(2_000);
+      const steady = ended.filter(({ atMs }) => atMs >= 4_500 && atMs < 6_000);
+      const failed = steady.filter(({ error }) => error !== undefined);
+      expect(steady.length - failed.length).toBeGreaterThanOrEqual(0.9 * 1.5 * perSecond);
+      expect(failed.filter(({ error }) => !isRefusal(error))).toEqual([]);
+      expect(failed.filter(({ tookMs }) => tookMs < 100).length).toBeGreaterThan(0.7 * failed.length);
+      const refused = ended.filter(({ error }) => isRefusal(error));
+      const wasBegun = new Set(begun);
+      expect(refused.filter(({ number }) => wasBegun.has(number))).toEqual([]);
+      expect(refused[0]?.error).toMatchObject({ outcome: "none", allowed: 1_000 });
+      expect(String(refused[0]?.error)).toMatch(/has not begun.*too busy.*timeoutMs is 1000/);
+      if (!name.includes("many")) expect(begun).toEqual(begun.toSorted((one, other) => one - other));
+      expect(server.stats()).toMatchObject({ inboundBytes: 0 });
+      // A call refused just before its timeout may already have expired on the server's clock, which runs ahead under
+      // load.
+      const shed = refused.filter(({ tookMs }) => tookMs < 1_000 - costMs);
+      expect(server.stats().messages.shedCalls).toBeGreaterThanOrEqual(shed.length);
+    },
+  );
 });
 
 describe.each([
   ["a process", processes(1)],
   ["an object", objects(1)],
-])("%s", (_name, callee) => {
-  test("answers as much of a burst as fits, and never starts the rest", async () => {
+])("load shedding in %s", (_name, callee) => {
+  test("load shedding answers as much of a burst as fits, and never starts the rest", async () => {
     const { begun, ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(300, 5_000));
     await shells.run(1_000);
@@ -131,7 +135,7 @@ describe.each([
     expect(begun).toHaveLength(125);
   });
 
-  test("keeps answering callers that give up by a signal, before their timeout", async () => {
+  test("an overloaded server keeps answering callers that abort before their timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 150; tick += 1) {
       void send(3, 1_000, abortAfter(shells, 700));
@@ -145,7 +149,7 @@ describe.each([
   test.each([
     ["early", 8, 20],
     ["late, but rarely", 4, 300],
-  ])("refuses nothing because of calls that are aborted %s", async (_when, count, afterMs) => {
+  ])("load shedding refuses nothing when calls are aborted %s", async (_when, count, afterMs) => {
     const { ended, send, shells } = await setUp(callee, () => 20);
     const { signal } = new AbortController();
     const caller = async () => {
@@ -167,21 +171,26 @@ describe.each([
     ["no signal", () => undefined, false],
     ["a shutdown signal", () => shutdown, false],
     ["a new signal from another node", () => new AbortController().signal, true],
-  ])("answers every call with %s among late aborts", async (_what, signalOf, isElsewhere) => {
-    const { ended, send, shells } = await setUp(callee, () => 40);
-    const isPatient = (number: number) => number % 25 === 0;
-    for (let number = 0; number < 600; number += 1) {
-      if (isPatient(number)) void send(1, 1_000, signalOf(), isElsewhere);
-      else void send(1, 1_000, abortAfter(shells, 600));
-      await shells.run(13);
-    }
-    await shells.run(1_000);
-    expect(ended.filter(({ error, number }) => isPatient(number) && error !== undefined)).toEqual([]);
-    const answered = ended.filter(({ atMs, error }) => atMs >= 4_000 && atMs < 7_800 && error === undefined);
-    expect(answered.length).toBeGreaterThan(0.8 * (3_800 / 40));
-  });
+  ])(
+    "calls with %s are all answered while other calls are aborted late",
+    async (_what, signalOf, isElsewhere) => {
+      const { ended, send, shells } = await setUp(callee, () => 40);
+      const isPatient = (number: number) => number % 25 === 0;
+      for (let number = 0; number < 600; number += 1) {
+        if (isPatient(number)) void send(1, 1_000, signalOf(), isElsewhere);
+        else void send(1, 1_000, abortAfter(shells, 600));
+        await shells.run(13);
+      }
+      await shells.run(1_000);
+      expect(ended.filter(({ error, number }) => isPatient(number) && error !== undefined)).toEqual([]);
+      const answered = ended.filter(
+        ({ atMs, error }) => atMs >= 4_000 && atMs < 7_800 && error === undefined,
+      );
+      expect(answered.length).toBeGreaterThan(0.8 * (3_800 / 40));
+    },
+  );
 
-  test("keeps answering calls that time out although they have a signal", async () => {
+  test("an overloaded server keeps answering calls that have a signal but end by timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const { signal } = new AbortController();
     for (let tick = 0; tick < 150; tick += 1) {
@@ -196,19 +205,22 @@ describe.each([
   test.each([
     ["without", undefined],
     ["with", new AbortController().signal],
-  ])("refuses no patient call %s a signal in a backlog that many others leave late", async (_how, signal) => {
-    const { ended, send, shells } = await setUp(callee, () => 40);
-    void send(20, 1_000, signal);
-    for (let tick = 0; tick < 80; tick += 1) {
-      void send(1, 1_000, abortAfter(shells, 550));
-      void send(1, 1_000, signal);
-      await shells.run(40);
-    }
-    await shells.run(1_000);
-    expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
-  });
+  ])(
+    "calls %s a signal that never abort are not refused when many others abort late",
+    async (_how, signal) => {
+      const { ended, send, shells } = await setUp(callee, () => 40);
+      void send(20, 1_000, signal);
+      for (let tick = 0; tick < 80; tick += 1) {
+        void send(1, 1_000, abortAfter(shells, 550));
+        void send(1, 1_000, signal);
+        await shells.run(40);
+      }
+      await shells.run(1_000);
+      expect(ended.filter(({ error }) => error === undefined)).toHaveLength(100);
+    },
+  );
 
-  test("stops refusing callers that retry, once the overload is over", async () => {
+  test("load shedding stops refusing retrying callers once the overload is over", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     let isDone = false;
     const caller = async () => {
@@ -240,7 +252,7 @@ describe.each([
     expect(ended.filter(({ error, number }) => steady.has(number) && error !== undefined)).toEqual([]);
   });
 
-  test("refuses no patient call while impatient ones time out", async () => {
+  test("load shedding refuses no long-timeout call while short-timeout calls expire", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const patient = new Set<number>();
     for (let tick = 0; tick < 100; tick += 1) {
@@ -258,16 +270,19 @@ describe.each([
     ["one job that outlasts the timeout", [5_100, 0], 700],
     ["many jobs, of which the last are late", Array(25).fill(260), 500],
     ["a few long jobs", Array(5).fill(1_700), 900],
-  ])("answers the lookups that wait behind %s", async (_what, jobs: number[], afterMs) => {
-    const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
-    void send(jobs.length, 5_000);
-    await shells.run(afterMs);
-    await shells.until(send(50, 5_000));
-    expect(ended.some(({ error }) => error !== undefined)).toBe(true);
-    expect(ended.filter(({ error, number }) => number >= jobs.length && error !== undefined)).toEqual([]);
-  });
+  ])(
+    "load shedding does not refuse quick lookups queued behind %s",
+    async (_what, jobs: number[], afterMs) => {
+      const { ended, send, shells } = await setUp(callee, (number) => jobs[number] ?? 0);
+      void send(jobs.length, 5_000);
+      await shells.run(afterMs);
+      await shells.until(send(50, 5_000));
+      expect(ended.some(({ error }) => error !== undefined)).toBe(true);
+      expect(ended.filter(({ error, number }) => number >= jobs.length && error !== undefined)).toEqual([]);
+    },
+  );
 
-  test("refuses none of the calls that are left after a long stall", async () => {
+  test("load shedding refuses none of the calls still queued after a long stall", async () => {
     const { ended, send, shells } = await setUp(callee, (number) => (number === 0 ? 3_000 : 0));
     for (let tick = 0; tick < 200; tick += 1) {
       void send(1, 1_000);
@@ -276,7 +291,7 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
-  test("after a burst that timed out, answers the next one up to the end of its timeout", async () => {
+  test("after a burst timed out, the next burst can still use its full timeout", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(50, 1_000));
     await shells.run(300);
@@ -288,7 +303,7 @@ describe.each([
     ["one slow call in front of fast ones", (number: number) => (number === 0 ? 4_000 : 1)],
     ["some slow calls in front of fast ones", (number: number) => (number < 20 ? 100 : 1)],
     ["calls that use 90 % of their timeout", () => 9],
-  ])("refuses nothing with %s", async (_what, costMs) => {
+  ])("load shedding refuses nothing with %s", async (_what, costMs) => {
     const { ended, send, shells } = await setUp(callee, costMs);
     const caller = async () => {
       for (let round = 0; round < 2; round += 1) await send(1, 5_000);
@@ -297,7 +312,7 @@ describe.each([
     expect(ended.map(({ error }) => error)).toEqual(Array(1_000).fill(undefined));
   });
 
-  test("answers a batch with a few slow calls that fits into its timeout", async () => {
+  test("a batch with a few slow calls is fully answered if it fits into its timeout", async () => {
     const { ended, send, shells } = await setUp(callee, (number) =>
       number >= 10 && number < 13 ? 1_200 : 0,
     );
@@ -305,7 +320,7 @@ describe.each([
     expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
   });
 
-  test("accepts bursts of fast calls right after an overload", async () => {
+  test("load shedding accepts bursts of fast calls right after an overload", async () => {
     const { ended, send, shells } = await setUp(callee, (number) => (number < 40 ? 100 : 0));
     await shells.until(send(40, 1_000));
     for (let burst = 0; burst < 3; burst += 1) {
@@ -315,7 +330,7 @@ describe.each([
     expect(ended.filter(({ error, number }) => number >= 40 && error !== undefined)).toEqual([]);
   });
 
-  test("answers a call with a long timeout while it refuses short ones", async () => {
+  test("load shedding accepts a call with a long timeout while refusing short ones", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     for (let tick = 0; tick < 75; tick += 1) {
       void send(5, 1_000);
@@ -326,7 +341,7 @@ describe.each([
     expect(ended.at(-1)).toMatchObject({ number: 375, error: undefined });
   });
 
-  test("releases expired calls behind a handler that hangs", async () => {
+  test("expired calls queued behind a hung handler are freed", async () => {
     const { send, server, shells } = await setUp(callee, () => 60_000);
     void send(1, 100_000);
     await shells.run(100);
@@ -346,7 +361,7 @@ describe.each([
   ["an object", objects(1), false],
   ["many objects that use the CPU", objects(30), true],
   ["an object with reads that use the CPU", objects(1, "read"), true],
-])("%s", (name, callee, usesCpu) => {
+])("random workloads on %s", (name, callee, usesCpu) => {
   /** Bursts of instant, quick or slow calls. The seed decides their sizes, their mix and the pauses between them. */
   async function play(seed: number, timeoutMs: number) {
     const random = new SeededRandom(`${name} ${seed}`);
@@ -369,16 +384,19 @@ describe.each([
     return ended;
   }
 
-  test.each([1, 2, 3, 4])("a workload in which no call is late has no refusal (seed %i)", async (seed) => {
-    // Nothing is shed with a timeout of an hour. The same calls then get barely more time than the slowest one took.
-    const slowestMs = Math.max(...(await play(seed, 3_600_000)).map(({ tookMs }) => tookMs));
-    // A busy clock runs ahead of the caller's by up to one turn.
-    const slackMs = usesCpu ? 120 : 1;
-    const ended = await play(seed, Math.ceil(slowestMs) + slackMs);
-    expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
-  });
+  test.each([1, 2, 3, 4])(
+    "load shedding refuses nothing if no call would time out (seed %i)",
+    async (seed) => {
+      // Nothing is shed with a timeout of an hour. The same calls then get barely more time than the slowest one took.
+      const slowestMs = Math.max(...(await play(seed, 3_600_000)).map(({ tookMs }) => tookMs));
+      // Under CPU load, the server's clock runs ahead of the caller's by up to one event-loop turn.
+      const slackMs = usesCpu ? 120 : 1;
+      const ended = await play(seed, Math.ceil(slowestMs) + slackMs);
+      expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
+    },
+  );
 
-  /** Returns the outcomes of a few patient calls in a flood of calls that are aborted, alone or in batches with one signal. */
+  /** Returns the results of a few calls that never abort, in a flood of calls that abort singly or in batches. */
   async function playAborts(seed: number, timeoutMs: number) {
     const random = new SeededRandom(`${name} aborts ${seed}`);
     const upTo = (most: number) => Math.floor(fraction(random) * most);
@@ -406,11 +424,14 @@ describe.each([
     return ended.filter(({ number }) => patient.has(number));
   }
 
-  test.each([1, 2])("patient calls that are not late are answered among aborts (seed %i)", async (seed) => {
-    const slowestMs = Math.max(...(await playAborts(seed, 3_600_000)).map(({ tookMs }) => tookMs));
-    const ended = await playAborts(seed, Math.ceil(slowestMs) + (usesCpu ? 120 : 20));
-    expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
-  });
+  test.each([1, 2])(
+    "calls that can finish in time are answered amid a flood of aborted calls (seed %i)",
+    async (seed) => {
+      const slowestMs = Math.max(...(await playAborts(seed, 3_600_000)).map(({ tookMs }) => tookMs));
+      const ended = await playAborts(seed, Math.ceil(slowestMs) + (usesCpu ? 120 : 20));
+      expect(ended.filter(({ error }) => error !== undefined)).toEqual([]);
+    },
+  );
 });
 
 test("calls behind a long queue of plain messages are refused at once", async () => {

@@ -29,7 +29,7 @@ const WORKLOADS: Record<string, Workload> = {
   },
 };
 
-test.each(Object.entries(WORKLOADS))("distance adds no traffic to %s", async (_, workload) => {
+test.each(Object.entries(WORKLOADS))("high latency adds no extra traffic for %s", async (_, workload) => {
   const bytes: number[] = [];
   const sent = (nodes: Nodes) => nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);
   for (const delayMs of [NEAR, FAR]) {
@@ -46,7 +46,7 @@ test.each(Object.entries(WORKLOADS))("distance adds no traffic to %s", async (_,
   expect(far).toBeLessThan(1.15 * near);
 });
 
-test("a clash among distant nodes is settled", () =>
+test("a name conflict between high-latency nodes is resolved", () =>
   run(async (sim, nodes) => {
     sim.partition(...nodes.map((node) => [node]));
     await sim.eventually(() => nodes.every((node) => node.nodes().length === 1));
@@ -57,7 +57,7 @@ test("a clash among distant nodes is settled", () =>
     expect(nodes.filter((node) => node.names.whereis("name")?.node === node.id)).toHaveLength(1);
   }));
 
-test("one registration wins if the round trip exceeds arbiterTimeoutMs", () =>
+test("exactly one racing registration wins even if the round trip exceeds arbiterTimeoutMs", () =>
   run(
     async (sim, nodes) => {
       const stagger = () => sim.sleep(2_500 * sim.random());
@@ -67,7 +67,7 @@ test("one registration wins if the round trip exceeds arbiterTimeoutMs", () =>
     { options: { failureDetection: { heartbeatMs: 300, suspectAfterMs: 1_500, arbiterTimeoutMs: 1_500 } } },
   ));
 
-test("stop() waits for distant peers to take over", () =>
+test("stop() waits for high-latency peers to take over", () =>
   run(async (sim, [a, ...others]) => {
     const startMs = sim.nowMs;
     await sim.stop(a);
@@ -76,7 +76,7 @@ test("stop() waits for distant peers to take over", () =>
     expect(await race(others, "name")).toBe(1);
   }));
 
-test("a command is resent promptly once its node has reconnected", () =>
+test("a name command is resent promptly once its node has reconnected", () =>
   run(
     async (sim, [a, b]) => {
       sim.deafen(a, b);

@@ -30,7 +30,7 @@ test("a mailbox drops messages beyond mailboxBytes, and reports them as missed",
   expect([missed, a.stats().inboundBytes]).toEqual([[0, 0, 0, 0, 0, 0, 16], 0]);
 });
 
-test("a message counts with its decoded size", async () => {
+test("a message counts against the mailbox limit with its decoded size", async () => {
   const { a } = await setUp({});
   a.send(
     a.spawn(never),
@@ -57,7 +57,7 @@ test.each([
   ["text", KB_10],
   ["bytes", new Uint8Array(10_000)],
   ["a Map", new Map([[1, KB_10]])],
-])("%s that many subscribers get counts once", async (_what, message) => {
+])("%s delivered to many subscribers counts once against the byte limit", async (_what, message) => {
   const { a, b, shells } = await setUp({ inboundBytes: 100_000 });
   const received: unknown[] = [];
   for (let count = 0; count < 200; count += 1)
@@ -96,7 +96,7 @@ test.each(["a process", "an object without a host"])(
   },
 );
 
-test("states without a store reach a host that is full for a moment", async () => {
+test("in-memory object states are still handed over to a host that is briefly full", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 5_000 });
   const Counter = defineObject("counter", { state: () => 0, calls: { up: (self) => (self.state += 1) } });
   const first = a.host(Counter);
@@ -116,7 +116,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls that wait for an owner count once against pendingBytes", async () => {
+test("calls waiting for an object's owner count once against pendingBytes", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -125,7 +125,7 @@ test("calls that wait for an owner count once against pendingBytes", async () =>
   expect(b.stats().pendingBytes).toBe(0);
 });
 
-test("calls that wait for a store that hangs leave room for reads", async () => {
+test("calls waiting for a hung store leave room for reads", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 60_000 });
   const inner = memoryObjects();
   const save: typeof inner.save = (id, ...rest) => (id.key === "stuck" ? never() : inner.save(id, ...rest));
@@ -141,7 +141,7 @@ test("calls that wait for a store that hangs leave room for reads", async () => 
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("handed-over states leave room for objects with a store", async () => {
+test("handed-over in-memory states leave room for objects that have a store", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -157,7 +157,7 @@ test("handed-over states leave room for objects with a store", async () => {
   expect(await shells.until(b.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("shards that move while pendingBytes is used up reach their next owner", async () => {
+test("shards still reach their next owner while pendingBytes is exhausted", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 100_000 });
   const [store, over] = [memoryObjects(), new AbortController()];
   const addAll = async (node: typeof a) => {
@@ -176,7 +176,7 @@ test("shards that move while pendingBytes is used up reach their next owner", as
   expect(await shells.until(addAll(b))).toEqual(Array(10).fill(2));
 });
 
-test("objects start while the tables are full", async () => {
+test("objects can start while the name and group tables are full", async () => {
   const { a, shells } = await setUp({ tableBytes: 10_000 });
   a.host(Notes);
   const holder = a.spawn();
@@ -187,7 +187,7 @@ test("objects start while the tables are full", async () => {
   expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("a saved change whose answer finds no room is not reported as unsaved", async () => {
+test("a saved change is not reported as unsaved when its reply exceeds the queue limit", async () => {
   const { a, b, shells } = await setUp({ outboundBytes: 20_000 });
   const { pid } = b.spawn();
   const Echo = defineObject("echo", {

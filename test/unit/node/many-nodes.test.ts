@@ -17,11 +17,11 @@ async function joinBytesPerPeer(nodes: number): Promise<number> {
   return bytes / nodes;
 }
 
-test("a join costs each peer no more in a larger cluster", async () => {
+test("the join traffic per peer does not grow with the cluster size", async () => {
   expect(await joinBytesPerPeer(24)).toBeLessThan(1.3 * (await joinBytesPerPeer(8)));
 });
 
-test("a start that times out names the node that only its peers reach", async () => {
+test("a start timeout names the node that peers can reach but the starting node cannot", async () => {
   await simulate({
     seeds: 1,
     nodes: 3,

@@ -14,6 +14,6 @@ async function looksForEach(takeovers: number): Promise<number> {
   return looks.mock.calls.length / takeovers;
 }
 
-test("a takeover costs no more among ten times as many at once", async () => {
+test("the cost per name takeover does not grow with ten times as many concurrent takeovers", async () => {
   expect(await looksForEach(300)).toBeLessThan(2 * (await looksForEach(30)));
 });

@@ -22,8 +22,8 @@ async function refusal(act: () => unknown): Promise<InvalidArgumentError> {
   throw new Error("nothing was refused");
 }
 
-describe("an error says what was given, and what to give", () => {
-  test("for the options of a bus", async () => {
+describe("error messages show the given value and the expected one", () => {
+  test("an error for invalid bus options shows what was given and what is expected", async () => {
     const servers = ["nats://a:4222"];
     const asText = await refusal(() => natsBus("nats://bob:hunter2@a" as never));
     expect(asText.message).toMatch(
@@ -44,7 +44,7 @@ describe("an error says what was given, and what to give", () => {
     );
   });
 
-  test("an error about an address says what was given, and what to give", async () => {
+  test("an error for an invalid address shows what was given and what is expected", async () => {
     const shells = new Shells("addresses");
     const node = await shells.start("a");
     const wrongs: readonly (readonly [to: unknown, path: string, words: RegExp])[] = [
@@ -101,7 +101,7 @@ describe("an error says what was given, and what to give", () => {
     );
   });
 
-  test("an error about a verdict says what was given, and what to give", () => {
+  test("an error for an invalid resolver result shows what was given and what is expected", () => {
     const errors: unknown[] = [];
     const silent = (): void => {};
     const logger = {
@@ -129,7 +129,7 @@ describe("an error says what was given, and what to give", () => {
     );
   });
 
-  test("for numbers that are none", () => {
+  test("error messages print NaN, Infinity and other unusual numbers readably", () => {
     expect([Number.NaN, Number.POSITIVE_INFINITY, -0, 1.5].map(quote)).toEqual([
       "NaN",
       "Infinity",
@@ -139,7 +139,7 @@ describe("an error says what was given, and what to give", () => {
   });
 });
 
-test("frames signed with another secret, or none, are logged as just that, with who sent them", async () => {
+test("frames with a wrong or missing signature are logged with the cause and the sender", async () => {
   const shells = new Shells("other secrets");
   await shells.start("signs", { secret: "correct horse" });
   await shells.start("signs-not");

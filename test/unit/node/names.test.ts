@@ -12,7 +12,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("names", () => {
-  test("a registration is there at once here, and soon there; the second to register is refused", async () => {
+  test("a registered name is visible locally at once, replicates, and refuses a second registration", async () => {
     const shells = new Shells("register");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();
@@ -27,7 +27,7 @@ describe("names", () => {
     expect(b.names.namesOf(holder)).toEqual(["svc"]);
   });
 
-  test("update computes again when somebody wrote meanwhile", async () => {
+  test("names.update runs its function again after a concurrent write", async () => {
     const shells = new Shells("update");
     const [a, b] = await shells.startAll("a", "b");
     await shells.until(a.names.register("n", a.spawn(), { meta: 0 }));
@@ -44,12 +44,12 @@ describe("names", () => {
     await expect(a.names.update("nobody", () => 1)).rejects.toThrow(NoSuchNameError);
   });
 
-  test("update, transfer and unregister act on what the node knows: by a message of the holder's node it knows", async () => {
+  test("update, transfer and unregister see a remote name once a message from its node has arrived", async () => {
     const shells = new Shells("what a node knows");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();
     await shells.until(a.names.register("n", holder));
-    // In this turn the news has not left its node yet.
+    // In this event-loop turn the registration has not been sent to other nodes yet.
     expect(await shells.until(b.names.unregister("n"))).toBe(false);
     await shells.until(a.names.unregister("n"));
 
@@ -68,7 +68,7 @@ describe("names", () => {
     expect(await shells.until(b.names.unregister("n"))).toBe(true);
   });
 
-  test("who registers with `wait` gets the name when its holder has gone", async () => {
+  test("register with the wait option gets the name when its holder is gone", async () => {
     const shells = new Shells("wait for a name");
     const [a, b] = await shells.startAll("a", "b");
     const [first, second, third] = [a.spawn(), b.spawn(), b.spawn()];
@@ -85,7 +85,7 @@ describe("names", () => {
     expect(b.stats().pendingRequests).toBe(0);
   });
 
-  test("where a node is alone, the error about a missing name says so", async () => {
+  test("the error for a missing name mentions when the node has no peers", async () => {
     const shells = new Shells("alone");
     const a = await shells.start("a");
     const alone = /This node is alone in cluster "[^"]+"/;
@@ -95,7 +95,7 @@ describe("names", () => {
     await expect(a.call({ name: "svc" }, 1)).rejects.toThrow(/^No process holds the name "svc"\.$/);
   });
 
-  test("waitFor resolves when the name has a holder, and gives up in time", async () => {
+  test("waitFor resolves when the name has a holder, or times out", async () => {
     const shells = new Shells("waitFor");
     const [a, b] = await shells.startAll("a", "b");
     const waiting = b.names.waitFor("svc");
@@ -113,7 +113,7 @@ describe("names", () => {
     expect(b.stats()).toMatchObject({ watches: 0, pendingRequests: 0, awaitingNames: 0 });
   });
 
-  test("as many may wait for names as limits.pendingRequests says, however few may watch", async () => {
+  test("waitFor is limited by limits.pendingRequests, not by limits.watches", async () => {
     const shells = new Shells("many waits");
     const a = await shells.start("a", { limits: { watches: 1, pendingRequests: 3 } });
     const waiting = ["x", "x", "y"].map((name) => a.names.waitFor(name));
@@ -125,7 +125,7 @@ describe("names", () => {
     await watch.return();
   });
 
-  test("watch gives the state, then each change in order", async () => {
+  test("names.watch yields the current state, then each change in order", async () => {
     const shells = new Shells("watch names");
     const [a, b] = await shells.startAll("a", "b");
     const first = a.spawn();
@@ -149,7 +149,7 @@ describe("names", () => {
     expect(b.stats().watches).toBe(0);
   });
 
-  test("bad arguments are refused before anything happens", async () => {
+  test("name operations refuse invalid arguments before changing anything", async () => {
     const shells = new Shells("bad arguments");
     const a = await shells.start("a");
     const process = a.spawn();
@@ -177,7 +177,7 @@ describe("names", () => {
     );
   });
 
-  test("names of odd characters are names like others", async () => {
+  test("names with unusual characters work like any other name", async () => {
     const shells = new Shells("odd names");
     const [a, b] = await shells.startAll("a", "b");
     const names = ["__proto__", "a.b", ">", "*", "constructor", "x\r\ny", "naïve ☃", " ", "\u0000"];
@@ -187,7 +187,7 @@ describe("names", () => {
     for (const name of names) expect(b.names.whereis(name)?.pid).toBe(process.pid);
   });
 
-  test("a resolver is for processes of this node only", async () => {
+  test("a conflict resolver can be set only for local processes", async () => {
     const shells = new Shells("remote resolver");
     const [a, b] = await shells.startAll("a", "b");
     const there = b.spawn();
@@ -195,7 +195,7 @@ describe("names", () => {
     await expect(registered).rejects.toThrow(NotLocalError);
   });
 
-  test("after a partition the resolver of the oldest decides, and the losers are told", async () => {
+  test("after a partition, the oldest holder's resolver decides and the losers are notified", async () => {
     const shells = new Shells("clash");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a"], ["b"]]);

@@ -13,12 +13,12 @@ const refused = (options: unknown): InvalidArgumentError => {
   throw new Error("it was accepted");
 };
 
-test("a typo is named, and not what is missing for it", () => {
+test("a misspelled option is reported as unknown, not as a missing required option", () => {
   expect(refused({ clustr: "shop" }).message).toMatch(/^Unknown option "clustr" for startNode\(\)/);
 });
 
 describe("defaults", () => {
-  test("defaults are those of the documentation", () => {
+  test("default options match the documentation", () => {
     const settings = parseOptions({ cluster: "c" });
     expect(settings).toMatchObject({
       cluster: "c",
@@ -50,7 +50,7 @@ describe("defaults", () => {
     });
   });
 
-  test("defaults follow each other: the arbiter is never given up before it is suspected", () => {
+  test("default timeouts scale together, so arbiterTimeoutMs is never below suspectAfterMs", () => {
     const times = parseOptions({
       cluster: "c",
       failureDetection: { suspectAfterMs: 6_000 },
@@ -63,13 +63,13 @@ describe("defaults", () => {
     ).toBeDefined();
   });
 
-  test("one secret is a list of one", () => {
+  test("a single secret is treated as a list of one", () => {
     expect(parseOptions({ cluster: "c", secret: "long enough" }).secrets).toEqual(["long enough"]);
     expect(parseOptions({ cluster: "c", secret: ["long enough", "old enough"] }).secrets).toHaveLength(2);
   });
 });
 
-describe("what is wrong is named, with its value and what it takes", () => {
+describe("invalid options", () => {
   const cases: readonly [unknown, path: string, expected: RegExp][] = [
     [undefined, "options", /an object/],
     [{}, "cluster", /a non-empty string of at most 512 bytes/],
@@ -124,7 +124,7 @@ describe("what is wrong is named, with its value and what it takes", () => {
   ];
 
   test.each(cases)(
-    "what is wrong in options is named, with its value and what it takes: %j",
+    "an invalid option is reported with its name, value and allowed values: %j",
     (options, path, expected) => {
       const error = refused(options);
       expect(error.path).toBe(path);
@@ -133,7 +133,7 @@ describe("what is wrong is named, with its value and what it takes", () => {
     },
   );
 
-  test("a secret is never shown", () => {
+  test("option errors never show a secret", () => {
     for (const secret of ["short", ["long enough", "short"], [], 5]) {
       const error = refused({ cluster: "c", secret });
       expect(error.path).toBe("secret");

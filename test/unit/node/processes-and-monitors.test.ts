@@ -33,7 +33,7 @@ describe("processes and monitors", () => {
     expect(a.stats().monitors).toBe(0);
   });
 
-  test("names and memberships of a process are gone from its node when exit returns", async () => {
+  test("a process's names and group memberships are removed locally when exit() returns", async () => {
     const shells = new Shells("exit");
     const [a, b] = await shells.startAll("a", "b");
     const process = a.spawn();
@@ -52,7 +52,7 @@ describe("processes and monitors", () => {
     expect(() => a.spawn().exit({ kind: "bored" } as never)).toThrow(InvalidArgumentError);
   });
 
-  test("a crash under onError exit ends the process with its error", async () => {
+  test("with onError set to exit, a handler error becomes the process's exit reason", async () => {
     const shells = new Shells("let it crash");
     const a = await shells.start("a");
     const failing = () => {
@@ -68,7 +68,7 @@ describe("processes and monitors", () => {
     await expect(shells.until(a.call(stays, 1))).rejects.toThrow(CallFailedError);
   });
 
-  test("what a notice or an exit sets off takes effect at once, even from inside an effect", async () => {
+  test("operations inside a notice or exit callback take effect immediately", async () => {
     const shells = new Shells("reentrancy");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];

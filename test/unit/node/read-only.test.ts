@@ -5,7 +5,7 @@ import type { Registration } from "../../../src/resolve/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { Shells } from "../../support/shells.ts";
 
-/** What JavaScript cannot freeze: how to make one, how a careless reader changes it, and how it looks. */
+/** A type that JavaScript cannot freeze, with functions to create, mutate and read a value of it. */
 interface Kind {
   readonly make: () => unknown;
   readonly spoil: (value: never) => unknown;
@@ -116,7 +116,7 @@ const cases = KINDS.flatMap(([what, each]) =>
   places.map(([where, wrap, unwrap]) => ({ what, where, each, wrap, unwrap })),
 );
 
-/** Three members on each of two nodes, each of which spoils what it is given. */
+/** Adds three group members on each node, each of which mutates the messages it receives. */
 function spoilers(
   nodes: readonly ClusterNode[],
   spoil: (value: unknown) => unknown,
@@ -143,7 +143,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     return seen;
   };
 
-  test("changed by the reader of a message, is what it was for every other reader", async () => {
+  test("mutating a received message does not affect other receivers", async () => {
     const shells = new Shells("read-only:messages");
     const nodes = await shells.startAll("a", "b");
     const [a] = nodes;
@@ -157,7 +157,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     expect(looks).toEqual(Array.from({ length: 24 }, () => intact));
   });
 
-  test("as bytes, changed by one member of a group, is what it was for the next", async () => {
+  test("mutating received bytes does not affect the next group member", async () => {
     const shells = new Shells("read-only:bytes");
     const nodes = await shells.startAll("a", "b");
     const looks: unknown[] = [];
@@ -174,7 +174,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     expect(looks).toEqual(Array.from({ length: 4 }, () => [1, 2, 3]));
   });
 
-  test("changed by the caller, is what it was in the next answer", async () => {
+  test("mutating a call's reply does not affect later replies", async () => {
     const shells = new Shells("read-only:answers");
     const nodes = await shells.startAll("a", "b");
     const kept = sound();
@@ -187,7 +187,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     expect(look(kept)).toEqual(intact);
   });
 
-  test("changed by a reader of metadata, is what it was everywhere else", async () => {
+  test("mutating metadata does not affect other readers", async () => {
     const shells = new Shells("read-only:meta");
     const nodes = await shells.startAll("a", "b");
     const [a] = nodes;
@@ -224,7 +224,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
   });
 });
 
-test("a reader that changes what it was given changes nothing that is written later", async () => {
+test("mutating metadata that was read does not affect a later update", async () => {
   const shells = new Shells("read-only:update");
   const [a, b] = await shells.startAll("a", "b");
   await shells.until(a.names.register("n", a.spawn(), { meta: { tags: new Map([["k", 1]]) } }));
@@ -240,7 +240,7 @@ test("a reader that changes what it was given changes nothing that is written la
   for (const node of [a, b]) expect(tagsAt(node)).toEqual(new Map([["k", 1]]));
 });
 
-test("metadata that can be frozen is one object for all; other metadata prints like any property", async () => {
+test("freezable metadata is shared by all readers, and other metadata prints like a normal property", async () => {
   const shells = new Shells("read-only:shared");
   const [a] = await shells.startAll("a");
   const process = a.spawn();

@@ -12,7 +12,7 @@ function trusts(receiver: readonly string[], sender: readonly string[]): boolean
   );
 }
 
-test("a secret is the same with the end of its line and without, and not with blanks", () => {
+test("a secret ignores a trailing newline, but not spaces", () => {
   const spellings = ["the secret", "the secret\n", "the secret\r\n"];
   for (const receiver of spellings) {
     for (const sender of spellings) expect(trusts([receiver], [sender])).toBe(true);
@@ -22,7 +22,7 @@ test("a secret is the same with the end of its line and without, and not with bl
   expect(trusts(["new secret", "the secret\n"], ["the secret"])).toBe(true);
 });
 
-test("a token that was read from a file is good without the end of its line", () => {
+test("an HTTP token read from a file has its trailing newline removed", () => {
   const { tokens } = parseServiceOptions({ tokens: [{ scope: "read", token: "0123456789abcdef\n" }] });
   expect(tokens).toEqual([{ scope: "read", token: "0123456789abcdef" }]);
 });

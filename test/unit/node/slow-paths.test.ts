@@ -23,7 +23,7 @@ describe("distant lease servers with the default ttlMs", () => {
     return { shells, start: (name: string) => shells.start(name, { leases }) };
   }
 
-  test("a round trip of 2 s keeps a name exclusive and passes it on", async () => {
+  test("a lease stays exclusive and can be handed over with a round trip of 2 s", async () => {
     const { shells, start } = await setUp(2_000);
     const [first, second] = [await start("first"), await start("second")];
     const lease = await shells.until(first.strictNames.register("name", first.spawn()));
@@ -41,47 +41,53 @@ describe("distant lease servers with the default ttlMs", () => {
   test.each([
     { roundTripMs: 3_000, ask: (node: ClusterNode) => node.strictNames.lookup("name") },
     { roundTripMs: 5_000, ask: (node: ClusterNode) => node.strictNames.register("name", node.spawn()) },
-  ])("the error says that $roundTripMs ms is too slow", async ({ ask, roundTripMs }) => {
-    const { shells, start } = await setUp(roundTripMs);
-    const node = await start("node");
-    await shells.run(30_000);
-    const error: unknown = await shells.until<unknown>(ask(node).catch((failure: unknown) => failure));
-    expect(error).toBeInstanceOf(NoQuorumError);
-    expect(String(error)).toMatch(
-      /needed\)\. 3 replied too slowly .* set ttlMs to at least \d{5} on all nodes\.$/,
-    );
-  });
+  ])(
+    "the lease error says that a round trip of $roundTripMs ms is too slow",
+    async ({ ask, roundTripMs }) => {
+      const { shells, start } = await setUp(roundTripMs);
+      const node = await start("node");
+      await shells.run(30_000);
+      const error: unknown = await shells.until<unknown>(ask(node).catch((failure: unknown) => failure));
+      expect(error).toBeInstanceOf(NoQuorumError);
+      expect(String(error)).toMatch(
+        /needed\)\. 3 replied too slowly .* set ttlMs to at least \d{5} on all nodes\.$/,
+      );
+    },
+  );
 });
 
-test.each([250, 1_000, 1_250])("a node %d ms from its bus is ready until the bus stalls", async (delayMs) => {
-  const shells = new Shells("distant bus");
-  const node = await shells.start("node");
-  let roundTripMs = 2 * delayMs;
-  const flushed = node.flushed.bind(node);
-  // The simulated bus confirms a flush at once, so add the round trip here.
-  const distant = new Proxy(node, {
-    get(target, key) {
-      if (key === "flushed") return (options: { timeoutMs: number }) => flushLate(options.timeoutMs);
-      const value: unknown = Reflect.get(target, key);
-      return typeof value === "function" ? value.bind(target) : value;
-    },
-  });
-  async function flushLate(timeoutMs: number): Promise<void> {
-    await pause(shells.clock, Math.min(roundTripMs, timeoutMs));
-    if (roundTripMs >= timeoutMs) throw new Error("timed out");
-    await flushed();
-  }
-  const self = node.spawn(() => "yes");
-  const readiness = await shells.until(Readiness.create(distant, shells.clock, false, "probe", self));
-  expect((await shells.until(readiness.status())).ready).toBe(true);
-  roundTripMs = 60_000;
-  await shells.run(1_000);
-  const { checks } = await shells.until(readiness.status(), Math.max(2_000, 4 * delayMs) + 100);
-  expect(checks.filter(({ ok }) => !ok).map(({ name }) => name)).toEqual(["bus"]);
-});
+test.each([250, 1_000, 1_250])(
+  "a node %d ms from its bus reports ready until the bus stalls",
+  async (delayMs) => {
+    const shells = new Shells("distant bus");
+    const node = await shells.start("node");
+    let roundTripMs = 2 * delayMs;
+    const flushed = node.flushed.bind(node);
+    // The simulated bus confirms a flush at once, so add the round trip here.
+    const distant = new Proxy(node, {
+      get(target, key) {
+        if (key === "flushed") return (options: { timeoutMs: number }) => flushLate(options.timeoutMs);
+        const value: unknown = Reflect.get(target, key);
+        return typeof value === "function" ? value.bind(target) : value;
+      },
+    });
+    async function flushLate(timeoutMs: number): Promise<void> {
+      await pause(shells.clock, Math.min(roundTripMs, timeoutMs));
+      if (roundTripMs >= timeoutMs) throw new Error("timed out");
+      await flushed();
+    }
+    const self = node.spawn(() => "yes");
+    const readiness = await shells.until(Readiness.create(distant, shells.clock, false, "probe", self));
+    expect((await shells.until(readiness.status())).ready).toBe(true);
+    roundTripMs = 60_000;
+    await shells.run(1_000);
+    const { checks } = await shells.until(readiness.status(), Math.max(2_000, 4 * delayMs) + 100);
+    expect(checks.filter(({ ok }) => !ok).map(({ name }) => name)).toEqual(["bus"]);
+  },
+);
 
 test.each([250, 500, 1_000])(
-  "a caller %d ms away learns that its object has not started",
+  "a caller %d ms away learns that the object it called has not started",
   async (delayMs) => {
     const { east, shells, west } = await startApart({ delayMs });
     const Slow = defineObject("slow", {
@@ -101,7 +107,7 @@ test.each([250, 500, 1_000])(
   },
 );
 
-describe("a drain that moves states without a store at 500 KB/s", () => {
+describe("a drain that moves in-memory object states at 500 KB/s", () => {
   async function drain(objects: number, bytes: number, deadlineMs: number) {
     const { east, shells, west } = await startApart({ delayMs: 500, bytesPerSecond: 500_000 });
     const Blob = defineObject("blob", {
@@ -128,11 +134,11 @@ describe("a drain that moves states without a store at 500 KB/s", () => {
     return { lost: filled.filter((isFilled) => !isFilled).length, reported };
   }
 
-  test("hands over 10 MB within 30 s", async () => {
+  test("a drain hands over 10 MB of object state within 30 s at 500 KB/s", async () => {
     expect(await drain(100, 100_000, 30_000)).toEqual({ lost: 0, reported: 0 });
   });
 
-  test("warns of all states that miss its deadline", async () => {
+  test("a drain warns about all object states that miss its deadline", async () => {
     const { lost, reported } = await drain(400, 10_000, 4_000);
     expect(lost).toBeGreaterThan(0);
     expect(reported).toBeGreaterThanOrEqual(lost);

@@ -5,8 +5,8 @@ import { clusterMessages } from "../../../src/machine/protocol.ts";
 import { MAX_SPLIT_MESSAGE_BYTES, type Piece } from "../../../src/wire/pieces.ts";
 import { Shells } from "../../support/shells.ts";
 
-describe("nodes on a bus that takes less and less", () => {
-  test("nodes on a bus that takes less and less know all that was ever accepted, and repair nothing twice", async () => {
+describe("a bus whose payload limit shrinks", () => {
+  test("large entries replicate without repeated repairs while the bus payload limit shrinks", async () => {
     const shells = new Shells("less and less");
     const limits = { metadataBytes: 1_048_576 };
     const a = await shells.start("a", { limits });
@@ -29,7 +29,7 @@ describe("nodes on a bus that takes less and less", () => {
     expect(shells.log.filter(({ level }) => level === "warn" || level === "error")).toEqual([]);
   });
 
-  test("nodes on a bus that takes less and less hold on to it when the connection drops in the middle of a large entry", async () => {
+  test("a large entry replicates even if the connection drops between its fragments", async () => {
     const shells = new Shells("in the middle");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.maxPayload = 2_048;
@@ -47,7 +47,7 @@ describe("nodes on a bus that takes less and less", () => {
     );
   });
 
-  test("nodes on a bus that takes less and less say so when next to nothing passes, and when it was too little from the start", async () => {
+  test("a tiny bus payload limit logs a warning, and makes new nodes fail to start", async () => {
     const shells = new Shells("next to nothing");
     const a = await shells.start("a");
     shells.network.maxPayload = 300;
@@ -59,7 +59,7 @@ describe("nodes on a bus that takes less and less", () => {
   });
 });
 
-describe("pieces of messages", () => {
+describe("message fragments", () => {
   const node = (name: string): NodeId => makeNodeId(name, makeIncarnation(1, [0, 1]));
   const piece = (index: number, count: number, content: Uint8Array, message = 1): Piece => ({
     kind: "piece",
@@ -71,7 +71,7 @@ describe("pieces of messages", () => {
     clusterMessages.encode(settled).slice(1),
   ];
 
-  test("pieces of messages come to the message only if none is missing, and those of several senders are kept apart", () => {
+  test("fragments are reassembled per sender, and only when none is missing", () => {
     const table = new PieceAssembler();
     const [a, b] = [node("a"), node("b")];
     expect(table.take(a, piece(0, 2, first))).toEqual([]);
@@ -82,7 +82,7 @@ describe("pieces of messages", () => {
     expect(table.counts).toEqual({ unfinished: 0, bytes: 0, malformed: 0 });
   });
 
-  test("pieces of messages that come to garbage, or to pieces again, are dropped", () => {
+  test("fragments that reassemble into garbage or into another fragment are dropped", () => {
     const table = new PieceAssembler();
     expect(table.take(node("a"), piece(0, 1, Uint8Array.of(0xc1)))).toEqual([]);
     expect(table.counts).toMatchObject({ malformed: 1 });
@@ -90,7 +90,7 @@ describe("pieces of messages", () => {
     expect(table.take(node("a"), piece(0, 1, nested))).toEqual([]);
   });
 
-  test("pieces of messages that were broken off do not count any more when the next message begins", () => {
+  test("fragments of an incomplete message are discarded when the next message begins", () => {
     const table = new PieceAssembler();
     table.take(node("a"), piece(0, 2, first, 1));
     table.take(node("a"), piece(0, 2, first, 2));
@@ -98,7 +98,7 @@ describe("pieces of messages", () => {
     expect(table.counts["bytes"]).toBe(0);
   });
 
-  test("pieces of messages that never become a message take up so much and no more", () => {
+  test("fragments of incomplete messages use bounded memory", () => {
     const table = new PieceAssembler();
     const content = new Uint8Array(MAX_SPLIT_MESSAGE_BYTES / 16);
     for (let index = 0; index < 40; index += 1) table.take(node("long"), piece(index, 1_000, content));

@@ -7,8 +7,8 @@ import {
 } from "../../../src/kernel/errors.ts";
 import { Shells } from "../../support/shells.ts";
 
-describe("the end", () => {
-  test("stop ends everything that waits, and leaves no timer", async () => {
+describe("stopping a node", () => {
+  test("stop() ends all pending operations and leaves no timer", async () => {
     const shells = new Shells("stop");
     const a = await shells.start("a");
     const timersOfOne = shells.clock.pending;
@@ -45,7 +45,7 @@ describe("the end", () => {
     expect(shells.clock.pending).toBe(0);
   });
 
-  test("the names, memberships and monitors of a node that stops end in one hop, however long it hands over", async () => {
+  test("peers see a stopping node's processes end at once, even if its handover is slow", async () => {
     const shells = new Shells("stop at once");
     const [a, b] = await shells.startAll("a", "b", "c");
     const [named, member] = [b.spawn(), b.spawn()];
@@ -72,7 +72,7 @@ describe("the end", () => {
     expect(await Promise.race([own.down, "pending"])).toBe("pending");
   });
 
-  test("a registration that the stop of its node comes upon is refused, and leaves nothing", async () => {
+  test("a registration interrupted by stop() is refused and leaves no state", async () => {
     const shells = new Shells("stop amid requests");
     const [a, b] = await shells.startAll("a", "b", "c");
     shells.network.pause("c");
@@ -93,7 +93,7 @@ describe("the end", () => {
     for (const failure of failures) expect(kinds.some((kind) => failure instanceof kind)).toBe(true);
   });
 
-  test("everything but stop is refused afterwards", async () => {
+  test("a stopped node refuses every method except stop()", async () => {
     const shells = new Shells("refused");
     const a = await shells.start("a");
     const process = a.spawn();
@@ -137,7 +137,7 @@ describe("the end", () => {
     await a[Symbol.asyncDispose]();
   });
 
-  test("drain tells the processes, takes no new names, lets them finish, and stops", async () => {
+  test("drain() notifies processes, refuses new names, lets processes finish, and stops", async () => {
     const shells = new Shells("drain");
     const [a, b] = await shells.startAll("a", "b");
     const notices: unknown[] = [];
@@ -163,7 +163,7 @@ describe("the end", () => {
     expect(await a.closed).toEqual({ kind: "stopped" });
   });
 
-  test("a draining node takes no names that others want its processes to have, and still gives its own away", async () => {
+  test("a draining node refuses remote registrations, but can still transfer its own names", async () => {
     const shells = new Shells("drain and others");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const moved: Promise<unknown>[] = [];
@@ -207,7 +207,7 @@ describe("the end", () => {
     expect(c.names.whereis("service")?.pid).toBe(heir.pid);
   });
 
-  test("an idle node that drains has given its names away when it is gone, if its processes do so when told", async () => {
+  test("names that processes transfer on the drain notice have moved when drain() ends", async () => {
     const shells = new Shells("drain and transfer");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const heir = b.spawn();
@@ -224,7 +224,7 @@ describe("the end", () => {
     for (const name of names) expect(c.names.whereis(name)?.pid).toBe(heir.pid);
   });
 
-  test("drain does not wait beyond its deadline", async () => {
+  test("drain() does not wait beyond its deadline", async () => {
     const shells = new Shells("drain deadline");
     const a = await shells.start("a");
     a.send(
@@ -238,7 +238,7 @@ describe("the end", () => {
     expect(shells.clock.pending).toBe(0);
   });
 
-  test("two nodes of one name that meet at a heal: the earlier stays", async () => {
+  test("when a healed partition joins two nodes with the same name, the older stays", async () => {
     const shells = new Shells("namesakes");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a", "b"], ["second a"]]);

@@ -12,7 +12,7 @@ const large = (index: number): string => `${index}`.padEnd(8_000, "x");
 const over = (limit: string) => ({ code: "LIMIT_EXCEEDED", limit });
 const used = (node: ClusterNode, counter: "tableBytes" | "logBytes") => node.stats()[counter];
 
-/** How many requests with large metadata begin at once. */
+/** How many requests with large metadata can run at once. */
 const AT_ONCE = Math.ceil(WINDOW_WEIGHT / (REQUEST_WEIGHT + 8_003));
 
 async function cluster(limits: Partial<Limits> = {}) {
@@ -20,7 +20,7 @@ async function cluster(limits: Partial<Limits> = {}) {
   return { shells, a: await shells.start("a", { limits }), b: await shells.start("b", { limits }) };
 }
 
-/** How many ended how: "ok", the name of a limit, or an error's code. */
+/** Counts the results by kind: "ok", the name of a limit, or an error code. */
 async function outcomes(promises: readonly Promise<unknown>[]): Promise<Record<string, number>> {
   const counts: Record<string, number> = {};
   for (const result of await Promise.allSettled(promises)) {
@@ -34,7 +34,7 @@ const times = <T>(length: number, make: (index: number) => T): T[] =>
   Array.from({ length }, (_, index) => make(index));
 
 describe("logBytes", () => {
-  test("the logs of all scopes share the limit", async () => {
+  test("the logs of all scopes share limits.logBytes", async () => {
     const { shells, a } = await cluster({ logBytes: 200 * KIB });
     const member = a.spawn();
     for (const { groups } of [a, await shells.until(a.scope("other"))])
@@ -45,7 +45,7 @@ describe("logBytes", () => {
 });
 
 describe("tableBytes", () => {
-  test("a node counts the names of other nodes, and has room again when they go", async () => {
+  test("other nodes' names count against tableBytes until they are removed", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
     const holder = a.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, holder, { meta: large(index) }));
@@ -84,7 +84,7 @@ describe("tableBytes", () => {
     expect(used(b, "tableBytes")).toBe(0);
   });
 
-  test("metadata counts at its decoded size, and once if members share it", async () => {
+  test("metadata counts against tableBytes at its decoded size, and once if members share it", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     a.groups.join(
       "g",
@@ -94,7 +94,7 @@ describe("tableBytes", () => {
     expect(() => a.groups.join("h", a.spawn(), { meta: times(2_000, () => ({})) })).toThrow("tableBytes");
   });
 
-  test("subscriptions count until they end", async () => {
+  test("subscriptions count against tableBytes until they end", async () => {
     const { a } = await cluster({ tableBytes: 20 * KIB });
     const [pubsub, subscriber] = [createPubSub(a), a.spawn()];
     expect(() => times(30, (index) => pubsub.subscribe(`t${index}`, subscriber))).toThrow("tableBytes");
@@ -102,7 +102,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(0);
   });
 
-  test("the HTTP service's copy of the tables counts until it stops", async () => {
+  test("the HTTP service's copy of the tables counts against tableBytes until it stops", async () => {
     const { shells, a } = await cluster();
     a.groups.join("g", a.spawn());
     const before = used(a, "tableBytes") ?? 0;
@@ -122,7 +122,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(before);
   });
 
-  test("strict names count until they are released", async () => {
+  test("strict names count against tableBytes until they are released", async () => {
     await simulate({
       seeds: 1,
       nodes: 1,
@@ -136,7 +136,7 @@ describe("tableBytes", () => {
     });
   });
 
-  test("monitors beyond the first 10,000 need room in the tables", async () => {
+  test("monitors beyond the first 10,000 are refused when tableBytes is exhausted", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     const { pid } = a.spawn();
     const monitors = times(10_000, () => a.monitor(pid));
@@ -147,7 +147,7 @@ describe("tableBytes", () => {
 });
 
 describe("watchBytes", () => {
-  test("the slowest reader gets a resync, and the others keep their events", async () => {
+  test("when watchBytes is exceeded, only the slowest watcher gets a resync", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();
     const [slow, quiet] = [a.groups.watch("busy"), a.groups.watch("quiet")];
@@ -157,7 +157,7 @@ describe("watchBytes", () => {
     expect([(await quiet.next()).value?.kind, (await quiet.next()).value?.kind]).toEqual(["state", "joined"]);
   });
 
-  test("an event counts once for all readers, and only until they have read it", async () => {
+  test("an event counts once against watchBytes, until all watchers have read it", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();
     const watches = times(50, () => a.groups.watch());
@@ -169,7 +169,7 @@ describe("watchBytes", () => {
 });
 
 describe("bursts of name operations", () => {
-  test("requests count with their metadata, and the refused share an error", async () => {
+  test("queued name requests count with their metadata, and refused ones share one error", async () => {
     const { shells, a, b } = await cluster({ pendingBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
@@ -178,7 +178,7 @@ describe("bursts of name operations", () => {
     await shells.until(a.names.register("later", pid, { meta: large(0) }));
   });
 
-  test("a burst is spread over turns in order, and settled() waits for it", async () => {
+  test("a burst of name operations runs in order over several event-loop turns, and settled() waits", async () => {
     const shells = new Shells("overload");
     const a = await shells.start("a");
     const holder = a.spawn();
@@ -206,7 +206,7 @@ describe("bursts of name operations", () => {
       await shells.until(a.names.register(`later ${index}`, pid, { meta: large(index) }));
   });
 
-  test("behind a node that hangs, the queue moves on, and refuses at once after a request was late", async () => {
+  test("name requests keep moving past a hung node, and are refused early after one timed out", async () => {
     const { shells, a, b } = await cluster();
     const [there, here] = [b.spawn().pid, a.spawn().pid];
     shells.network.pause("b");

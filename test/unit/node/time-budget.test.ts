@@ -17,7 +17,7 @@ interface Stage {
   readonly work: () => undefined;
 }
 
-/** Hosts a type with these parts, and gives the object of a key. */
+/** Hosts an object type with this definition, and returns a function that gets an object by key. */
 function hosted({ node, shells }: Stage, parts: object) {
   const type = defineObject("t", { state: () => ({ n: 0 }), calls: { touch: () => 1 }, ...parts });
   node.host(type, { store: new SimulatedObjects(shells.clock, new SeededRandom("budget")) });
@@ -73,7 +73,7 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
   },
 };
 
-test.each(Object.entries(CASES))("the event loop turns between %s", async (_what, run) => {
+test.each(Object.entries(CASES))("the scheduler yields to the event loop between %s", async (_what, run) => {
   const shells = new Shells("time budget");
   const cpu = new BusyClock(shells.clock);
   const node = await shells.start("a", {}, cpu);

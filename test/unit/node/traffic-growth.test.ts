@@ -9,10 +9,10 @@ const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) =
 /** Heartbeats cost every node more in a larger cluster, so they are made too rare to be counted. */
 const RARE_HEARTBEATS = { heartbeatMs: 60_000, suspectAfterMs: 200_000, deadAfterMs: 400_000 };
 
-/** Prepares the cluster, and returns the event to be measured. Only `last` may go. */
+/** Prepares the cluster, and returns the event to measure. Only the node `last` may leave. */
 type Scenario = (simulation: Simulation, staying: ClusterNode[], last: ClusterNode) => Promise<() => unknown>;
 
-/** Returns the bytes that each staying node sends and receives because of the event. */
+/** Returns the bytes that each remaining node sends and receives because of the event. */
 async function bytesPerNode(size: number, scenario: Scenario): Promise<number> {
   let bytes = 0;
   await simulate({
@@ -80,6 +80,6 @@ test.each([
   { event: "a drain during writes", scenario: drainDuringWrites, size: 8 },
   { event: "a host that joins and drains", scenario: joinAndDrainOfHost, size: 4 },
   { event: "the kill of a host with states", scenario: killOfHostWithStates, size: 8 },
-])("$event costs each node no more in a cluster of twice the size", async ({ scenario, size }) => {
+])("the traffic per node for $event does not grow when the cluster doubles", async ({ scenario, size }) => {
   expect(await bytesPerNode(2 * size, scenario)).toBeLessThan(1.3 * (await bytesPerNode(size, scenario)));
 });

@@ -20,7 +20,7 @@ test.each<[string, unknown]>([
   ["a large Buffer", Buffer.alloc(70_000, 1)],
   ["a Uint8Array", Uint8Array.of(1)],
   ["both in an object", { file: Buffer.from("hi"), bits: Uint8Array.of(1) }],
-])("%s arrives as it was sent in messages, answers, metadata and states", async (_, value) => {
+])("%s is preserved in messages, replies, metadata and object states", async (_, value) => {
   const shells = new Shells("values");
   const limits = { metadataBytes: 100_000 };
   const a = await shells.start("a", { limits });
@@ -44,7 +44,7 @@ test.each<[string, unknown]>([
     arrived.push(await shells.until(node.call({ name: "echo" }, value)));
     arrived.push(node.names.whereis("echo")?.meta);
     arrived.push(node.groups.members("echoes").find(({ pid }) => pid === echo.pid)?.meta);
-    // The second node gets the remembered answer.
+    // The second node gets the cached reply, because the call id is the same.
     const box = node.object(Box, "x", { id: "once" });
     arrived.push(await shells.until(box.put(value)), await shells.until(box.content()));
   }
@@ -57,7 +57,7 @@ test.each<[string, unknown]>([
 test.each([
   ["a tree", () => [{ tags: ["x"] }]],
   ["a graph", () => [{ tags: ["x"], at: new Date(0) }]],
-])("each caller may change its answer: %s", async (_, make) => {
+])("each caller gets its own mutable copy of a reply: %s", async (_, make) => {
   const shells = new Shells("own answers");
   const [a, b] = await shells.startAll("a", "b");
   const kept = make();

@@ -5,7 +5,7 @@ import { EventStreams, type Watcher, WatchQuota } from "../../../src/runtime/eve
 import { WatchBudget } from "../../../src/runtime/watch-budget.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-/** A table that is one number, and the streams of those who watch it. */
+/** Sets up event streams over a state that is a single counter. */
 function setUp(options: { watchQueue?: number; watches?: number } = {}) {
   let value = 0;
   const interest: boolean[] = [];
@@ -34,7 +34,7 @@ async function take<T>(watch: AsyncIterator<T>, count: number): Promise<T[]> {
 }
 
 describe("a watch", () => {
-  test("a watch begins with the state as it was when it was asked for", async () => {
+  test("a watch starts with the state at the time it was opened", async () => {
     const { change, streams } = setUp();
     change();
     const watch = streams.open(undefined, undefined);
@@ -43,7 +43,7 @@ describe("a watch", () => {
     expect(await take(watch, 3)).toEqual(["state 1", "to 2", "to 3"]);
   });
 
-  test("a watch hands events to readers that wait already, in order", async () => {
+  test("a watch delivers events in order to readers that are already waiting", async () => {
     const { change, streams } = setUp();
     const watch = streams.open(undefined, undefined);
     const readers = [watch.next(), watch.next(), watch.next()];
@@ -52,7 +52,7 @@ describe("a watch", () => {
     expect((await Promise.all(readers)).map(({ value }) => value)).toEqual(["state 0", "to 1", "to 2"]);
   });
 
-  test("a watch gives one resync in place of what a slow reader missed, then goes on", async () => {
+  test("a slow watcher gets one resync instead of the missed events, then continues", async () => {
     const { change, streams, quota } = setUp({ watchQueue: 3 });
     const watch = streams.open(undefined, undefined);
     for (let count = 0; count < 3; count += 1) change();
@@ -64,7 +64,7 @@ describe("a watch", () => {
     expect(quota.resyncs).toBe(1);
   });
 
-  test("the state does not count against the queue", async () => {
+  test("a watch's initial state does not count against its queue limit", async () => {
     const { change, streams } = setUp({ watchQueue: 2 });
     const watch = streams.open(undefined, undefined);
     change();
@@ -72,7 +72,7 @@ describe("a watch", () => {
     expect(await take(watch, 3)).toEqual(["state 0", "to 1", "to 2"]);
   });
 
-  test("a watch sees one key, or all", async () => {
+  test("a watch can follow one key or all keys", async () => {
     const { change, streams } = setUp();
     const [one, all] = [streams.open("one", undefined), streams.open(undefined, undefined)];
     change("one");
@@ -83,8 +83,8 @@ describe("a watch", () => {
   });
 });
 
-describe("the end of a watch", () => {
-  test("the end of a watch comes with return, break, abort and disposal, and the table hears when nobody is left", async () => {
+describe("closing a watch", () => {
+  test("a watch ends on return, break, abort or disposal, and frees its slot", async () => {
     const { streams, interest, quota } = setUp();
     const controller = new AbortController();
     const watches = [
@@ -111,7 +111,7 @@ describe("the end of a watch", () => {
     expect(quota.used).toBe(0);
   });
 
-  test("when the node stops, what is queued is still read, then it is over", async () => {
+  test("when the node stops, a watch delivers its queued events and then ends", async () => {
     const { change, streams } = setUp();
     const watch = streams.open(undefined, undefined);
     change();
@@ -120,7 +120,7 @@ describe("the end of a watch", () => {
     expect(await watch.next()).toEqual({ value: undefined, done: true });
   });
 
-  test("when the node was closed against its will, one reader is told", async () => {
+  test("when the node closes with an error, exactly one read of each watch rejects", async () => {
     const { streams } = setUp();
     const watch = streams.open(undefined, undefined);
     await watch.next();
@@ -136,7 +136,7 @@ describe("the end of a watch", () => {
     expect(await later.next()).toEqual({ value: undefined, done: true });
   });
 
-  test("more than limits.watches are refused, and a watcher that cannot begin leaves no trace", () => {
+  test("watches beyond limits.watches are refused, and a failed watch uses no slot", () => {
     const { streams, interest, quota } = setUp({ watches: 2 });
     const fails = (): Watcher<string> => {
       throw new Error("no");
@@ -148,7 +148,7 @@ describe("the end of a watch", () => {
     expect(() => streams.open(undefined, undefined)).toThrow(LimitExceededError);
   });
 
-  test("who only waits for a name takes no place of theirs, and gives none back", () => {
+  test("waiting for a name does not count against limits.watches", () => {
     const { streams, quota } = setUp({ watches: 1 });
     const waiter: Watcher<string> = { push: () => {}, end: () => {} };
     streams.add("k", () => waiter);

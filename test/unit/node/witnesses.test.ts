@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import { Shells } from "../../support/shells.ts";
 
-/** A node that pings the servers as it does during a move, and its peers on one other server. */
+/** A node that pings one peer per bus server, as it does when it switches servers, and its peers on one other server. */
 async function withPeers(...names: string[]) {
   const shells = new Shells("witnesses");
   shells.network.linkServers("own", "other");
@@ -19,7 +19,7 @@ async function withPeers(...names: string[]) {
   return { hang, ping, shells };
 }
 
-test("a move replaces a hung witness with another peer on its server", async () => {
+test("during a server switch, a hung peer is replaced by another peer on its server", async () => {
   const { hang, ping } = await withPeers("a", "b");
   const [witness = "", ...others] = (await ping()) ?? [];
   expect(others).toEqual([]);
@@ -28,7 +28,7 @@ test("a move replaces a hung witness with another peer on its server", async () 
   expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
 });
 
-test("a move waits for the only peer of a server while it hangs", async () => {
+test("a server switch waits for a hung peer that is the only one on its server", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   expect([await ping(), await ping()]).toEqual([undefined, undefined]);
@@ -36,14 +36,14 @@ test("a move waits for the only peer of a server while it hangs", async () => {
   expect(await ping()).toEqual(["a"]);
 });
 
-test("a hung witness that goes down has not replied, and is not pinged again", async () => {
+test("during a server switch, a hung peer that goes down is not counted or pinged again", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   await shells.run(DEFAULT_TIMES.deadAfterMs - 1_500);
   expect([await ping(), await ping()]).toEqual([undefined, []]);
 });
 
-test("the end of a move ends the wait for a hung witness", async () => {
+test("ending a server switch stops the wait for a hung peer", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   const beganMs = shells.clock.now().monotonicMs;

@@ -15,7 +15,7 @@ function intervals(count: number, stepMs: number, isDue: (nowMs: number) => bool
   return found;
 }
 
-describe("a reader's requests", () => {
+describe("requests for missing log data", () => {
   function setUp() {
     const asked: string[] = [];
     const feed = (name: string) => ({
@@ -25,7 +25,7 @@ describe("a reader's requests", () => {
     return { asked, feed, fetcher: new Fetcher(() => 1) };
   }
 
-  /** All slots are taken, and two more feeds wait for one. */
+  /** All transfer slots are taken, and two more log transfers are waiting for one. */
   function withQueue() {
     const { asked, feed, fetcher } = setUp();
     const holder = feed("holder");
@@ -36,14 +36,14 @@ describe("a reader's requests", () => {
     return { asked, fetcher, first, holder };
   }
 
-  test("a cancelled feed passes its slot on", () => {
+  test("a cancelled log transfer passes its slot to the next one in the queue", () => {
     const { asked, fetcher, holder } = withQueue();
     fetcher.cancel(holder);
     fetcher.tick(1);
     expect(asked).toEqual(["first"]);
   });
 
-  test("a feed that is cancelled while it waits gets no slot", () => {
+  test("a log transfer that is cancelled while queued gets no slot", () => {
     const { asked, fetcher, first, holder } = withQueue();
     fetcher.cancel(first);
     fetcher.cancel(holder);
@@ -51,7 +51,7 @@ describe("a reader's requests", () => {
     expect(asked).toEqual(["second"]);
   });
 
-  test("a cancelled request is not repeated", () => {
+  test("a cancelled request for log data is not retried", () => {
     const { asked, feed, fetcher } = setUp();
     const gone = feed("gone");
     for (const each of [gone, feed("silent")]) fetcher.request(each, false, 0);
@@ -60,7 +60,7 @@ describe("a reader's requests", () => {
     expect(asked).toEqual(["gone", "silent", "silent"]);
   });
 
-  test("requests to a silent peer back off", () => {
+  test("requests for log data back off when the peer is silent", () => {
     const { asked, feed, fetcher } = setUp();
     fetcher.request(feed("silent"), false, 0);
     asked.length = 0;
@@ -72,22 +72,22 @@ describe("a reader's requests", () => {
   });
 });
 
-describe("an owner's repeats of a reply", () => {
+describe("resending replies with log data", () => {
   const SECOND_OF_BYTES = 1_000 * SLOW_LINK_BYTES_PER_MS;
 
-  test("repeats of a small reply back off", () => {
+  test("resends of a small replication reply back off", () => {
     const reply = new SentReply(0, 0);
     const waits = intervals(6, 50, (nowMs) => reply.takeRepeat(0, 1, nowMs));
     expect(waits).toEqual([150, 300, 600, 1_200, 2_400, 2_400]);
   });
 
-  test("the time allowed for the transfer doubles up to a limit", () => {
+  test("the time allowed for a log transfer doubles up to a limit", () => {
     const reply = new SentReply(0, 0);
     const waits = intervals(5, 1_000, (nowMs) => reply.takeRepeat(10 * SECOND_OF_BYTES, 1, nowMs));
     expect(waits).toEqual([11_000, 21_000, 41_000, 82_000, 83_000]);
   });
 
-  test("progress of the reader ends the backoff", () => {
+  test("the resend backoff resets when the log's reader makes progress", () => {
     const reply = new SentReply(0, 0);
     intervals(4, 50, (nowMs) => reply.takeRepeat(0, 1, nowMs));
     reply.confirm(1, 10_000);

@@ -3,7 +3,7 @@ import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { FETCH_SLOTS } from "../../../src/replication/limits.ts";
 import { type Message, Site } from "./site.ts";
 
-/** As `Site` estimates them. */
+/** The size of a log entry, as the test replica estimates it. */
 const ENTRY_BYTES = 50;
 const STEP_MS = 10;
 
@@ -12,7 +12,7 @@ interface Path {
   readonly bytesPerMs: number;
 }
 
-/** A reader whose owners share one link to it, with a queue, in virtual time. */
+/** One reader that fetches the logs of several nodes over one shared, queued link, in virtual time. */
 class Star {
   readonly reader: Site;
   readonly owners: readonly Site[];
@@ -31,7 +31,7 @@ class Star {
     this.owners = Array.from({ length: owners }, (_, index) => site(`owner${index}`));
   }
 
-  /** Has each owner write new entries, whose broadcast is lost. */
+  /** Makes each node write new log entries, and drops their broadcast. */
   writeUnseen(entries: number): void {
     for (const owner of this.owners) {
       const first = owner.table(owner.id).size;
@@ -107,7 +107,7 @@ const PATHS = [
   ["narrow", NARROW],
 ] as const;
 
-test.each(PATHS)("each table crosses a %s link once", (_, path) => {
+test.each(PATHS)("each node's table is sent only once over a %s link", (_, path) => {
   const star = joining(5, 9_000, path);
   star.catchUp();
   expect(star.entriesSent).toBe(5 * 9_000);
@@ -115,7 +115,7 @@ test.each(PATHS)("each table crosses a %s link once", (_, path) => {
   expect(star.reader.replication.counts.snapshots).toBe(5);
 });
 
-test.each(PATHS)("long gaps cross a %s link once", (_, path) => {
+test.each(PATHS)("a long run of missed log entries is sent only once over a %s link", (_, path) => {
   const star = joining(5, 1, path);
   star.catchUp();
   star.writeUnseen(9_000);
@@ -128,18 +128,18 @@ test.each(PATHS)("long gaps cross a %s link once", (_, path) => {
 test.each([
   [10, 1],
   [200, 5],
-])("300 tables of %i entries take %i round trips", (entries, roundTrips) => {
+])("fetching 300 tables of %i entries takes %i round trips", (entries, roundTrips) => {
   expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
 });
 
-test("hung peers give up their slots", () => {
+test("hung peers lose their transfer slots", () => {
   const star = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
   star.step();
   for (const owner of star.owners.slice(0, -1)) star.hung.add(owner);
   expect(star.catchUp()).toBeLessThan(5_000);
 });
 
-test("an owner does not repeat queued data for an impatient reader", () => {
+test("a node does not resend queued log data when the reader retries too early", () => {
   const star = joining(1, 9_000, NARROW);
   const [owner] = star.owners as [Site];
   const askAgain = () => {
@@ -155,7 +155,7 @@ test("an owner does not repeat queued data for an impatient reader", () => {
   expect(star.entriesSent).toBe(9_000);
 });
 
-test("a late request starts no new snapshot", () => {
+test("a late snapshot request does not start a new snapshot", () => {
   const star = joining(1, 9_000, FAR);
   const [owner] = star.owners as [Site];
   star.catchUp();
@@ -173,7 +173,7 @@ test("a snapshot that was not requested is ignored", () => {
   expect(star.reader.table(owner.id).size).toBe(10);
 });
 
-test("a reader asks once, and later, when a released owner starts again", () => {
+test("a reader sends one delayed request when an older-release peer restarts its snapshot", () => {
   const { owners, reader } = joining(1, 0, FAR);
   const [owner] = owners as [Site];
   for (const id of [1, 2, 3]) {
@@ -191,7 +191,7 @@ test("a reader asks once, and later, when a released owner starts again", () => 
 
 const RELEASED = { roundTripMs: 0, bytesPerMs: 64 };
 
-test("a released owner is asked again every 3 s, however often it was silent", () => {
+test("requests to a silent older-release peer are repeated every 3 s without backoff", () => {
   const { reader } = joining(1, 0, RELEASED);
   const askedAtMs: number[] = [];
   for (let nowMs = 0; nowMs <= 12_000; nowMs += 100) {
@@ -201,7 +201,7 @@ test("a released owner is asked again every 3 s, however often it was silent", (
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("only one transfer continues after released owners have started again", () => {
+test("only one transfer continues after older-release peers restart their snapshots", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

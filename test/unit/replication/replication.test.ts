@@ -26,7 +26,7 @@ describe("a replicated log", () => {
     exchange();
   });
 
-  /** Delivers all that both sides say, until they are silent. */
+  /** Delivers messages in both directions until none are left. */
   function exchange(loses: (message: Message) => boolean = () => false): void {
     while (owner.sent.length + reader.sent.length > 0) {
       for (const [from, to] of [
@@ -51,7 +51,7 @@ describe("a replicated log", () => {
     expect(reader.table(owner.id)).toEqual(owner.table(owner.id));
   }
 
-  test("a replicated log sends what was written in one step in one message", () => {
+  test("a replicated log sends all writes of one step in one message", () => {
     owner.write(1, 2, 3);
     expect(owner.sent.map(([to, message]) => [to, message.kind])).toEqual([["all", "operations"]]);
     exchange();
@@ -69,7 +69,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts).toMatchObject({ repairs: 0, snapshots: 1 });
   });
 
-  test("operations behind a gap are bounded in bytes, and released when their owner is down", () => {
+  test("log entries buffered after a gap are bounded in bytes, and freed when their node goes down", () => {
     owner.write(1);
     owner.sent.length = 0;
     for (let value = LARGE; value < LARGE + 12; value += 1) owner.write(value);
@@ -79,7 +79,7 @@ describe("a replicated log", () => {
     expect(reader.budgets.held.used).toBe(0);
   });
 
-  test("a replicated log mends a gap from the tail, and applies nothing twice", () => {
+  test("a replicated log fills a gap from the sender's recent entries, and applies nothing twice", () => {
     owner.write(1);
     exchange();
     owner.write(2);
@@ -90,7 +90,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts).toMatchObject({ gaps: 1, repairs: 1, snapshots: 0 });
   });
 
-  test("a replicated log learns from a heartbeat that the end was lost", () => {
+  test("a replicated log detects from a heartbeat that the last entries were lost", () => {
     owner.write(1, 2);
     owner.sent.length = 0;
     beat();
@@ -98,7 +98,7 @@ describe("a replicated log", () => {
     same();
   });
 
-  test("a replicated log asks again when the question or its answer is lost", () => {
+  test("a replicated log retries when its request for missing entries is lost", () => {
     owner.write(1, 2);
     owner.sent.length = 0;
     beat();
@@ -110,7 +110,7 @@ describe("a replicated log", () => {
     same();
   });
 
-  test("a replicated log gives a newcomer what stands, not the story of how it came to", () => {
+  test("a reader with no log entries gets a snapshot instead of the full history", () => {
     owner.write(1, 11, 21);
     owner.sent.length = 0;
     beat();
@@ -119,7 +119,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts).toMatchObject({ repairs: 0, snapshots: 1 });
   });
 
-  test("a replicated log takes a snapshot when the tail does not reach back", () => {
+  test("a replicated log uses a snapshot when the missing entries are no longer retained", () => {
     for (let index = 0; index <= RETAINED_OPERATIONS; index += 1) owner.write(index);
     owner.sent.length = 0;
     beat();
@@ -128,7 +128,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts.snapshots).toBe(1);
   });
 
-  test("a replicated log takes a snapshot in chunks while writing goes on, with pieces lost", () => {
+  test("a multi-part snapshot completes despite concurrent writes and lost parts", () => {
     const keys = 40 * OPERATIONS_PER_MESSAGE;
     for (let value = 0; value < keys; value += 1) owner.replication.write({ key: `k${value}`, value });
     for (let value = 0; value <= RETAINED_OPERATIONS; value += 1)
@@ -152,7 +152,7 @@ describe("a replicated log", () => {
     expect(seen.size).toBeGreaterThan(40);
   });
 
-  test("a newcomer applies each part of a large snapshot as it comes, and is sent each part once", () => {
+  test("a new node receives each part of a large snapshot once and applies it on arrival", () => {
     const parts = 3 * MESSAGES_PER_REPLY;
     for (let key = 0; key < parts * OPERATIONS_PER_MESSAGE; key += 1)
       owner.replication.write({ key: `large${key}`, value: key });
@@ -162,13 +162,13 @@ describe("a replicated log", () => {
     owner.replication.peerUp(newcomer.id, 0);
     newcomer.replication.peerUp(owner.id, 0);
     const known: number[] = [];
-    // Each side reads one message in turn.
+    // The two nodes take turns reading one message each.
     while (owner.sent.length + newcomer.sent.length > 0) {
       const [, asked] = newcomer.sent.shift() ?? [];
       if (asked !== undefined) owner.replication.message(newcomer.id, asked, 0);
       const [, told] = owner.sent.shift() ?? [];
       if (told?.kind !== "snapshot") continue;
-      // What comes next is under way before the last answer is read.
+      // The next request or part must already be in flight before this part is read.
       if (!told.last && told.index > 0) expect(owner.sent.length + newcomer.sent.length).toBeGreaterThan(0);
       expect(newcomer.replication.isSynced(owner.id)).toBe(false);
       newcomer.replication.message(owner.id, told, 0);
@@ -195,30 +195,27 @@ describe("a replicated log", () => {
     ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
     ["for the same piece of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
     ["for a snapshot that is not held", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
-  ] as const)(
-    "an asker that asks again and again %s is answered a few times, and later again",
-    (_, question) => {
-      const other = makeNodeId("other", makeIncarnation(1, [0, 3]));
-      owner.replication.peerUp(other, 0);
-      for (let value = 0; value < 40 * OPERATIONS_PER_MESSAGE; value += 1)
-        owner.replication.write({ key: `k${value}`, value });
-      owner.replication.flush();
-      const { counts } = owner.replication;
-      owner.replication.message(reader.id, { kind: "need", scope: "default", after: 0, snapshot: true }, 0);
-      owner.sent.length = 0;
-      for (let index = 0; index < 1_000; index += 1) owner.replication.message(reader.id, question, 0);
-      expect(owner.sent.length).toBeLessThanOrEqual(REPLIES_PER_RETRY * MESSAGES_PER_REPLY);
-      expect(counts.questionsIgnored).toBeGreaterThan(900);
-      owner.sent.length = 0;
-      owner.replication.message(other, { kind: "need", scope: "default", after: 1, snapshot: false }, 0);
-      expect(owner.sent.length).toBeGreaterThan(0);
-      owner.sent.length = 0;
-      owner.replication.message(reader.id, question, SNAPSHOT_IDLE_MS);
-      expect(owner.sent.length).toBeGreaterThan(0);
-    },
-  );
+  ] as const)("repeated requests %s are rate-limited per peer", (_, question) => {
+    const other = makeNodeId("other", makeIncarnation(1, [0, 3]));
+    owner.replication.peerUp(other, 0);
+    for (let value = 0; value < 40 * OPERATIONS_PER_MESSAGE; value += 1)
+      owner.replication.write({ key: `k${value}`, value });
+    owner.replication.flush();
+    const { counts } = owner.replication;
+    owner.replication.message(reader.id, { kind: "need", scope: "default", after: 0, snapshot: true }, 0);
+    owner.sent.length = 0;
+    for (let index = 0; index < 1_000; index += 1) owner.replication.message(reader.id, question, 0);
+    expect(owner.sent.length).toBeLessThanOrEqual(REPLIES_PER_RETRY * MESSAGES_PER_REPLY);
+    expect(counts.questionsIgnored).toBeGreaterThan(900);
+    owner.sent.length = 0;
+    owner.replication.message(other, { kind: "need", scope: "default", after: 1, snapshot: false }, 0);
+    expect(owner.sent.length).toBeGreaterThan(0);
+    owner.sent.length = 0;
+    owner.replication.message(reader.id, question, SNAPSHOT_IDLE_MS);
+    expect(owner.sent.length).toBeGreaterThan(0);
+  });
 
-  test("two gaps are filled one after the other, and the buffer is released", () => {
+  test("two log gaps are filled one after the other, and the buffer is freed", () => {
     owner.write(0);
     exchange();
     for (const value of [1, 2, 3, 4]) owner.write(value);
@@ -239,7 +236,7 @@ describe("a replicated log", () => {
     same();
   });
 
-  test("only so many snapshots are served at once, and idle ones make room", () => {
+  test("concurrent snapshot transfers are limited, and idle ones free their slot", () => {
     for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
       owner.replication.write({ key: `k${value}`, value });
     const isServed = (index: number) => {
@@ -257,7 +254,7 @@ describe("a replicated log", () => {
     expect(served).toEqual([false, true]);
   });
 
-  test("readers beyond the limit are served in turn without asking again", () => {
+  test("snapshot requests beyond the limit are queued and served without a retry", () => {
     for (let value = 0; value <= MESSAGES_PER_REPLY * OPERATIONS_PER_MESSAGE; value += 1)
       owner.replication.write({ key: `k${value}`, value });
     const peers = Array.from({ length: MAX_CONCURRENT_SNAPSHOTS + 3 }, (_, index) =>
@@ -285,7 +282,7 @@ describe("a replicated log", () => {
     expect(finished).toEqual(peers);
   });
 
-  test("a replicated log starts from nothing with a peer that was down", () => {
+  test("a replicated log is fetched from scratch when a down peer returns", () => {
     owner.write(1, 2, 3);
     exchange();
     reader.replication.peerDown(owner.id);
@@ -299,7 +296,7 @@ describe("a replicated log", () => {
   });
 });
 
-test("a log keeps its tail and no more", () => {
+test("a node's log retains only its most recent entries", () => {
   const log = new OwnLog<number>(RETAINED_OPERATIONS, new LogBudgets().tails);
   const values = Array.from({ length: RETAINED_OPERATIONS + 10 }, (_, index) => index + 1);
   expect(values.filter((value) => log.append(value, 100) !== value)).toEqual([]);

@@ -5,7 +5,7 @@ import { LogBudgets } from "../../../src/replication/log-budgets.ts";
 import type { ReplicationMessage } from "../../../src/replication/messages.ts";
 import { Replication } from "../../../src/replication/replication.ts";
 
-/** An operation writes one number under one key: the table is what the log amounts to. */
+/** A log operation that stores one number under one key. Replaying the log gives the table. */
 interface Write {
   readonly key: string;
   readonly value: number;
@@ -13,7 +13,7 @@ interface Write {
 
 export type Message = ReplicationMessage<Write>;
 
-/** Ten writes of such values fill `logBytes`. */
+/** Ten writes of values this large fill `logBytes`. */
 export const LARGE = 1_000_000;
 
 export class Site {
@@ -25,7 +25,7 @@ export class Site {
 
   readonly fetcher: Fetcher;
 
-  /** @param roundTripMs 0 stands for released peers */
+  /** @param roundTripMs the round trip to peers. 0 simulates peers that run an older release */
   constructor(
     readonly id: NodeId,
     roundTripMs = 1,

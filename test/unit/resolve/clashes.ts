@@ -1,7 +1,7 @@
 import { makeIncarnation, makeNodeId, makePid } from "../../../src/kernel/ids.ts";
 import type { Clash, Contender } from "../../../src/resolve/types.ts";
 
-/** A clash of contenders on nodes n1, n2, …, the first being the oldest, with the metadata given. */
+/** Returns a name conflict with one contender per metadata value, on nodes n1, n2, and so on. The first is the oldest. */
 export function clashOf(metas: readonly unknown[], name = "cart"): Clash {
   return {
     name,

@@ -17,7 +17,7 @@ import { clashOf } from "./clashes.ts";
 const three = clashOf(["a", "b", "c"]);
 const [first, second, third] = three.contenders.map((contender) => contender.pid);
 
-describe("which contender a built-in resolver keeps, and what becomes of the others", () => {
+describe("built-in conflict resolvers", () => {
   test.each([
     ["keepOldest", keepOldest, { keep: first, losers: "exit" }],
     ["keepNewest", keepNewest, { keep: third, losers: "exit" }],
@@ -33,32 +33,32 @@ describe("which contender a built-in resolver keeps, and what becomes of the oth
       keepBy(({ meta }) => (meta === "c" ? Infinity : -Infinity)),
       { keep: third, losers: "exit" },
     ],
-  ])("a built-in resolver keeps the contender that it is called after: %s", (_title, resolver, verdict) => {
+  ])("a built-in conflict resolver returns the expected verdict: %s", (_title, resolver, verdict) => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 
-  test("randomExit ends the losers and randomNotify lets them live, with the same winner", () => {
+  test("randomExit and randomNotify pick the same winner, but only randomExit ends the losers", () => {
     expect(randomExit(three)).toMatchObject({ losers: "exit" });
     expect(randomNotify(three)).toMatchObject({ losers: "notify" });
     expect(keptBy(randomExit, three)).toBe(keptBy(randomNotify, three));
   });
 });
 
-describe("the random resolvers", () => {
-  test("the random resolvers decide the same again, from an equal clash made elsewhere", () => {
+describe("random conflict resolvers", () => {
+  test("random conflict resolvers pick the same winner for the same conflict on any node", () => {
     for (const { clash } of clashes(50)) {
       expect(keptBy(randomExit, structuredClone(clash))).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("the random resolvers do not depend on the order in which the contenders are shown", () => {
+  test("random conflict resolvers do not depend on the order of the contenders", () => {
     for (const { clash } of clashes(50)) {
       const reversed = { ...clash, contenders: clash.contenders.toReversed() };
       expect(keptBy(randomExit, reversed)).toBe(keptBy(randomExit, clash));
     }
   });
 
-  test("the random resolvers favour nobody: over many names each of three contenders wins about a third", () => {
+  test("random conflict resolvers are fair: each of three contenders wins about a third", () => {
     const wins = [0, 0, 0];
     for (const { clash } of clashes(3_000)) {
       const winner = clash.contenders.findIndex(({ pid }) => pid === keptBy(randomExit, clash));
@@ -73,18 +73,18 @@ describe("keepBy", () => {
     ["NaN", Number.NaN],
     ["text", "9"],
     ["nothing", undefined],
-  ])("keepBy fails on a score that is no number: %s", (_title, score) => {
+  ])("keepBy throws if a score is not a number: %s", (_title, score) => {
     const resolver = keepBy(() => score as number);
     expect(() => resolver(three)).toThrow(/score is .*\. It must be a number for the contender n1@/);
   });
 
-  test("keepBy lets the score's own error through", () => {
+  test("keepBy propagates an error thrown by the score function", () => {
     const resolver = keepBy(({ meta }) => (meta as { version: { major: number } }).version.major);
     expect(() => resolver(three)).toThrow(TypeError);
   });
 });
 
-test("every verdict of a built-in resolver stands the check", () => {
+test("every result of a built-in conflict resolver passes validation", () => {
   const resolvers = [
     keepOldest,
     keepNewest,

@@ -7,7 +7,7 @@ const clash = clashOf(["a", "b"]);
 const [older, newer] = clash.contenders.map((contender) => contender.pid);
 const stranger = clashOf(["a", "b", "c"]).contenders[2]?.pid;
 
-describe("what is a verdict", () => {
+describe("valid resolver results", () => {
   test.each([
     ["keep and end the rest", { keep: newer, losers: "exit" }],
     ["keep and tell the rest", { keep: older, losers: "notify" }],
@@ -16,16 +16,16 @@ describe("what is a verdict", () => {
     ["keep with metadata null", { keep: older, meta: null, losers: "exit" }],
     ["nobody, and tell all", { keep: "none", notify: true }],
     ["nobody, quietly", { keep: "none", notify: false }],
-  ])("a verdict may be: %s", (_title, verdict) => {
+  ])("a conflict resolver may return: %s", (_title, verdict) => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });
 
-  test("metadata of undefined counts as not given, and what is not known is left out", () => {
+  test("validating a resolver result drops undefined metadata and unknown fields", () => {
     const given = { keep: older, meta: undefined, losers: "exit", comment: "because" };
     expect(checkVerdict(given, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("the answer is a copy: a change by the resolver afterwards shows nowhere", () => {
+  test("a validated resolver result is a copy, unaffected by later mutation", () => {
     const given = { keep: older, losers: "exit" };
     const checked = checkVerdict(given, clash);
     given.losers = "nonsense";
@@ -33,7 +33,7 @@ describe("what is a verdict", () => {
   });
 });
 
-describe("what is none", () => {
+describe("invalid resolver results", () => {
   test.each([
     ["nothing", undefined],
     ["null", null],
@@ -51,11 +51,11 @@ describe("what is none", () => {
     ["a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
     ["an array", [older, "exit"]],
     ["a function", () => ({ keep: older, losers: "exit" })],
-  ])("%s", (_title, value) => {
+  ])("a resolver result is rejected if it is %s", (_title, value) => {
     expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("whatever throws when it is looked at", () => {
+  test("a resolver result is rejected if reading its properties throws", () => {
     const trap = (): never => {
       throw new Error("trap");
     };
@@ -72,7 +72,7 @@ describe("what is none", () => {
     for (const value of hostile) expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("a getter that first shows a contender and then a stranger cannot slip the stranger through", () => {
+  test("a getter in a resolver result cannot change the winner after validation", () => {
     const shown = [older, stranger, stranger];
     const value = {
       losers: "exit",
@@ -83,7 +83,7 @@ describe("what is none", () => {
     expect(checkVerdict(value, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("any value: a verdict on this clash or undefined, never a throw", () => {
+  test("validating any resolver result returns a valid verdict or undefined, and never throws", () => {
     const nearly = fc.record(
       {
         keep: fc.oneof(fc.constantFrom(older, newer, stranger, "none"), fc.anything()),

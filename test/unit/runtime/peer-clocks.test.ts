@@ -4,7 +4,7 @@ import { PeerClocks } from "../../../src/runtime/peer-clocks.ts";
 
 const node = makeNodeId("n", makeIncarnation(1_700_000_000_000, [1, 2]));
 
-test("a message is as late as it took longer than the fastest, whatever both clocks show", () => {
+test("a message's lateness is measured against the fastest message, regardless of clock offset", () => {
   const clocks = new PeerClocks();
   // Our clock is 5,000 ms ahead of theirs; messages take 3, 1 and 401 ms.
   expect(clocks.observe(node, 100, 5_103)).toBeUndefined();
@@ -12,13 +12,13 @@ test("a message is as late as it took longer than the fastest, whatever both clo
   expect(Math.round(clocks.observe(node, 300, 5_701) ?? 0)).toBe(400);
 });
 
-test("clocks that go at slightly other rates make nothing late", () => {
+test("slight clock drift between nodes does not make messages count as late", () => {
   const clocks = new PeerClocks();
   for (let ms = 0; ms < 86_400_000; ms += 60_000)
     expect(clocks.observe(node, ms * 0.9991, ms) ?? 0).toBeLessThan(0.001);
 });
 
-test("a clock that stood still makes everything late until its node is forgotten", () => {
+test("after a peer's clock pauses, its messages count as late until its offset is reset", () => {
   const clocks = new PeerClocks();
   clocks.observe(node, 1_000, 1_000);
   expect(clocks.observe(node, 1_000, 3_000)).toBeGreaterThan(1_900);

@@ -96,11 +96,11 @@ const throwHostile = () => {
 
 const settled = () => new Promise((resolve) => setImmediate(resolve));
 
-/** What makes an object a promise to whoever awaits it. */
+/** The property that makes `await` treat an object as a promise. */
 const THEN = "then";
 
-describe("one at a time", () => {
-  test("sync handlers run in order, in the same turn, and answer without a promise", () => {
+describe("message order in a process", () => {
+  test("synchronous handlers run in order in one event-loop turn, and reply without a promise", () => {
     const { clock, send, spawn } = setUp();
     const seen: unknown[] = [];
     const process = spawn((message) => {
@@ -116,7 +116,7 @@ describe("one at a time", () => {
     expect(process.idle).toBe(true);
   });
 
-  test("an async handler is waited for before the next message", async () => {
+  test("a process awaits an async handler before it handles the next message", async () => {
     const { clock, send, spawn } = setUp();
     const events: string[] = [];
     const process = spawn(async (message) => {
@@ -132,7 +132,7 @@ describe("one at a time", () => {
     expect(events).toEqual(["begin a", "end a", "begin b", "end b", "begin c", "end c"]);
   });
 
-  test("concurrency lets that many run at once", async () => {
+  test("the concurrency option sets how many handlers run at once", async () => {
     const { clock, send, spawn } = setUp();
     let running = 0;
     let most = 0;
@@ -169,7 +169,7 @@ describe("one at a time", () => {
     expect(order.indexOf("b")).toBeLessThan(100);
   });
 
-  test("processes that keep each other busy do not keep the turn for ever", () => {
+  test("processes that keep messaging each other do not block the event loop", () => {
     const { clock, send, spawn } = setUp();
     let handled = 0;
     let stop = false;
@@ -194,7 +194,7 @@ describe("one at a time", () => {
 });
 
 describe("limits and errors", () => {
-  test("a full mailbox takes no more", () => {
+  test("a full mailbox refuses further messages", () => {
     const { clock, send, spawn } = setUp();
     const process = spawn(() => {}, { mailbox: 2 });
     expect([1, 2, 3].map((message) => send(process, message))).toEqual([true, true, false]);
@@ -202,7 +202,7 @@ describe("limits and errors", () => {
     expect(send(process, 4)).toBe(true);
   });
 
-  test("a throw, sync or async, fails the call or is reported, and the process lives on", async () => {
+  test("an error in a handler fails the call or is reported, and the process keeps running", async () => {
     const { clock, counts, send, spawn } = setUp();
     const handlers: Handler[] = [
       () => {
@@ -228,7 +228,7 @@ describe("limits and errors", () => {
     expect(counts.failed).toBe(3);
   });
 
-  test("without a handler a message is counted, and a call fails", () => {
+  test("a process without a handler counts dropped messages and fails calls", () => {
     const { clock, counts, send, spawn } = setUp();
     const process = spawn(undefined);
     const reply = new Reply();
@@ -239,7 +239,7 @@ describe("limits and errors", () => {
     expect(reply.outcomes).toEqual(["threw"]);
   });
 
-  test("a call whose caller has given up is not begun", () => {
+  test("a process does not start a call that its caller has cancelled", () => {
     const { clock, counts, send, spawn } = setUp();
     const seen: unknown[] = [];
     const process = spawn((message) => seen.push(message));
@@ -257,8 +257,8 @@ describe("limits and errors", () => {
   });
 });
 
-describe("the end", () => {
-  test("calls that wait or run are told at once; what waits is counted; the signal is aborted", async () => {
+describe("process exit", () => {
+  test("a process exit fails pending calls, counts queued messages and aborts the signal", async () => {
     const { clock, counts, ends, send, spawn } = setUp();
     let signal: AbortSignal | undefined;
     const process = spawn((_message, context) => {
@@ -282,7 +282,7 @@ describe("the end", () => {
     expect(process.signal.aborted).toBe(true);
   });
 
-  test("a handler that ends its own process answers no more, neither at once nor later", async () => {
+  test("a handler that exits its own process sends no reply", async () => {
     const { clock, counts, send, spawn } = setUp();
     const [now, later, thrown] = [new Reply(), new Reply(), new Reply()];
     const fails = spawn((_message, { self }) => {
@@ -313,7 +313,7 @@ describe("the end", () => {
     expect(later.outcomes).toEqual(["noSuchProcess"]);
   });
 
-  test("what a handler throws after its process has ended concerns nobody", async () => {
+  test("an error thrown by a handler after its process has exited is ignored", async () => {
     const { clock, counts, send, spawn } = setUp();
     const process = spawn(
       (_message, { signal }) =>
@@ -326,7 +326,7 @@ describe("the end", () => {
     expect(counts.failed).toBe(0);
   });
 
-  test("onError exit ends the process with what was thrown", () => {
+  test("with onError set to exit, a handler error ends the process with that error", () => {
     const { clock, ends, send, spawn } = setUp();
     const error = new Error("crash");
     const process = spawn(
@@ -342,7 +342,7 @@ describe("the end", () => {
     expect(ends).toEqual([{ kind: "error", error }]);
   });
 
-  test("an onNotice that throws or rejects is reported", async () => {
+  test("an onNotice callback that throws or rejects is reported", async () => {
     const { counts, spawn } = setUp();
     const notice = { kind: "draining", deadlineMs: 1 } as const;
     spawn(undefined, {

@@ -12,7 +12,7 @@ function setUp(measuredMs: Record<string, number>) {
   return { clock, peers, roundTrips: new RoundTrips(clock, machine as never) };
 }
 
-test("waits follow the farthest node as nodes come and go", () => {
+test("timeouts adapt to the longest round trip as nodes join and leave", () => {
   const { clock, peers, roundTrips } = setUp({ near: 10, far: 2_000, between: 500 });
   const nextWaitMs = () => {
     clock.advanceBy(1_000);
@@ -27,7 +27,7 @@ test("waits follow the farthest node as nodes come and go", () => {
   expect(nextWaitMs()).toBe(3_000);
 });
 
-test("frequent callers share a reading, but do not keep it for ever", () => {
+test("the longest round-trip time is cached briefly, then recomputed", () => {
   const { clock, peers, roundTrips } = setUp({ peer: 10 });
   const readings = Array.from({ length: 3 }, () => {
     const { longestMs } = roundTrips;

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import type { Clock } from "../../../src/kernel/clock.ts";
 import { type Runnable, RunQueue, type TimeBudget } from "../../../src/runtime/run-queue.ts";
 
-/** A clock that work moves on, as it does a real one. */
+/** A fake clock that advances as handlers do simulated work. */
 class WorkClock implements Clock {
   ms = 0;
   looks = 0;
@@ -21,7 +21,7 @@ class WorkClock implements Clock {
   }
 }
 
-/** A process with a mailbox full of messages that each take so long. */
+/** A process with a full mailbox, whose messages each take a given time to handle. */
 class Worker implements Runnable {
   queued = false;
   handled = 0;
@@ -45,8 +45,8 @@ class Worker implements Runnable {
   }
 }
 
-describe("how long handlers keep the event loop", () => {
-  /** How long each run took, until there is nothing more to do. */
+describe("the time budget of handlers per event-loop turn", () => {
+  /** Runs until all mailboxes are empty, and returns how long each event-loop turn took. */
   function runAll(...loads: readonly [messages: number, msPerMessage: (message: number) => number][]) {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
@@ -65,27 +65,33 @@ describe("how long handlers keep the event loop", () => {
     return { took, looks: clock.looks };
   }
 
-  test("one message that takes longer than a run may is the only one of its run", () => {
+  test("a message that exceeds the time budget is the only one handled in its event-loop turn", () => {
     expect(runAll([5, () => 200]).took).toEqual([200, 200, 200, 200, 200]);
   });
 
-  test.each([1, 3, 15])("messages of %i ms are stopped soon after the run's time", (ms) => {
-    for (const took of runAll([200, () => ms]).took) expect(took).toBeLessThan(20 + 2 * ms);
-  });
+  test.each([1, 3, 15])(
+    "the scheduler yields soon after its time budget when messages take %i ms each",
+    (ms) => {
+      for (const took of runAll([200, () => ms]).took) expect(took).toBeLessThan(20 + 2 * ms);
+    },
+  );
 
-  test.each([500, 501, 502, 503, 640])("at most two slow messages follow %i fast ones in a turn", (fast) => {
-    const mixed = runAll([1_000, (message) => (message < fast ? 0.001 : 200)]);
-    const apart = runAll([fast, () => 0.001], [100, () => 200]);
-    expect(Math.max(...mixed.took, ...apart.took)).toBeLessThan(3 * 200);
-  });
+  test.each([500, 501, 502, 503, 640])(
+    "at most two slow messages run after %i fast ones in one event-loop turn",
+    (fast) => {
+      const mixed = runAll([1_000, (message) => (message < fast ? 0.001 : 200)]);
+      const apart = runAll([fast, () => 0.001], [100, () => 200]);
+      expect(Math.max(...mixed.took, ...apart.took)).toBeLessThan(3 * 200);
+    },
+  );
 
-  test("fast messages read the clock every second time", () => {
+  test("the scheduler reads the clock only after every second fast message", () => {
     const { looks, took } = runAll([10_000, () => 0.001]);
     expect(looks).toBeLessThan(10_000 / 2 + 10);
     expect(took.length).toBe(1);
   });
 
-  test("messages that arrive one by one share the budget of their turn", () => {
+  test("messages that arrive one by one share the time budget of their event-loop turn", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const workers = Array.from({ length: 60 }, () => new Worker(clock, 1, () => 200));
@@ -103,7 +109,7 @@ describe("how long handlers keep the event loop", () => {
   test.each([
     [0.1, 500],
     [50, 150],
-  ])("a mailbox that fills up with messages of %d ms extends the turn to %d ms", (ms, turnMs) => {
+  ])("a growing backlog of %d ms messages extends the time budget to %d ms", (ms, turnMs) => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     queue.add(new Worker(clock, 10_000, () => ms));
@@ -112,7 +118,7 @@ describe("how long handlers keep the event loop", () => {
     expect(clock.ms).toBeCloseTo(turnMs, 0);
   });
 
-  test("the work of async callbacks behind their first await counts", async () => {
+  test("work that async callbacks do after their first await counts against the time budget", async () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     for (let count = 0; count < 100; count += 1)
@@ -125,7 +131,7 @@ describe("how long handlers keep the event loop", () => {
     expect(clock.ms).toBe(80);
   });
 
-  test("tasks and messages get half of the time each", () => {
+  test("the scheduler splits its time evenly between tasks and messages", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const worker = new Worker(clock, 1_000, () => 5);
@@ -138,7 +144,7 @@ describe("how long handlers keep the event loop", () => {
     expect((worker.handled * 5) / clock.ms).toBeCloseTo(0.5, 1);
   });
 
-  test("tasks wait for the next turn when the budget is spent, and keep their order", () => {
+  test("tasks wait in order for the next event-loop turn when the time budget is spent", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const ran: number[] = [];

@@ -34,7 +34,7 @@ class Entry implements DeadlineEntry {
 }
 
 describe("deadlines", () => {
-  test("deadlines come in time for the others where one of them throws", () => {
+  test("other deadlines still fire on time when one deadline's callback throws", () => {
     const clock = new VirtualClock();
     const deadlines = new Deadlines(clock);
     const expired: string[] = [];
@@ -49,7 +49,7 @@ describe("deadlines", () => {
     expect(expired).toEqual(["due with it", "due later"]);
   });
 
-  test("each expires at its time and not before, once, unless it was withdrawn", () => {
+  test("each deadline fires once, exactly on time, unless it was removed", () => {
     const delays = fc.array(fc.record({ delayMs: fc.nat(1_000), withdrawn: fc.boolean() }), {
       maxLength: 60,
     });
@@ -74,7 +74,7 @@ describe("deadlines", () => {
     );
   });
 
-  test("one timer serves them all, and closing takes it away", () => {
+  test("all deadlines share one timer, and close() cancels it", () => {
     const clock = new VirtualClock();
     const deadlines = new Deadlines(clock);
     for (let delayMs = 1_000; delayMs > 0; delayMs -= 100) deadlines.add(new Entry(() => {}), delayMs);
@@ -85,7 +85,7 @@ describe("deadlines", () => {
 });
 
 describe("an alarm", () => {
-  test("an alarm that rings late, because the event loop stood still, lets the sockets be read first", () => {
+  test("an alarm delayed by a blocked event loop fires only after sockets are read", () => {
     const clock = new VirtualClock();
     const events: string[] = [];
     let nowMs = 0;
@@ -111,7 +111,7 @@ describe("an alarm", () => {
     expect(alarm.worstLatenessMs).toBe(3_000);
   });
 
-  test("an alarm moved earlier rings earlier; moved later does not ring early", () => {
+  test("a rescheduled alarm fires at its new time, whether earlier or later", () => {
     const clock = new VirtualClock();
     const rings: number[] = [];
     const alarm = new Alarm(clock, () => rings.push(clock.now().monotonicMs));
@@ -127,7 +127,7 @@ describe("an alarm", () => {
   });
 });
 
-describe("calls", () => {
+describe("pending calls", () => {
   const setUp = (pendingCalls = 10) => {
     const clock = new VirtualClock();
     const deadlines = new Deadlines(clock);
@@ -144,7 +144,7 @@ describe("calls", () => {
   };
   const wait = { operation: "call", timeoutMs: 100 };
 
-  test("calls are answered by the node that was called, once", async () => {
+  test("a pending call accepts one reply, and only from the node that was called", async () => {
     const { calls, clock } = setUp();
     const call = calls.begin(makePid(a, 1), wait);
     expect(calls.find(b, call.id)).toBeUndefined();
@@ -157,7 +157,7 @@ describe("calls", () => {
     expect(clock.pending).toBe(0);
   });
 
-  test("end with their time, their signal, their node, or this node", async () => {
+  test("a pending call rejects on timeout, abort, remote node failure or local shutdown", async () => {
     const { calls, clock } = setUp();
     const controller = new AbortController();
     const late = calls.begin(makePid(a, 1), wait).promise;
@@ -179,7 +179,7 @@ describe("calls", () => {
     expect(calls.size).toBe(0);
   });
 
-  test("calls are bounded", () => {
+  test("the number of pending calls is limited", () => {
     const { calls } = setUp(2);
     calls.begin(makePid(a, 1), wait);
     calls.begin(makePid(a, 1), wait);
@@ -190,7 +190,7 @@ describe("calls", () => {
   });
 });
 
-test("many who share a signal stand behind one listener, and each is told or leaves", () => {
+test("callbacks on one AbortSignal share one listener, and can be removed individually", () => {
   const aborts = new AbortListeners();
   const controller = new AbortController();
   const listeners = new Set<unknown>();

@@ -5,7 +5,7 @@ import { simulate } from "../../../src/testing/simulate.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 
-/** One byte a millisecond, so that a frame of 100 bytes takes 100 ms. */
+/** One byte per millisecond, so a frame of 100 bytes takes 100 ms. */
 const SLOW = { bytesPerSecond: 1_000 };
 const FRAME = "x".repeat(100);
 
@@ -34,10 +34,10 @@ function connect(name: string, options: Parameters<MemoryNetwork["bus"]>[1], ...
   return peer.attach(connection);
 }
 
-describe("a link between servers", () => {
+describe("a simulated link between servers", () => {
   const [EAST, WEST] = [{ serverId: "east" }, { serverId: "west" }];
 
-  test("has one queue for each direction, and does not delay local frames", () => {
+  test("a simulated server link queues each direction separately, and does not delay local frames", () => {
     network.linkServers("east", "west", { ...SLOW, delayMs: 500 });
     const [a, b, c] = [connect("a", EAST, "a"), connect("b", EAST, "b"), connect("c", WEST, "c")];
     a.publish("c", FRAME);
@@ -48,7 +48,7 @@ describe("a link between servers", () => {
     expect(seen).toEqual(["b at 0", "c at 600", "a at 600", "c at 700"]);
   });
 
-  test("carries a broadcast once, and nothing without a subscriber", () => {
+  test("a simulated server link carries a broadcast once, and only if it has a subscriber", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     for (const name of ["b", "c"]) connect(name, WEST, "all");
@@ -59,7 +59,7 @@ describe("a link between servers", () => {
     expect(link.sentBytes).toBe(100);
   });
 
-  test("holds frames until all stalls have ended", () => {
+  test("a simulated server link holds frames until all its stalls have ended", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     connect("b", WEST, "b");
@@ -73,7 +73,7 @@ describe("a link between servers", () => {
     expect(seen).toEqual(["b at 1100", "b at 1200"]);
   });
 
-  test("loses frames and finds no responders while it is broken", () => {
+  test("a broken simulated server link drops frames, and probes find no responders", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     connect("b", WEST, "b");
@@ -90,7 +90,7 @@ describe("a link between servers", () => {
     expect(network.effects.lostToCut).toBe(2);
   });
 
-  test("reports a dead node only after its last frames", () => {
+  test("a simulated server link reports a dead node only after delivering its last frames", () => {
     network.linkServers("east", "west", { delayMs: 500 });
     const [a, b] = [connect("a", { ...EAST, ...SLOW }, "a"), connect("b", WEST, "b")];
     a.publish("b", FRAME);
@@ -100,14 +100,14 @@ describe("a link between servers", () => {
     expect(seen).toEqual(["b at 600", "no responders at 650"]);
   });
 
-  test("cannot be declared twice", () => {
+  test("a simulated link between two servers cannot be declared twice", () => {
     network.linkServers("east", "west");
     expect(() => network.linkServers("west", "east")).toThrow(/not yet linked/);
   });
 });
 
-describe("a node's limited bandwidth", () => {
-  test("is shared by all senders, and a broadcast is sent once", () => {
+describe("a simulated node's bandwidth limit", () => {
+  test("a simulated node's bandwidth is shared by all senders, and a broadcast is sent once", () => {
     const [a, b] = [connect("a", SLOW), connect("b", {})];
     connect("c", SLOW, "all", "c");
     connect("d", {}, "all");
@@ -120,19 +120,22 @@ describe("a node's limited bandwidth", () => {
   test.each([
     ["outgoing", "a", "b"],
     ["incoming", "b", "a"],
-  ])("makes flushes and probes wait behind %s frames", async (_direction, from, to) => {
-    const [a, b] = [connect("a", SLOW, "a"), connect("b", {}, "b")];
-    (from === "a" ? a : b).publish(to, FRAME);
-    a.connection.probe("nobody");
-    void a.connection.flush().then(() => note("flushed"));
-    for (const stepMs of [99, 1]) {
-      clock.advanceBy(stepMs);
-      await Promise.resolve();
-    }
-    expect(seen).toEqual([`${to} at 100`, "no responders at 100", "flushed at 100"]);
-  });
+  ])(
+    "on a simulated slow connection, flushes and probes wait behind %s frames",
+    async (_direction, from, to) => {
+      const [a, b] = [connect("a", SLOW, "a"), connect("b", {}, "b")];
+      (from === "a" ? a : b).publish(to, FRAME);
+      a.connection.probe("nobody");
+      void a.connection.flush().then(() => note("flushed"));
+      for (const stepMs of [99, 1]) {
+        clock.advanceBy(stepMs);
+        await Promise.resolve();
+      }
+      expect(seen).toEqual([`${to} at 100`, "no responders at 100", "flushed at 100"]);
+    },
+  );
 
-  test("loses its queue when the connection drops", () => {
+  test("a simulated slow connection loses its queued frames when it drops", () => {
     const a = connect("a", SLOW);
     connect("b", {}, "b");
     a.publish("b", FRAME);
@@ -143,7 +146,7 @@ describe("a node's limited bandwidth", () => {
     expect(seen).toEqual(["b at 1"]);
   });
 
-  test("is set by bytesPerSecond of simulate", async () => {
+  test("the bytesPerSecond option of simulate limits each node's bandwidth", async () => {
     let tookMs = 0;
     await simulate({
       seeds: 1,
@@ -157,7 +160,7 @@ describe("a node's limited bandwidth", () => {
         tookMs = sim.nowMs - fromMs;
       },
     });
-    // Half a second from the caller to the bus, and as long from there to the receiver.
+    // The message takes half a second from the sender to the bus, and another half to the receiver.
     expect(Math.floor(tookMs / 100)).toBe(10);
   });
 });

@@ -8,7 +8,7 @@ import { shopThroughPartitions } from "../../../examples/resolver-under-test/sim
 import type { ClusterNode, Lease } from "../../../src/index.ts";
 import { type Simulation, SimulationFailedError, simulate } from "../../../src/testing.ts";
 
-/** The failure of a simulation that must fail. */
+/** Returns the error of a simulation that is expected to fail. */
 async function failureOf(run: Promise<unknown>): Promise<SimulationFailedError> {
   const error: unknown = await run.then(
     () => undefined,
@@ -18,25 +18,25 @@ async function failureOf(run: Promise<unknown>): Promise<SimulationFailedError> 
   return error;
 }
 
-describe("the example: a resolver under test", () => {
-  test("the simulator finds that the newest cart drops what was in the other", async () => {
+describe("the resolver-under-test example", () => {
+  test("the simulator finds that keeping only the newest shopping cart loses items", async () => {
     const failure = await failureOf(shopThroughPartitions(keepTheNewest, 20));
     expect(failure.message).toMatch(/got lost: n\d has/);
     expect(failure.message).toContain(`{ seed: "${failure.seed}" }`);
     expect(failure.log.some(({ what }) => what.startsWith("partition"))).toBe(true);
-    // Who stood against whom, and what the resolver made of it: without that nobody sees where it went wrong.
+    // The log must show the contenders and the resolver's verdict, or a user could not find the bug.
     const asked = failure.log.find(({ what }) => what.startsWith("asks the resolver about"));
     expect(asked?.what).toMatch(/items/);
     expect(failure.log.some(({ what }) => /^the verdict on .*"losers"/.test(what))).toBe(true);
   });
 
-  test("its mend stands", async () => {
+  test("the example resolver that merges shopping carts passes the simulation", async () => {
     await expect(shopThroughPartitions(mergeCarts, 10)).resolves.toMatchObject({ seeds: 10 });
   });
 });
 
 describe("simulate", () => {
-  test("strict names have lease servers, and never two holders, whoever is killed, paused or cut off from them", async () => {
+  test("a simulated strict name never has two holders when its holder is killed, paused or cut off", async () => {
     let handedOn = 0;
     await simulate({
       seeds: 8,
@@ -71,7 +71,7 @@ describe("simulate", () => {
     expect(handedOn).toBe(8);
   });
 
-  test("the same seed does the same, another one something else", async () => {
+  test("a simulation repeats exactly with the same seed, and differs with another seed", async () => {
     const run = async (seed: string): Promise<string> => {
       const seen: string[] = [];
       await simulate({
@@ -93,7 +93,7 @@ describe("simulate", () => {
     expect(await run("b")).not.toBe(first);
   });
 
-  test("nodes are killed, come back, join and leave", async () => {
+  test("a simulation can kill, restart, add and stop nodes", async () => {
     await simulate({
       seeds: 5,
       async workload(simulation) {
@@ -115,7 +115,7 @@ describe("simulate", () => {
     });
   });
 
-  test("settle ignores the retries of nodes that wait for a singleton", async () => {
+  test("simulation.settle ignores the retries of a singleton's standby nodes", async () => {
     await simulate({
       seeds: 1,
       nodes: 5,
@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("settle waits for a request of a node that also waits for a singleton", async () => {
+  test("simulation.settle waits for other requests of a singleton's standby node", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -153,25 +153,28 @@ describe("simulate", () => {
     });
   });
 
-  test.each(["drain", "stop"] as const)("settle leaves out a node after its own %s()", async (method) => {
-    await simulate({
-      seeds: 1,
-      async workload(simulation) {
-        const [leaver = expect.unreachable(), other] = simulation.nodes;
-        await leaver[method]();
-        await simulation.settle();
-        expect(other?.nodes().map(({ name }) => name)).toEqual(["n2", "n3"]);
-        await simulation.stop(leaver);
-      },
-    });
-  });
+  test.each(["drain", "stop"] as const)(
+    "simulation.settle ignores a node that has called %s() itself",
+    async (method) => {
+      await simulate({
+        seeds: 1,
+        async workload(simulation) {
+          const [leaver = expect.unreachable(), other] = simulation.nodes;
+          await leaver[method]();
+          await simulation.settle();
+          expect(other?.nodes().map(({ name }) => name)).toEqual(["n2", "n3"]);
+          await simulation.stop(leaver);
+        },
+      });
+    },
+  );
 
   test.each<[string, (simulation: Simulation) => void]>([
     ["a pause", (simulation) => simulation.pause("n2")],
     ["a drop nobody noticed", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],
     ["deafness", (simulation) => simulation.deafen("n2", "n1")],
     ["a clog", (simulation) => simulation.clog("n2", "n1", 12_000)],
-  ])("a simulated %s is felt, and over after the heal", async (_what, bringAbout) => {
+  ])("peers notice %s in a simulation, and recover after heal()", async (_what, bringAbout) => {
     await simulate({
       seeds: 3,
       async workload(simulation) {
@@ -222,7 +225,7 @@ describe("simulate", () => {
         return simulation.settle({ withinMs: 5_000 });
       },
     ],
-  ])("in a simulation %s fails the seed", async (_what, message, run) => {
+  ])("a simulation fails on %s", async (_what, message, run) => {
     const failure = await failureOf(
       simulate({ seeds: 2, withinMs: 60_000, workload: async (simulation) => void (await run(simulation)) }),
     );
@@ -230,7 +233,7 @@ describe("simulate", () => {
     expect(failure.seed).toBe("1");
   });
 
-  test("after a failure time is real again", async () => {
+  test("real timers work again after a simulation fails", async () => {
     await failureOf(
       simulate({
         seeds: 1,
@@ -260,7 +263,7 @@ describe("simulate", () => {
     ["node", { node: 5 }],
     ["resolve", { options: { resolve: "mine" } }],
     ["limits.mail", { options: { limits: { mail: 5 } } }],
-  ])("simulate refuses a wrong %s before anything runs: %j", async (path, options) => {
+  ])("simulate refuses an invalid %s before anything runs: %j", async (path, options) => {
     let began = 0;
     const begin = (): void => {
       began += 1;
@@ -289,7 +292,7 @@ describe("simulate", () => {
     ["node", (simulation) => simulation.kill("n7")],
     ["node", (simulation) => simulation.stop("n7")],
     ["name", (simulation) => simulation.start("n2")],
-  ])("a workload is told of a wrong %s (%s)", async (path, run) => {
+  ])("a simulation method refuses an invalid %s (%s)", async (path, run) => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -302,7 +305,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a node that starts behind a partition is on the side that names it, or with those that no side names", async () => {
+  test("a node started during a simulated partition joins its listed side, or the unlisted nodes", async () => {
     await simulate({
       seed: "newcomers",
       async workload(simulation) {
@@ -320,7 +323,7 @@ describe("simulate", () => {
   });
 });
 
-describe("in a simulation real time and chance throw, and fail the seed", () => {
+describe("real time and randomness in a simulation", () => {
   test.each<[shown: string, leak: () => unknown]>([
     ["Date.now", () => Date.now()],
     ["new Date()", () => new Date()],
@@ -342,8 +345,8 @@ describe("in a simulation real time and chance throw, and fail the seed", () => 
     ["node:crypto randomUUID", () => randomUUID()],
     ["node:crypto randomBytes", () => randomBytes(1)],
     ["fetch", () => fetch("http://127.0.0.1:1")],
-  ])("in a simulation real time and chance throw, and fail the seed: %s", async (shown, leak) => {
-    // Whoever catches what it throws is found out all the same.
+  ])("using real time, randomness or I/O throws and fails the simulation: %s", async (shown, leak) => {
+    // The simulation must fail even if the workload catches the error.
     const caught: unknown[] = [];
     const failure = await failureOf(
       simulate({
@@ -365,7 +368,7 @@ describe("in a simulation real time and chance throw, and fail the seed", () => 
     });
   });
 
-  test("in a simulation what does not give time or chance away is as ever, and so is all of it afterwards", async () => {
+  test("deterministic globals work in a simulation, and all globals are restored afterwards", async () => {
     const before = [Date, Date.now, setTimeout, delay, randomUUID, crypto.randomUUID, process.hrtime];
     await simulate({
       seeds: 1,
@@ -388,7 +391,7 @@ describe("in a simulation real time and chance throw, and fail the seed", () => 
     await delay(1);
   });
 
-  test("in a simulation installed packages may use real time and chance, wherever the program itself lies", async () => {
+  test("only code in node_modules may use real time and randomness in a simulation", async () => {
     const callers = [
       ["/app/node_modules/runner/index.js", true],
       ["/native-apps/node/test.js", false],

@@ -19,17 +19,17 @@ test.each([
   [undefined, true],
   ["a span", false],
   ["a span", true],
-])("a call keeps its span (%s) and whether it is impatient (%s)", (span, isImpatient) => {
+])("call encoding preserves the trace span (%s) and the isImpatient flag (%s)", (span, isImpatient) => {
   const encoded = userMessages.encode({ ...call, span, isImpatient });
   expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
 });
 
-test("a call keeps its mark for onStop, also without the fields before it", () => {
+test("call encoding preserves the isForOnStop flag when earlier optional fields are unset", () => {
   const marked = { span: undefined, isImpatient: false, isForOnStop: true };
   expect(userMessages.decodeAll(userMessages.encode({ ...call, ...marked }))).toMatchObject([marked]);
 });
 
-test("a patient call is encoded as in earlier versions", () => {
+test("a call without the isImpatient flag is encoded as in earlier versions", () => {
   const encoded = userMessages.encode({ ...call, span: undefined, isImpatient: false });
   expect(Buffer.from(encoded).toString("hex")).toBe("995b010203c401c0c0c0c0c0");
 });

@@ -25,7 +25,7 @@ function segment(text: string, stream = USER): Segment {
   return { stream, messages: [Buffer.from(text)], bytes: Buffer.byteLength(text) };
 }
 
-/** A sender, and the bytes of its frames. */
+/** A fake peer that produces encoded frames. */
 class Sender {
   readonly subjects: Subjects;
   readonly #writer: FrameWriter;
@@ -49,7 +49,7 @@ class Sender {
   }
 }
 
-/** The gate of `me`, and what it dropped. */
+/** Returns the frame gate of the node `me`, and the causes of the frames it drops. */
 function makeGate(
   options: { secrets?: readonly string[]; up?: ReadonlySet<NodeId>; maxSenders?: number } = {},
 ) {
@@ -69,8 +69,8 @@ function makeGate(
   return { gate, drops, admit };
 }
 
-describe("a sound frame", () => {
-  test("a sound frame passes, and arrives as it was written", () => {
+describe("a valid frame", () => {
+  test("a valid frame is accepted with its content unchanged", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const subject = sender.subjects.all;
@@ -82,7 +82,7 @@ describe("a sound frame", () => {
     expect(drops).toEqual([]);
   });
 
-  test("a sound frame tells whether its sender can put pieces together, which the first version did not say", () => {
+  test("a frame's header shows whether its sender can reassemble fragments", () => {
     const { admit, gate } = makeGate();
     const [newer, older] = [node("newer"), node("older")];
     admit(new Sender(newer).frame());
@@ -92,7 +92,7 @@ describe("a sound frame", () => {
     expect([newer, older, node("unheard")].map((id) => gate.takesPieces(id))).toEqual([true, false, false]);
   });
 
-  test("a sound frame is signed over its subject too: on another it is worth nothing", () => {
+  test("a frame's signature covers its subject, so it is rejected on another subject", () => {
     const { admit, drops } = makeGate({ secrets: ["first secret"] });
     const sender = new Sender(other, ["first secret"]);
     const { data } = sender.frame(sender.subjects.all);
@@ -101,7 +101,7 @@ describe("a sound frame", () => {
     expect(drops).toEqual(["mac"]);
   });
 
-  test("a sound frame passes with any secret that is accepted, whichever signs", () => {
+  test("a frame is accepted if it is signed with any of the configured secrets", () => {
     const { admit, drops } = makeGate({ secrets: ["new secret", "old secret"] });
     expect(admit(new Sender(node("a"), ["old secret", "new secret"]).frame())).toBeDefined();
     expect(admit(new Sender(node("b"), ["new secret"]).frame())).toBeDefined();
@@ -112,8 +112,8 @@ describe("a sound frame", () => {
   });
 });
 
-describe("what is not sound is dropped by its cause", () => {
-  test("a copy, an overtaken frame, one of an earlier connection", () => {
+describe("invalid frames", () => {
+  test("duplicate frames, reordered frames and frames from an old connection are dropped", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const first = sender.frame();
@@ -128,7 +128,7 @@ describe("what is not sound is dropped by its cause", () => {
     expect(drops).toEqual(["replayed", "replayed", "stale"]);
   });
 
-  test("state goes ahead of what users said before a drop, and neither passes twice", () => {
+  test("state frames may overtake user frames after a reconnect, but neither is accepted twice", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const said = sender.frame();
@@ -141,7 +141,7 @@ describe("what is not sound is dropped by its cause", () => {
     expect(drops).toEqual(["replayed", "replayed", "replayed"]);
   });
 
-  test("another cluster, another layout, another addressee, another sender, too much", () => {
+  test("frames with a wrong cluster, version, recipient, sender or size are dropped with that cause", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const sound = sender.frame();
@@ -166,14 +166,14 @@ describe("what is not sound is dropped by its cause", () => {
     expect(admit(sound)).toBeDefined();
   });
 
-  test("the node's own echo is no fault", () => {
+  test("a node ignores its own broadcast without counting it as an error", () => {
     const { admit, drops } = makeGate();
     const me = new Sender(self);
     expect(admit(me.frame(me.subjects.all))).toBeUndefined();
     expect(drops).toEqual([]);
   });
 
-  test("whatever the bytes, it does not throw; and no forged or altered frame passes", () => {
+  test("frame validation never throws on any bytes, and rejects every altered frame", () => {
     const secrets = ["some secret"];
     const sender = new Sender(other, secrets);
     const subject = sender.subjects.all;
@@ -198,7 +198,7 @@ describe("what is not sound is dropped by its cause", () => {
         const { admit } = makeGate();
         admit({ subject, data: bytes });
         admit({ subject: anything, data: bytes });
-        // Behind a header that is right.
+        // Random bytes after a valid header.
         admit({ subject, data: Buffer.concat([data.subarray(0, 38), bytes]) });
         readSegments(bytes);
       }),
@@ -207,8 +207,8 @@ describe("what is not sound is dropped by its cause", () => {
   });
 });
 
-describe("memory of senders", () => {
-  test("a node that is up is never forgotten, however many strangers come", () => {
+describe("replay protection state per sender", () => {
+  test("a live peer's replay protection is never evicted by unknown senders", () => {
     const up = new Set([other]);
     const { admit, drops, gate } = makeGate({ up, maxSenders: 10 });
     const sender = new Sender();
@@ -221,7 +221,7 @@ describe("memory of senders", () => {
     expect(drops).toEqual(["replayed"]);
   });
 
-  test("the strangers heard last are remembered", () => {
+  test("replay protection keeps the most recently heard unknown senders", () => {
     const { admit, gate } = makeGate({ maxSenders: 3 });
     const [a, b, c, d] = ["a", "b", "c", "d"].map((name) => new Sender(node(name))) as [
       Sender,
@@ -238,7 +238,7 @@ describe("memory of senders", () => {
     expect([ofA?.(), ofC?.(), ofB?.()]).toEqual([false, false, true]);
   });
 
-  test("when all are up there is room for all of them", () => {
+  test("replay protection tracks all live peers, even beyond its sender limit", () => {
     const senders = Array.from({ length: 30 }, (_, index) => node(`n${index}`));
     const { admit, gate } = makeGate({ maxSenders: 10, up: new Set(senders) });
     for (const id of senders) admit(new Sender(id).frame());
@@ -246,7 +246,7 @@ describe("memory of senders", () => {
   });
 });
 
-test("a state segment is told from a user's", () => {
+test("a frame keeps state segments and user segments separate", () => {
   const sender = new Sender();
   const subjects = sender.subjects;
   const writer = new FrameWriter(subjects.clusterHash, other, undefined);

@@ -26,7 +26,7 @@ interface Flush {
   reject(error: Error): void;
 }
 
-/** A connection that writes down what it is given, and confirms on command. */
+/** A fake connection that records what is published, and confirms flushes when the test says so. */
 class FakeConnection implements BusConnection {
   readonly serverId = "s";
   epoch = 1;
@@ -100,14 +100,14 @@ function setUp(outboundBytes = 1_000_000) {
     [subjects.all, "all"],
     [subjects.scope("s"), "scope"],
   ]);
-  /** The frames that left: where to, their number, and the messages in them. */
+  /** Returns the frames sent so far, each with its destination, sequence number and messages. */
   const sent = () =>
     connection.published.map(({ subject, data }) => {
       const frame = readFrame(data);
       if (typeof frame === "string") throw new Error(frame);
       return `${names.get(subject)} ${frame.sequence}: ${messagesIn(frame.body).join(" ")}`;
     });
-  /** What a machine writes, and sends when it is asked. */
+  /** Simulates a log write, which is sent only when the outbox asks for pending state. */
   const write = (text: string) => {
     written.push(() => outbox.broadcast("s", STATE, bytes(text)));
     outbox.expectState();
@@ -130,7 +130,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const repeated = (prelude: string): Stream => ({ family: 2, prelude: bytes(prelude) });
 
 describe("frames", () => {
-  test("what is sent in one turn shares a frame for each destination", () => {
+  test("outbox batches the messages of one event-loop turn into one frame per destination", () => {
     const { counts, outbox, sent } = setUp();
     for (const text of ["1", "2", "3"]) {
       outbox.sendTo(b, USER, bytes(text));
@@ -144,7 +144,7 @@ describe("frames", () => {
     expect(sent()).toHaveLength(2);
   });
 
-  test("messages that differ in their payloads only say what they have in common once", () => {
+  test("outbox writes a shared header once for messages that differ only in payload", () => {
     const { outbox, sent } = setUp();
     const [g, h] = [repeated("g"), repeated("h")];
     outbox.sendTo(b, g, bytes("1"));
@@ -156,7 +156,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 4: [g] 1 2 [h] 3 4 [h] 5"]);
   });
 
-  test("a broadcast does not overtake what was sent to one before, nor the other way round", () => {
+  test("outbox keeps broadcasts and direct messages in the order they were sent", () => {
     const { outbox, sent } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     outbox.sendTo(c, USER, bytes("2"));
@@ -169,7 +169,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 1", "c 2: 2", "all 3: 3 4", "scope 4: 5", "b 5: 6", "all 6: 7"]);
   });
 
-  test("what was written goes out once for the whole turn, but ahead of what a user says after it", () => {
+  test("outbox batches log entries per event-loop turn, but sends them before later user messages", () => {
     const { outbox, sent, write } = setUp();
     write("1");
     outbox.sendTo(b, STATE, bytes("2"));
@@ -182,7 +182,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 2", "scope 2: 13", "scope 3: 4", "b 4: 5", "scope 5: 6"]);
   });
 
-  test("a full frame leaves at once, and the rest follows in order", () => {
+  test("outbox sends a full frame at once, and the remaining messages in order", () => {
     const { connection, outbox, sent } = setUp();
     connection.maxPayload = 2_000;
     for (let number = 0; number < 10; number += 1) outbox.sendTo(b, USER, bytes(`${number}`.repeat(500)));
@@ -200,7 +200,7 @@ describe("frames", () => {
     for (const { data } of connection.published) expect(data.length).toBeLessThanOrEqual(2_000);
   });
 
-  test("a message that the bus cannot carry is refused", () => {
+  test("outbox refuses a message that is too large for the bus", () => {
     const { connection, outbox } = setUp();
     connection.maxPayload = 2_000;
     expect(() => outbox.checkRoom(USER, new Uint8Array(1_500), b)).not.toThrow();
@@ -208,7 +208,7 @@ describe("frames", () => {
   });
 });
 
-describe("on a bus that takes little in one message", () => {
+describe("a bus with a small payload limit", () => {
   const scopeAnswer = (scope: string) => ({ kind: "scopeAnswer", scope, open: true }) as const;
   const large = clusterMessages.encode({
     kind: "scopesChanged",
@@ -216,7 +216,7 @@ describe("on a bus that takes little in one message", () => {
     scopes: Array.from({ length: 50 }, (_, index) => `${index}`.padEnd(200, "s")),
   });
 
-  /** What a machine makes of the state in all frames, and the largest of these. */
+  /** Returns the state messages reassembled from all frames, and the size of the largest frame. */
   const arrived = (connection: FakeConnection) => {
     const pieces = new PieceAssembler();
     const messages = connection.published.flatMap(({ data }) => {
@@ -230,7 +230,7 @@ describe("on a bus that takes little in one message", () => {
     return { whole, largest: Math.max(...connection.published.map(({ data }) => data.length)) };
   };
 
-  test("on a bus that takes little in one message, state that is larger goes in pieces, in its place between others", () => {
+  test("outbox fragments a state message larger than the payload limit, and keeps its order", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 2_048;
     for (const send of [
@@ -253,7 +253,7 @@ describe("on a bus that takes little in one message", () => {
     expect(counts.stateDropped).toBe(0);
   });
 
-  test("on a bus that takes little in one message, a node that cannot put pieces together gets none", () => {
+  test("outbox sends no fragments to a node that cannot reassemble them", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 2_048;
     outbox.sendTo(c, STATE, large);
@@ -263,7 +263,7 @@ describe("on a bus that takes little in one message", () => {
     expect(counts.why).toEqual(["largeForOld"]);
   });
 
-  test("on a bus that takes little in one message, state of a frame that was open when the bus began to take less arrives too", () => {
+  test("outbox still delivers buffered state when the payload limit shrinks before the flush", () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, STATE, clusterMessages.encode(scopeAnswer("before")));
     outbox.sendTo(b, STATE, large);
@@ -274,7 +274,7 @@ describe("on a bus that takes little in one message", () => {
     expect(largest).toBeLessThanOrEqual(2_048);
   });
 
-  test("on a bus that takes little in one message, messages that waited go in more frames, of which those who got the first copy take none", () => {
+  test("outbox splits resent frames for a smaller payload limit, without causing duplicates", () => {
     const { connection, counts, outbox, sent } = setUp();
     const texts = ["1", "2", "3", "4"].map((digit) => digit.repeat(900));
     for (const text of texts) outbox.sendTo(b, USER, bytes(text));
@@ -292,7 +292,7 @@ describe("on a bus that takes little in one message", () => {
     expect(counts).toMatchObject({ userDropped: 1, why: ["large"] });
   });
 
-  test("on a bus that takes little in one message, a bus that takes next to nothing is told of", () => {
+  test("outbox reports dropped state when the payload limit is too small even for fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 400;
     outbox.sendTo(b, STATE, large);
@@ -301,8 +301,8 @@ describe("on a bus that takes little in one message", () => {
   });
 });
 
-describe("while the bus is away", () => {
-  test("while the bus is away, messages of users wait, in order; state is dropped and counted", () => {
+describe("while the bus is disconnected", () => {
+  test("while disconnected, outbox queues user messages in order, and drops and counts state messages", () => {
     const { connection, counts, outbox, sent } = setUp();
     outbox.sendTo(b, STATE, bytes("s1"));
     outbox.sendTo(b, USER, bytes("1"));
@@ -327,7 +327,7 @@ describe("while the bus is away", () => {
     expect(sent()).toEqual(["b 1: 1", "scope 2: 2", "b 3: 3", "b 4: 4", "b 5: 5"]);
   });
 
-  test("while the bus is away, what was not confirmed is sent again when the others are back, under its old number, without its state", async () => {
+  test("after a reconnect, outbox resends unconfirmed user messages with their original sequence numbers", async () => {
     const { clock, connection, outbox, sent } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     outbox.flush();
@@ -344,7 +344,7 @@ describe("while the bus is away", () => {
     outbox.flush();
     connection.published.length = 0;
     connection.connected = false;
-    // Before anybody is told that the connection is gone.
+    // This message is sent before the outbox learns of the disconnect.
     outbox.sendTo(b, USER, bytes("4"));
     outbox.flush();
     outbox.suspend();
@@ -356,7 +356,7 @@ describe("while the bus is away", () => {
     expect(sent()).toEqual(["b 2: 2", "b 4: 3", "b 5: 4", "b 6: 5"]);
   });
 
-  test("while the bus is away, state goes out as soon as the bus is back, users' messages when the others are back too", () => {
+  test("after a reconnect, outbox sends state at once, and user messages when peers are back", () => {
     const { connection, outbox, sent } = setUp();
     outbox.suspend();
     connection.epoch = 2;
@@ -369,7 +369,7 @@ describe("while the bus is away", () => {
     expect(sent()).toEqual(["b 1: s", "b 3: 1 2"]);
   });
 
-  test("while the bus is away, what waits for a node that is gone is given up", () => {
+  test("while disconnected, outbox drops the messages queued for a node that goes down", () => {
     const { connection, counts, outbox, sent } = setUp();
     connection.connected = false;
     outbox.sendTo(b, USER, bytes("1"));
@@ -384,8 +384,8 @@ describe("while the bus is away", () => {
   });
 });
 
-describe("the limit", () => {
-  test("the limit counts what is open, what waits, and what is not confirmed", async () => {
+describe("limits.outboundBytes", () => {
+  test("outboundBytes counts buffered, queued and unconfirmed messages", async () => {
     const { clock, connection, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(3_000));
     outbox.flush();
@@ -403,7 +403,7 @@ describe("the limit", () => {
     expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).not.toThrow();
   });
 
-  test("the limit leaves room for state, and bounds that too", () => {
+  test("a full outbox keeps a bounded reserve for state messages", () => {
     const { counts, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(9_990));
     for (let index = 0; index < 3; index += 1) outbox.sendTo(b, STATE, new Uint8Array(1_000));
@@ -413,14 +413,14 @@ describe("the limit", () => {
     expect(counts.why).toEqual(["full"]);
   });
 
-  test("the limit lets state pass that is larger than the limit itself, when little waits", () => {
+  test("a nearly empty outbox accepts a state message larger than outboundBytes", () => {
     const { connection, counts, outbox } = setUp(2_000);
     outbox.sendTo(b, STATE, new Uint8Array(5_000));
     outbox.flush();
     expect([counts.stateDropped, connection.published.length]).toEqual([0, 1]);
   });
 
-  test("confirm resolves when the bus has taken everything, and rejects while it is away", async () => {
+  test("outbox.confirm resolves when the bus has received everything, and rejects while disconnected", async () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, USER, bytes("1"));
     const confirmed = outbox.confirm();
@@ -436,7 +436,7 @@ describe("the limit", () => {
     await expect(outbox.confirm()).rejects.toThrow();
   });
 
-  test("little traffic is confirmed now and then, and closing leaves no timer", () => {
+  test("outbox confirms light traffic periodically, and leaves no timer when closed", () => {
     const { clock, connection, outbox } = setUp();
     for (let index = 0; index < 5; index += 1) {
       outbox.sendTo(b, USER, bytes("x"));

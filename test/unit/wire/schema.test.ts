@@ -61,41 +61,41 @@ function through<T>(field: Field<T>, value: T): T {
   return field.read(unpack(pack(field.write(value))));
 }
 
-describe("a message table", () => {
-  test("a message table reads back every kind of message it wrote, in order, from one frame", () => {
+describe("message codec", () => {
+  test("message codec decodes every kind of message from one frame, in order", () => {
     const body = frame(...[hello, entries, operations, hello].map((message) => table.encode(message)));
     expect(table.decodeAll(body)).toEqual([hello, entries, operations, hello]);
   });
 
-  test("a message table reads an empty frame as no messages", () => {
+  test("message codec decodes an empty frame as no messages", () => {
     expect(table.decodeAll(new Uint8Array())).toEqual([]);
   });
 
-  test("a message table reads from the middle of a larger buffer", () => {
+  test("message codec decodes from the middle of a larger buffer", () => {
     const body = frame(table.encode(hello), table.encode(entries));
     const socket = Buffer.concat([Buffer.alloc(13, 0xff), body, Buffer.alloc(7, 0xc1)]);
     expect(table.decodeAll(socket.subarray(13, 13 + body.length))).toEqual([hello, entries]);
   });
 
-  test("a message table leaves out a message of an unknown code, tells its code, and reads what follows", () => {
+  test("message codec skips and reports an unknown message code, and decodes what follows", () => {
     const unknown: number[] = [];
     const body = frame(table.encode(hello), pack([77, { of: "tomorrow" }]), table.encode(entries));
     expect(table.decodeAll(body, (code) => unknown.push(code))).toEqual([hello, entries]);
     expect(unknown).toEqual([77]);
   });
 
-  test("a message table ignores what a newer version put behind the parts it knows", () => {
+  test("message codec ignores trailing fields added by a newer version", () => {
     expect(table.decodeAll(pack([1, node, 1, 2, null, "more", [3]]))).toEqual([hello]);
     expect(table.decodeAll(pack([2, [[1, "a", null, "more"]], true]))).toEqual([
       { kind: "entries", entries: [{ serial: 1, name: "a", meta: undefined }], last: true },
     ]);
   });
 
-  test("a message table reads optional parts that an older version lacks as undefined", () => {
+  test("message codec decodes optional fields that an older version omits as undefined", () => {
     expect(table.decodeAll(pack([1, node, 1, 2]))).toEqual([hello]);
   });
 
-  test("a message table refuses a message without a part that is not optional, and says which", () => {
+  test("message codec refuses a message without a required field, and names the field", () => {
     expect(() => table.decodeAll(pack([1, node, 1]))).toThrow(/^malformed: hello, maximum: /);
   });
 
@@ -108,11 +108,11 @@ describe("a message table", () => {
     ["a list that is text", [2, "abc", true]],
     ["a tuple that is a number", [2, [1], true]],
     ["an unknown code in a union", [3, [[9, "a"]], makePid(node, 1), 0]],
-  ])("a message table refuses %s", (_what, value) => {
+  ])("message codec refuses %s", (_what, value) => {
     expect(() => table.decodeAll(pack(value))).toThrow(MalformedError);
   });
 
-  test("a message table refuses a frame cut short anywhere", () => {
+  test("message codec refuses a frame truncated at any position", () => {
     const body = frame(table.encode(entries), table.encode(operations));
     const boundary = table.encode(entries).length;
     for (let length = 1; length < body.length; length += 1) {
@@ -121,13 +121,13 @@ describe("a message table", () => {
     }
   });
 
-  test("a message table takes no code twice, and no part named like the tag", () => {
+  test("a message schema cannot reuse a code, or name a field like the type tag", () => {
     expect(() => defineMessages({ one: [1, {}], two: [1, {}] })).toThrow(InvariantError);
     expect(() => defineMessages({ one: [1, { kind: nat }] })).toThrow(InvariantError);
     expect(() => tuple({ 1: nat })).toThrow(InvariantError);
   });
 
-  test("a message table does not write a list over its maximum, nor a kind it does not know", () => {
+  test("message codec refuses to encode an oversized list or an unknown message kind", () => {
     const four = Array.from({ length: 4 }, () => ({ serial: 1, name: "a", meta: undefined }));
     expect(() => table.encode({ kind: "entries", entries: four, last: true })).toThrow(InvariantError);
     expect(() => table.encode({ kind: "other" } as unknown as Message)).toThrow(InvariantError);
@@ -158,12 +158,12 @@ describe("fields", () => {
       [makePid(node, 1), makePid(node, 2 ** 40)],
       [node, `${node}/0`, `${node}/`, `${node}/A`, "x/1", "/1", 1, null],
     ],
-  ])("%s takes what it should and refuses the rest", (_name, field, good, bad) => {
+  ])("the %s field type accepts valid values and refuses others", (_name, field, good, bad) => {
     for (const value of good) expect(field.read(value)).toBe(value);
     for (const value of bad) expect(() => field.read(value)).toThrow(MalformedError);
   });
 
-  test("a pid is judged the same whether or not one of its node came before", () => {
+  test("pid validation gives the same result after a pid of the same node was decoded", () => {
     pid.read(makePid(node, 1));
     for (const serial of ["0", "01", "", "Z", "-1", "1/1", " 1", "{", "123456789012", "1\u0000"]) {
       expect(() => pid.read(`${node}/${serial}`)).toThrow(MalformedError);
@@ -172,7 +172,7 @@ describe("fields", () => {
     expect(() => pid.read("/1")).toThrow(MalformedError);
   });
 
-  test("optional carries undefined, a tuple its parts, a union its tag", () => {
+  test("optional, tuple and union fields survive encoding and decoding", () => {
     expect(through(optional(nat), undefined)).toBeUndefined();
     expect(through(optional(nat), 3)).toBe(3);
     expect(through(entry, { serial: 2, name: "n", meta: undefined })).toEqual({
@@ -183,14 +183,14 @@ describe("fields", () => {
     expect(through(operation, { kind: "del", name: "n" })).toEqual({ kind: "del", name: "n" });
   });
 
-  test("a record that was read is a plain object", () => {
+  test("a decoded record is a plain object", () => {
     const record = through(entry, { serial: 2, name: "n", meta: undefined });
     expect(Object.getPrototypeOf(record)).toBe(Object.prototype);
     expect(Object.keys(record)).toEqual(["serial", "name", "meta"]);
   });
 });
 
-describe("hostile frames", () => {
+describe("malicious frames", () => {
   function onlyMalformed(read: () => unknown): void {
     try {
       read();
@@ -199,14 +199,14 @@ describe("hostile frames", () => {
     }
   }
 
-  test("random bytes are read or refused as malformed, and nothing else happens", () => {
+  test("message codec decodes random bytes or refuses them as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), (body) => onlyMalformed(() => table.decodeAll(body))),
       { numRuns: repeated(1_500) },
     );
   });
 
-  test("a good frame with some bytes changed is read or refused as malformed", () => {
+  test("message codec decodes a corrupted frame or refuses it as malformed", () => {
     const body = frame(table.encode(entries), table.encode(operations), table.encode(hello));
     const change = fc.record({ at: fc.nat(body.length - 1), to: fc.nat(255) });
     fc.assert(
@@ -219,7 +219,7 @@ describe("hostile frames", () => {
     );
   });
 
-  test("any tree in place of a message is read or refused as malformed", () => {
+  test("message codec decodes arbitrary MessagePack data or refuses it as malformed", () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 4 }), fc.array(fc.anything()), (code, parts) => {
         onlyMalformed(() => table.decodeAll(new Packr({ useRecords: false }).pack([code, ...parts])));
@@ -234,7 +234,7 @@ describe("hostile frames", () => {
     ["a string longer than the frame", [0x92, 0x01, 0xdb, 0x7f, 0xff, 0xff, 0xff]],
     ["bytes longer than the frame", [0xc5, 0x00, 0x02, 0x00]],
     ["a number cut short", [0xcb, 0x00]],
-  ])("%s is refused before it is decoded", (_what, body) => {
+  ])("a frame with %s is refused before it is decoded", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a truncated value$/);
   });
 
@@ -250,18 +250,18 @@ describe("hostile frames", () => {
     ["a long extension", [0xc8, 0x00, 0x01, 0x74, 0x01]],
     ["a longer extension", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
     ["the byte that is never used", [0xc1]],
-  ])("%s is refused before it is decoded", (_what, body) => {
+  ])("unsupported MessagePack data is refused before it is decoded: %s", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value of an unsupported type/);
   });
 
-  test("nesting deeper than the stack is refused, and the next frame is read", () => {
+  test("nesting deep enough to overflow the stack is refused, and the next frame still decodes", () => {
     const deep = new Uint8Array(1_000_000).fill(0x91);
     deep[deep.length - 1] = 0x01;
     expect(() => table.decodeAll(deep)).toThrow(MalformedError);
     expect(table.decodeAll(table.encode(hello))).toEqual([hello]);
   });
 
-  test("nested arrays that each claim the rest of the frame are refused before they are allocated", () => {
+  test("nested arrays with inflated lengths are refused before memory is allocated", () => {
     const levels = 2_000;
     const body = new Uint8Array(levels * 5);
     const view = new DataView(body.buffer);

@@ -6,12 +6,12 @@ import { nameToken, Subjects } from "../../../src/wire/subjects.ts";
 const incarnation = makeIncarnation(1_700_000_000_000, [1, 2]);
 const id = (name: string): NodeId => makeNodeId(name, incarnation);
 
-test("a node name is one token, which a NATS permission can name", () => {
+test("a node name is a single subject token, so NATS permissions can match it", () => {
   expect(nameToken("web-1")).toBe("web-1");
   expect(nameToken("web.eu_1")).toBe("web=2Eeu_1");
 });
 
-test("subjects are parsed to what they were made from", () => {
+test("parsing a NATS subject returns the parts it was built from", () => {
   const a = new Subjects("shop", id("web.1"));
   const b = new Subjects("shop", id("b"));
   expect(b.parse(a.all)).toEqual({ kind: "all", senderToken: "web=2E1" });
@@ -27,7 +27,7 @@ test("subjects are parsed to what they were made from", () => {
   expect(new Subjects("other", id("b")).parse(a.all)).toBeUndefined();
 });
 
-test("what users name never stands in a subject", () => {
+test("user-chosen cluster and scope names never appear verbatim in a NATS subject", () => {
   const anyText = fc.string({ unit: "binary", minLength: 1 });
   fc.assert(
     fc.property(anyText, anyText, (cluster, scope) => {
@@ -45,7 +45,7 @@ test("what users name never stands in a subject", () => {
   );
 });
 
-test("anything else is no subject of the cluster", () => {
+test("subject parser rejects subjects that do not belong to the cluster", () => {
   const subjects = new Subjects("shop", id("n"));
   const prefix = subjects.all.slice(0, -"all.n".length);
   const odd = [

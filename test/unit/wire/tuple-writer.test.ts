@@ -6,14 +6,14 @@ import { anyTuples, EDGES, tupleOfSize } from "./tuples.ts";
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString("hex");
 
 test.each(EDGES)(
-  "a number, text, list or array of bytes of %i is written as the library writes it",
+  "tuple writer encodes a number, string, list or byte array of size %i like the MessagePack library",
   (size) => {
     const tuple = tupleOfSize(size);
     expect(hex(new TupleWriter().pack(tuple))).toBe(hex(pack(tuple)));
   },
 );
 
-test("any tuple is written as the library writes it, and later ones do not change it", () => {
+test("tuple writer matches the MessagePack library, and later writes do not alter earlier output", () => {
   const writer = new TupleWriter();
   const tuples = anyTuples(1_000);
   const written = tuples.map((one) => writer.pack(one));

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 
-/** Sizes at which MessagePack changes its form. */
+/** Sizes at which MessagePack switches to another format. */
 export const EDGES = [0, 1, 15, 16, 31, 32, 127, 128, 255, 256, 65_535, 65_536];
 
 export function tupleOfSize(size: number): unknown[] {

@@ -3,7 +3,7 @@ import { NoQuorumError } from "../../../../src/kernel/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 
-test("strict names on servers that all nodes have left alone come in the end, with the defaults", async () => {
+test("strict names become available with default timeouts after the lease servers were idle", async () => {
   const { shells, start } = setUp("left alone");
   const a = await start("a");
   await shells.until(a.strictNames.register("x", a.spawn()));
@@ -18,7 +18,7 @@ test("strict names on servers that all nodes have left alone come in the end, wi
   ];
   const failed = b.strictNames.register("x", b.spawn(), { timeoutMs: TTL_MS / 2 }).catch((error) => error);
   await shells.run(1_000);
-  // At once, and once: whoever waits in vain has nothing else to go by.
+  // The warning must come at once, and only once: it is the only hint that a waiting caller gets.
   const told = shells.log.filter(({ message }) => message === "Strict names are not available yet.");
   expect(told).toMatchObject([
     { level: "warn", details: { reason: expect.stringContaining("will be available in") } },
@@ -36,23 +36,26 @@ test("strict names on servers that all nodes have left alone come in the end, wi
 test.each([
   ["onConnected", undefined],
   ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
-] as const)("a registration waits until slow connections report %s", async (outcome, message) => {
-  const { failure, shells, start, store } = setUp("slow connections");
-  const open = (options: LeaseOpenOptions) => {
-    for (const server of store.servers.keys()) {
-      options.onConnecting?.(server);
-      shells.clock.after(0.6 * TTL_MS, () => options[outcome]?.(server));
-    }
-    return store.open({ ...options, onConnected: () => undefined });
-  };
-  const { kind, servers, settings } = store;
-  const node = await start("a", { leases: { kind, servers, settings, open } });
-  const registered = node.strictNames.register("x", node.spawn(), { timeoutMs: 3 * TTL_MS });
-  if (message === undefined) expect((await shells.until(registered)).isHeld()).toBe(true);
-  else expect(String(await failure(registered))).toContain(message);
-});
+] as const)(
+  "a strict registration waits until slow lease server connections report %s",
+  async (outcome, message) => {
+    const { failure, shells, start, store } = setUp("slow connections");
+    const open = (options: LeaseOpenOptions) => {
+      for (const server of store.servers.keys()) {
+        options.onConnecting?.(server);
+        shells.clock.after(0.6 * TTL_MS, () => options[outcome]?.(server));
+      }
+      return store.open({ ...options, onConnected: () => undefined });
+    };
+    const { kind, servers, settings } = store;
+    const node = await start("a", { leases: { kind, servers, settings, open } });
+    const registered = node.strictNames.register("x", node.spawn(), { timeoutMs: 3 * TTL_MS });
+    if (message === undefined) expect((await shells.until(registered)).isHeld()).toBe(true);
+    else expect(String(await failure(registered))).toContain(message);
+  },
+);
 
-test("whoever stands in line with the defaults does so for three ttl", async () => {
+test("waiting for a strict name times out after three lease TTLs by default", async () => {
   const { cutAll, shells, start } = setUp("defaults");
   const [a, b] = [await start("a"), await start("b", { limits: { registerMs: 1_000 } })];
   await shells.until(a.strictNames.register("x", a.spawn()));
@@ -83,6 +86,6 @@ test.each([
     { reached: 0, needed: 1, keptOut: 1, keptOutMs: 0 },
     "Not enough lease servers are available: 0 of 1 (1 needed). 1 recently started, lost data or were idle, and will be available soon.",
   ],
-])("who lacks a majority of %i servers is told why", (servers, quorum, words) => {
+])("NoQuorumError explains why there is no majority of %i lease servers", (servers, quorum, words) => {
   expect(new NoQuorumError("lookup()", servers, quorum).message).toBe(`lookup() failed. ${words}`);
 });

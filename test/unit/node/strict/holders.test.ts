@@ -4,14 +4,14 @@ import { MAX_CACHED_HOLDERS } from "../../../../src/node/strict/limits.ts";
 import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 
-describe("whoever asks for the holder", () => {
-  test("whoever asks for the holder asks the holder's node where the votes do not tell, and never guesses", async () => {
+describe("looking up the holder of a strict name", () => {
+  test("strict lookup asks the holder's node if the votes are inconclusive, and never guesses", async () => {
     const { failure, shells, start, store } = setUp("ask");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
     await shells.run(TTL_MS * 2);
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
-    // Votes of 0 and 1, and b can ask 1 and 2.
+    // Servers 0 and 1 voted for a, but b can reach only servers 1 and 2.
     store.cut(0, b.id);
     await shells.run(TTL_MS);
     expect(await shells.until(b.strictNames.lookup("x"))).toMatchObject({ token: lease.token });
@@ -22,7 +22,7 @@ describe("whoever asks for the holder", () => {
     expect(unclear).toMatchObject({ unclearName: "x" });
   });
 
-  test("whoever asks for the holder is told no by a node that has given the name back, though votes for it are left", async () => {
+  test("strict lookup finds no holder after a release, even if stale votes remain", async () => {
     const { shells, start, store } = setUp("given back");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
@@ -34,7 +34,7 @@ describe("whoever asks for the holder", () => {
     expect(await shells.until(b.strictNames.lookup("x", { timeoutMs: 2 * TTL_MS }))).toBeUndefined();
   });
 
-  test("whoever asks for the holder has a hint of whoever holds a name that it was refused", async () => {
+  test("a refused strict registration caches the current holder for whereis", async () => {
     const { failure, shells, start } = setUp("hint of a refusal");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -42,7 +42,7 @@ describe("whoever asks for the holder", () => {
     expect(b.strictNames.whereis("x")).toMatchObject({ node: a.id, token: lease.token });
   });
 
-  test("whoever asks for the holder has a hint at hand, with its age", async () => {
+  test("strictNames.whereis returns the cached holder and the age of that entry", async () => {
     const { shells, start } = setUp("hint");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn(), { meta: new Map([[1, 2]]) }));
@@ -61,7 +61,7 @@ describe("whoever asks for the holder", () => {
     expect(b.strictNames.whereis("x")).toBeUndefined();
   });
 
-  test("whoever asks for the holder always knows of what its own node holds, and hears of its end", async () => {
+  test("a node always knows its own strict names, and emits an event when each ends", async () => {
     const { shells, start } = setUp("own names");
     const a = await start("a", { limits: { watchQueue: 2 * MAX_CACHED_HOLDERS } });
     const process = a.spawn();
@@ -83,7 +83,7 @@ describe("whoever asks for the holder", () => {
     await watch.return();
   });
 
-  test("whoever asks for the holder can watch: the state first, then each change that this node hears of", async () => {
+  test("strictNames.watch yields the current state, then each change this node sees", async () => {
     const { shells, start } = setUp("watch");
     const [a, b] = [await start("a"), await start("b")];
     const first = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -109,12 +109,12 @@ describe("whoever asks for the holder", () => {
   });
 });
 
-describe("a watch of one name", () => {
+describe("watching one strict name", () => {
   async function follow(watch: AsyncIterable<StrictNameEvent>, events: string[]): Promise<void> {
     for await (const event of watch) events.push(event.kind);
   }
 
-  test("a watch of one name looks three times in each ttl, however many watch, and goes on while nobody can tell", async () => {
+  test("watchers of a strict name share three polls per TTL, and survive a lease server outage", async () => {
     const { cutAll, healAll, shells, start } = setUp("watches");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -152,7 +152,7 @@ describe("a watch of one name", () => {
     await another.return();
   });
 
-  test("a watch of one name goes on, and harms nobody, where as many wait already as may", async () => {
+  test("a strict name watch keeps working while limits.pendingRequests is reached", async () => {
     const { shells, start } = setUp("no room to look");
     const a = await start("a", { limits: { pendingRequests: 2 } });
     await shells.until(a.strictNames.register("x", a.spawn()));
@@ -175,7 +175,7 @@ describe("a watch of one name", () => {
 });
 
 describe("a message to a strict name", () => {
-  test("a message to a strict name reaches its holder, whose handler is told the token", async () => {
+  test("a message to a strict name reaches its holder, together with the fencing token", async () => {
     const { shells, start } = setUp("messages");
     const [a, b] = [await start("a"), await start("b")];
     const got: unknown[] = [];
@@ -204,7 +204,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([...each, ...each]);
   });
 
-  test("a message to a strict name keeps its order among those to the same name, looked up or not", async () => {
+  test("messages to a strict name stay in order, whether or not the holder is cached", async () => {
     const { shells, start } = setUp("order");
     const [a, b] = [await start("a"), await start("b")];
     const got: unknown[] = [];
@@ -223,7 +223,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual(sent);
   });
 
-  test("a message to a strict name is not handled by who has lost the name, and a call finds who has it now", async () => {
+  test("a former holder never handles messages to a strict name, and calls find the new holder", async () => {
     const { failure, shells, start } = setUp("stale");
     const [a, b, c] = [await start("a"), await start("b"), await start("c")];
     const got: unknown[] = [];
@@ -241,7 +241,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([["old", 1]]);
   });
 
-  test("a message to a strict name is not handled by a former holder where another process of its node holds the name", async () => {
+  test("a call to a strict name reaches the new holder on the same node as the old one", async () => {
     const { shells, start } = setUp("next door");
     const [a, c] = [await start("a"), await start("c")];
     const [old, next] = [a.spawn(() => "old"), a.spawn(() => "next")];
@@ -252,7 +252,7 @@ describe("a message to a strict name", () => {
     expect(await shells.until(c.call({ strictName: "x" }, 2))).toBe("next");
   });
 
-  test("a message to a strict name of an unknown name, scope or key is refused, or counted", async () => {
+  test("a message to an unknown strict name or invalid address is refused or counted as undelivered", async () => {
     const { failure, shells, start } = setUp("unknown");
     const a = await start("a");
     expect(await failure(a.call({ strictName: "x" }, 1))).toMatchObject({ missingName: "x" });

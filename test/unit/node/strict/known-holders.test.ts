@@ -19,7 +19,7 @@ function setUp() {
   return { known, told };
 }
 
-test("a holder is told of once, and another one in its place as the end of the first", () => {
+test("holder cache reports a holder once, and a replacement as unregistered then registered", () => {
   const { known, told } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);
@@ -28,7 +28,7 @@ test("a holder is told of once, and another one in its place as the end of the f
   expect(told).toEqual(["registered default x 1", "unregistered default x 1", "registered default x 2"]);
 });
 
-test("what is heard late of an earlier holder is no news", () => {
+test("holder cache ignores late reports about an earlier holder", () => {
   const { known, told } = setUp();
   known.record(X, holder(2), 10);
   known.record(X, holder(1), 20);
@@ -40,7 +40,7 @@ test("what is heard late of an earlier holder is no news", () => {
   expect(told).toEqual(["registered default x 2", "unregistered default x 2"]);
 });
 
-test("those of one scope, or of one name in it, are found", () => {
+test("holder cache can be queried by scope, or by scope and name", () => {
   const { known } = setUp();
   known.record(X, holder(1), 0);
   known.record(keyOf("default", "y"), holder(2), 0);
@@ -54,7 +54,7 @@ test("those of one scope, or of one name in it, are found", () => {
   expect([...known.of("other", "y")]).toEqual([]);
 });
 
-test("past their bound those that were heard of longest ago are forgotten, without a word", () => {
+test("a full holder cache evicts the least recently updated entries without an event", () => {
   const { known, told } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   for (let index = 0; index < MAX_CACHED_HOLDERS; index += 1) known.record(key(index), holder(1), index);
@@ -68,7 +68,7 @@ test("past their bound those that were heard of longest ago are forgotten, witho
   expect(told).toEqual([`registered default n${MAX_CACHED_HOLDERS} 1`]);
 });
 
-test("what is held here is known for as long as it is, however many others are heard of", () => {
+test("holder cache never evicts names that this node holds", () => {
   const { known, told } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   known.record(X, holder(1), 0, true);
@@ -82,7 +82,7 @@ test("what is held here is known for as long as it is, however many others are h
   told.length = 0;
   known.free(X, 1n);
   expect(told).toEqual(["unregistered default x 1"]);
-  // Lost, and somebody else's by now: one of many.
+  // This node lost the name to another node, so it is now an ordinary, evictable cache entry.
   known.record(key(0), holder(2), 1);
   known.free(key(0), 1n);
   expect(known.get(key(0))).toEqual({ holder: holder(2), atMs: 1 });

@@ -10,7 +10,7 @@ import type { Lease } from "../../../../src/node/strict/types.ts";
 import { setUp, stall, TTL_MS } from "./stage.ts";
 
 describe("a lease", () => {
-  test("a lease is over before the servers are asked when it is released, and that resolves without them", async () => {
+  test("release() ends a lease locally at once, and resolves even if the servers are unreachable", async () => {
     const { cutAll, shells, start } = setUp("release");
     const a = await start("a");
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -28,7 +28,7 @@ describe("a lease", () => {
     await shells.until(released, 3_000);
   });
 
-  test("names that are released and asked for again in one turn share two requests to each server, in this order", async () => {
+  test("releasing and re-registering strict names in one event-loop turn takes two requests per server", async () => {
     const { shells, start } = setUp("in turn");
     const a = await start("a");
     const register = (name: string) => a.strictNames.register(name, a.spawn());
@@ -40,7 +40,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 3, requests: requests + 2 * 3 });
   });
 
-  test("a lease is released by disposal", async () => {
+  test("disposing of a lease releases it", async () => {
     const { shells, start } = setUp("disposal");
     const a = await start("a");
     const process = a.spawn();
@@ -50,7 +50,7 @@ describe("a lease", () => {
     await shells.until(a.strictNames.register("x", process));
   });
 
-  test("a lease ends with its process, at once, and the name is free for others", async () => {
+  test("a lease ends as soon as its process exits, and frees the name for others", async () => {
     const { shells, start } = setUp("exit");
     const [a, b] = [await start("a"), await start("b")];
     const process = a.spawn();
@@ -71,7 +71,7 @@ describe("a lease", () => {
     await shells.until(b.strictNames.register("y", b.spawn()), 200);
   });
 
-  test("a lease is never given to a process that ends while it is asked for", async () => {
+  test("a process that exits while acquiring a lease never holds it", async () => {
     const { failure, shells, start } = setUp("exit meanwhile");
     const [a, b] = [await start("a"), await start("b")];
     const outcomes = new Set<boolean>();
@@ -93,7 +93,7 @@ describe("a lease", () => {
     expect(await failure(a.call({ strictName: "x" }, 1))).toBeInstanceOf(NoSuchNameError);
   });
 
-  test("a lease that cannot be proven any more aborts its signal, then ends its process, before its end", async () => {
+  test("a lease that cannot be renewed aborts its signal, then ends its process, by its expiry", async () => {
     const { cutAll, shells, start } = setUp("lost");
     const a = await start("a");
     const process = a.spawn();
@@ -120,7 +120,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 0, lost: 1 });
   });
 
-  test("a lease is over for everyone before the first process ends of those that lose theirs together", async () => {
+  test("leases lost together are all aborted before any of their processes ends", async () => {
     const { cutAll, shells, start } = setUp("together");
     const a = await start("a");
     const processes = [a.spawn(), a.spawn(), a.spawn()];
@@ -136,7 +136,7 @@ describe("a lease", () => {
     expect(aborted).toEqual(processes.map(() => [true, true, true]));
   });
 
-  test("a lease that is lost is told to a process that wants to live on", async () => {
+  test("with onLost set to notify, a process is notified of a lost lease and keeps running", async () => {
     const { cutAll, healAll, shells, start } = setUp("notify");
     const a = await start("a");
     const notices: unknown[] = [];
@@ -148,14 +148,14 @@ describe("a lease", () => {
     expect(lease.isHeld()).toBe(false);
     expect(process.signal.aborted).toBe(false);
     healAll();
-    // Nobody has asked the servers anything for so long that they keep out for a while.
+    // The lease servers were idle for so long that they refuse requests during a guard period.
     const asked = a.strictNames.register("x", process, { wait: true, timeoutMs: 2 * TTL_MS });
     const again = await shells.until(asked);
     expect(again.token).toBeGreaterThan(lease.token);
   });
 
   test.each(["signal", "isHeld"])(
-    "a lease says so after a stall by its %s, before the next message is handled",
+    "after a stall, a lease's %s shows the expiry before the next message is handled",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];
@@ -178,7 +178,7 @@ describe("a lease", () => {
     },
   );
 
-  test("a lease of a calendar that leaps ahead counts as run out: the machine may have slept", async () => {
+  test("a lease expires when the wall clock jumps ahead, as after a machine sleeps", async () => {
     const { shells, start } = setUp("sleep");
     const a = await start("a");
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -187,7 +187,7 @@ describe("a lease", () => {
     expect(lease.signal.aborted).toBe(true);
   });
 
-  test("a lease of every name is given back by one request to each server when the node stops", async () => {
+  test("a stopping node releases all its leases with one request per server", async () => {
     const { shells, start } = setUp("stop");
     const [a, b] = [await start("a"), await start("b")];
     const names = Array.from({ length: 200 }, (_, index) => `n${index}`);
@@ -196,7 +196,7 @@ describe("a lease", () => {
     );
     const waiter = b.strictNames.register("n7", b.spawn(), { wait: true });
     await shells.run(100);
-    // Asked for in one turn, too: one request to each server, and a few to open and renew the sessions.
+    // The registrations were batched too: one request per server, plus a few to open and renew the sessions.
     expect(a.stats().leases.requests).toBeLessThan(20);
     const stopped = a.stop();
     expect(leases.some((lease) => lease.isHeld() || !lease.signal.aborted)).toBe(false);
@@ -209,7 +209,7 @@ describe("a lease", () => {
     await shells.until(leases[0]?.release() ?? Promise.reject(new Error("none")));
   });
 
-  test("a lease of thousands asked for at once: a few hundred at a time, and all in the end", async () => {
+  test("thousands of concurrent lease requests are sent a few hundred at a time, and all complete", async () => {
     const { cutAll, shells, start } = setUp("burst");
     const a = await start("a");
     const process = a.spawn(undefined, { onNotice: () => {} });
@@ -218,7 +218,7 @@ describe("a lease", () => {
     const asked = names.map((name) => a.strictNames.register(name, process, { onLost: "notify" }));
     expect(a.stats().leases.registering).toBe(3_000);
     await shells.run(0);
-    // 512, by requests about 256 each.
+    // 512 names are in flight, in two requests of 256 to each of the three servers.
     expect(a.stats().leases.requests - requests).toBe(2 * 3);
     await shells.until(Promise.all(asked));
     expect(a.stats().leases).toMatchObject({ registering: 0, held: 3_000 });
@@ -226,12 +226,12 @@ describe("a lease", () => {
     const more = names.map((name) =>
       a.strictNames.register(`more ${name}`, process, { timeoutMs: 5_000 }).catch((error: unknown) => error),
     );
-    // Each had its own time, whenever its turn came.
+    // Each registration times out on schedule, however long it was queued.
     const refused = await shells.until(Promise.all(more), 5_010);
     expect(new Set(refused.map((error) => (error as NoQuorumError).code))).toEqual(new Set(["NO_QUORUM"]));
   });
 
-  test("a lease of thousands asked for at once, and not wanted any more before their turn, is not asked for", async () => {
+  test("queued lease requests that are aborted are never sent to the servers", async () => {
     const { shells, start } = setUp("unwanted");
     const a = await start("a");
     const process = a.spawn();
@@ -248,7 +248,7 @@ describe("a lease", () => {
     const outcomes = await shells.until(Promise.all(asked));
     expect(outcomes.filter((outcome) => outcome instanceof Error)).toHaveLength(2_000 - 512);
     expect(a.stats().leases.requests - requests).toBe(2 * 3);
-    // Nor does it make room for more at once than there was.
+    // The aborted requests must not raise the number of names that may be in flight.
     const before = a.stats().leases.requests;
     const more = names.map((name) => a.strictNames.register(`more ${name}`, process));
     await shells.run(0);
@@ -257,11 +257,11 @@ describe("a lease", () => {
   });
 
   test.each(["exit", "drain"])(
-    "a lease of thousands asked for at once is not asked for any more on %s, but for those whose turn it was",
+    "queued lease requests are dropped on %s, and only those in flight are undone",
     async (end) => {
       const { shells, start } = setUp(`many at ${end}`);
       const a = await start("a");
-      // Who keeps the node from being drained at once.
+      // The first process never finishes handling its notice, so the drain cannot end at once.
       const [process, other] = [a.spawn(undefined, { onNotice: () => new Promise(() => {}) }), a.spawn()];
       const ask = (index: number, by = process): Promise<unknown> =>
         a.strictNames.register(`n${index}`, by).catch((error: unknown) => (error as NoQuorumError).code);
@@ -274,7 +274,7 @@ describe("a lease", () => {
       const code = end === "exit" ? "NO_SUCH_PROCESS" : "BUS_CLOSED";
       expect(new Set(await Promise.all(asked))).toEqual(new Set([code]));
       expect(a.stats().leases).toMatchObject({ registering: end === "exit" ? 2 : 0, held: 0 });
-      // To take back the 512, one by one, and no more; and for those behind.
+      // At most one request per server to undo each of the 512 names in flight, and for the two queued behind them.
       expect(a.stats().leases.requests - requests).toBeLessThanOrEqual(3 * (512 + 2));
       const outcomes = await shells.until(Promise.all(behind));
       expect(outcomes.filter((outcome) => outcome === code)).toHaveLength(end === "exit" ? 0 : 2);
@@ -282,7 +282,7 @@ describe("a lease", () => {
     },
   );
 
-  test("a lease is not waited for any more when its node drains", async () => {
+  test("waiting for a lease fails when the node drains", async () => {
     const { failure, shells, start } = setUp("drain");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(b.strictNames.register("x", b.spawn()));
@@ -295,7 +295,7 @@ describe("a lease", () => {
     expect(lease.isHeld()).toBe(true);
   });
 
-  test("a lease costs as many renewals for 1,000 names as for one", async () => {
+  test("1,000 leases need no more renewal requests than one", async () => {
     const { shells, start } = setUp("renewals");
     const [a, b] = [await start("a"), await start("b")];
     await shells.until(a.strictNames.register("one", a.spawn()));

@@ -12,7 +12,7 @@ import { type Stage, setUp, TTL_MS } from "./stage.ts";
 
 const OWNER = makeNodeId("evil", "0".repeat(17));
 
-/** Somebody who reaches the lease servers, and is no node, gets the votes of the first ones for a name. */
+/** Acts as a foreign client of the lease servers, and acquires the first `servers` votes for a name. */
 function vote({ store }: Stage, name: string, value: Uint8Array, owner: string = OWNER, servers = 3): void {
   const session = makeSessionId(owner, 1);
   for (const [server, member] of store.members.slice(0, servers).entries()) {
@@ -27,7 +27,7 @@ function vote({ store }: Stage, name: string, value: Uint8Array, owner: string =
   }
 }
 
-describe("a vote that no node has written", () => {
+describe("a lease record that no node wrote", () => {
   const wrongs: readonly [string, Uint8Array][] = [
     ["nothing", new Uint8Array()],
     ["bytes", new Uint8Array([0xc1, 0xff, 0x00])],
@@ -37,38 +37,41 @@ describe("a vote that no node has written", () => {
     ],
   ];
 
-  test.each(wrongs)("with %s is malformed", (_what, value) => {
+  test.each(wrongs)("a lease record that contains %s is malformed", (_what, value) => {
     expect(() => readHolder({ session: makeSessionId(OWNER, 1), token: 5, value })).toThrow(MalformedError);
   });
 
-  test.each(wrongs)("with %s is counted, and the name indeterminate", async (what, value) => {
-    const stage = setUp(`vote with ${what}`);
-    const a = await stage.start("a");
-    await stage.shells.until(a.strictNames.register("y", a.spawn()));
-    vote(stage, "x", value);
-    const unclear = await stage.failure(a.strictNames.lookup("x"));
-    expect(unclear).toBeInstanceOf(IndeterminateError);
-    expect(unclear).toMatchObject({ unclearName: "x", cause: expect.any(MalformedError) });
-    expect(await stage.failure(a.strictNames.register("x", a.spawn()))).toBeInstanceOf(IndeterminateError);
-    expect(a.stats().messages.malformed).toBe(2);
-    expect(a.strictNames.whereis("x")).toBeUndefined();
-    expect(await stage.shells.until(a.strictNames.lookup("y"))).toMatchObject({ node: a.id });
-    expect(a.stats()).toMatchObject({ bugs: 0 });
-  });
+  test.each(wrongs)(
+    "a lease record that contains %s is counted as malformed, and lookups are indeterminate",
+    async (what, value) => {
+      const stage = setUp(`vote with ${what}`);
+      const a = await stage.start("a");
+      await stage.shells.until(a.strictNames.register("y", a.spawn()));
+      vote(stage, "x", value);
+      const unclear = await stage.failure(a.strictNames.lookup("x"));
+      expect(unclear).toBeInstanceOf(IndeterminateError);
+      expect(unclear).toMatchObject({ unclearName: "x", cause: expect.any(MalformedError) });
+      expect(await stage.failure(a.strictNames.register("x", a.spawn()))).toBeInstanceOf(IndeterminateError);
+      expect(a.stats().messages.malformed).toBe(2);
+      expect(a.strictNames.whereis("x")).toBeUndefined();
+      expect(await stage.shells.until(a.strictNames.lookup("y"))).toMatchObject({ node: a.id });
+      expect(a.stats()).toMatchObject({ bugs: 0 });
+    },
+  );
 
   test.each(["nobody", "", "a@"])(
-    "a vote that no node has written of owner %j disturbs nobody",
+    "a lease record with the invalid owner %j causes no internal error",
     async (owner) => {
       const stage = setUp(`owner ${owner}`);
       const { shells, store } = stage;
       const a = await stage.start("a");
       const lease = await shells.until(a.strictNames.register("y", a.spawn()));
       vote(stage, "x", encodeHolder(makePid(OWNER, 1), Value.undefined), owner, 2);
-      // One of those that voted for it can be asked, and the other may have: the owner would have to say.
+      // Only one of the two servers that voted is reachable, so the lookup would have to ask the owner.
       store.cut(0);
       const unclear = await stage.failure(a.strictNames.lookup("x", { timeoutMs: TTL_MS / 4 }));
       expect(unclear).toBeInstanceOf(IndeterminateError);
-      // It is the first in line for what is given back.
+      // Puts the invalid owner first in the queue for a name that is then released.
       const session = makeSessionId(owner, 1);
       for (const member of store.members.slice(0, 2)) {
         const { configuration = "" } = member.snapshot() ?? {};
@@ -88,22 +91,22 @@ describe("a vote that no node has written", () => {
   );
 });
 
-describe("a node that has gone bad", () => {
-  test("a node that has gone bad cannot answer questions about holders that others were asked, or nobody", async () => {
+describe("a malicious node", () => {
+  test("a malicious node cannot answer lease holder queries that were not sent to it", async () => {
     const { failure, shells, start, store } = setUp("false answers");
     const [a, b] = [await start("a"), await start("b")];
     const bad = await shells.startShell("bad");
     store.cut(2, a.id);
     await shells.run(2 * TTL_MS);
     await shells.until(a.strictNames.register("x", a.spawn()));
-    // Votes of 0 and 1, and b can ask 1 and 2: it has to ask a, which is cut off.
+    // Servers 0 and 1 voted for a, but b can reach only 1 and 2. So b has to ask a, which is cut off.
     store.cut(0, b.id);
     await shells.run(TTL_MS);
     shells.network.partition([["a"], ["b", "bad"]]);
     const asking = failure(b.strictNames.lookup("x", { timeoutMs: 5_000 }));
     const say = (message: ClusterMessage): void =>
       bad.parts.core.outbox.sendTo(b.id, STATE, clusterMessages.encode(message));
-    // One question after another is open meanwhile, and each of these is an answer to it.
+    // b keeps sending new queries, so the forged replies cover every query id it may use.
     for (let round = 0; round < 80; round += 1) {
       for (let question = 1; question <= 300; question += 1)
         say({ kind: "leaseAnswer", question, holds: true });

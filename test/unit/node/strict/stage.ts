@@ -6,12 +6,12 @@ import { Shells } from "../../../support/shells.ts";
 
 export const TTL_MS = 10_000;
 
-/** Nodes in virtual time, on lease servers in memory. */
+/** A test fixture with nodes in virtual time and in-memory lease servers. */
 export interface Stage {
   readonly shells: Shells;
   readonly store: MemoryLeases;
   start(name: string, options?: Partial<NodeOptions>): Promise<ClusterNode>;
-  /** What it rejects with. */
+  /** Returns the error that the promise rejects with. */
   failure(promise: Promise<unknown>): Promise<unknown>;
   cutAll(): void;
   healAll(): void;
@@ -43,7 +43,7 @@ export function setUp(seed: string, servers = 3): Stage {
   };
 }
 
-/** Everything stands still for so long, as where the machine sleeps: time has passed, and no timer has fired. */
+/** Simulates a machine that sleeps for `ms`: the wall clock advances, but no timer fires. */
 export function stall(shells: Shells, ms: number): void {
   shells.clock.wallOffsetMs += ms;
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./stage.ts";
 
-test("what waits for a lookup and then finds no room on the way is counted as undelivered, all of it, and takes up no room", async () => {
+test("messages that find the outbound queue full after a lookup count as undelivered and are freed", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });
@@ -14,7 +14,7 @@ test("what waits for a lookup and then finds no room on the way is counted as un
   process.on("unhandledRejection", note);
   const before = b.stats().messages.undelivered;
   for (const name of ["x", "y"]) {
-    // The bus is away, the lease servers are not.
+    // The bus is disconnected, but the lease servers are still reachable.
     shells.network.disconnect("b");
     b.send(holder.pid, new Uint8Array(9_000));
     for (let count = 0; count < 3; count += 1) b.send({ strictName: name }, new Uint8Array(2_500));

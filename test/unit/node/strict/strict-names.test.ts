@@ -14,7 +14,7 @@ import { Shells } from "../../../support/shells.ts";
 import { setUp, TTL_MS } from "./stage.ts";
 
 describe("strict names", () => {
-  test("strict names are held by one process at a time, with a token that goes up from holder to holder", async () => {
+  test("a strict name has one holder at a time, and each new holder gets a higher token", async () => {
     const { failure, shells, start } = setUp("one at a time");
     const [a, b] = [await start("a"), await start("b")];
     const [one, two] = [a.spawn(), b.spawn()];
@@ -39,7 +39,7 @@ describe("strict names", () => {
     expect(next.token).toBeGreaterThan(lease.token);
   });
 
-  test("strict names of different scopes are different names", async () => {
+  test("the same strict name can be held separately in different scopes", async () => {
     const { shells, start } = setUp("scopes");
     const a = await start("a");
     const other = await shells.until(a.scope("other"));
@@ -51,7 +51,7 @@ describe("strict names", () => {
     expect(other.strictNames.whereis("x")).toMatchObject({ pid: two.pid, ageMs: 0 });
   });
 
-  test("strict names need lease servers: without `leases` every use of them is a typed error", async () => {
+  test("using strict names without the leases option throws NoLeasesError", async () => {
     const shells = new Shells("none");
     const node = await shells.start("a");
     const { strictNames } = node;
@@ -65,7 +65,7 @@ describe("strict names", () => {
     expect(node.stats().leases).toMatchObject({ servers: 0, reached: 0, needed: 0 });
   });
 
-  test("strict names can be registered for live processes of this node only", async () => {
+  test("strict names can be registered only for live local processes", async () => {
     const { failure, start } = setUp("local");
     const [a, b] = [await start("a"), await start("b")];
     const dead = a.spawn();
@@ -85,7 +85,7 @@ describe("strict names", () => {
     expect(await failure(big)).toMatchObject({ limit: "metadataBytes" });
   });
 
-  test("strict names are refused with what was reached and what is needed while a majority does not answer", async () => {
+  test("strict name operations fail with NoQuorumError while a majority of servers is unreachable", async () => {
     const { cutAll, failure, healAll, shells, start } = setUp("no quorum");
     cutAll();
     const a = await start("a");
@@ -104,7 +104,7 @@ describe("strict names", () => {
     expect(a.stats().leases).toMatchObject({ reached: 3, held: 1, noQuorum: 3 });
   });
 
-  test("strict names come to whoever waits for them, in the order in which they came", async () => {
+  test("waiters get a strict name in the order in which they asked", async () => {
     const { shells, start } = setUp("line");
     const nodes = [await start("a"), await start("b"), await start("c")];
     const [first] = nodes as [ClusterNode];
@@ -133,7 +133,7 @@ describe("strict names", () => {
     expect(order).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
-  test("a wait ends by its time or its signal, and leaves nothing behind", async () => {
+  test("waiting for a strict name ends on timeout or abort, and leaves no state", async () => {
     const { failure, shells, start } = setUp("waits");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -153,14 +153,14 @@ describe("strict names", () => {
     await shells.run(100);
     const [renewing, before] = [a.stats().leases.requests, b.stats().leases.requests];
     await shells.run(10 * TTL_MS);
-    // Whoever waits looks at the line again and again, besides.
+    // A leftover waiter would keep polling the queue, which would show as extra requests.
     expect(b.stats().leases.requests - before).toBeLessThanOrEqual(a.stats().leases.requests - renewing + 6);
     await shells.until(lease.release());
     await shells.run(1_000);
     expect(await shells.until(a.strictNames.lookup("x"))).toBeUndefined();
   });
 
-  test("strict names have bounds: leases, and those who wait", async () => {
+  test("limits.leases and limits.leaseWaiters bound held and awaited strict names", async () => {
     const { failure, shells, start } = setUp("bounds");
     const a = await start("a", { limits: { leases: 2, leaseWaiters: 1 } });
     const wait = (name: string): Promise<Lease> => a.strictNames.register(name, a.spawn(), { wait: true });

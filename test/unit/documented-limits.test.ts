@@ -157,17 +157,25 @@ const ROWS: readonly Row[] = [
   ["a presence topic", 400, (size, stage) => track(stage, text(size), "x")],
   ["a presence key", 512, (size, stage) => track(stage, "x", text(size))],
   ["an object type", 200, (size, stage) => saveAndMove(stage, typeNamed(text(size)), text(512))],
-  ["an object type without its code", 200, (size) => objectNamed(text(size))],
-  ["a key", 512, (size, stage) => saveAndMove(stage, Box, text(size))],
-  ["a key that starts like JSON", 512, (size, stage) => saveAndMove(stage, Box, `[${text(size - 1)}`)],
-  ["a key as a list", 512, (size, stage) => saveAndMove(stage, Box, ["a", "", text(size - 1)])],
+  ["an object type called without its definition", 200, (size) => objectNamed(text(size))],
+  ["an object key", 512, (size, stage) => saveAndMove(stage, Box, text(size))],
   [
-    "a key as JSON, in a store",
+    "an object key that starts like JSON",
+    512,
+    (size, stage) => saveAndMove(stage, Box, `[${text(size - 1)}`),
+  ],
+  [
+    "an object key given as an array",
+    512,
+    (size, stage) => saveAndMove(stage, Box, ["a", "", text(size - 1)]),
+  ],
+  [
+    "a stored object key as JSON",
     1_024,
     (size, stage) => saveAndMove(stage, Box, "\n".repeat(size - 514) + letters(1_026 - size)),
   ],
   [
-    "the parts of a key",
+    "the parts of an object key",
     512,
     (size, { a }) =>
       a.object(
@@ -209,7 +217,7 @@ const ROWS: readonly Row[] = [
   ],
   ["a singleton's result", MESSAGE, (size, stage) => handOver(stage, "x", encodedIn(size))],
   [
-    "a state",
+    "an object state",
     16 * KIB * KIB,
     async (size, { a, b, sim }) => {
       const first = a.host(Box, { store: sim.objects });
@@ -361,5 +369,5 @@ test("an in-memory object state of messageBytes can move between nodes, whatever
     await first.close();
     expect(await a.object(Box, text(512)).length()).toBe(size - 5);
   };
-  expect(await outcomeOf(["a state", MESSAGE, move], MESSAGE)).toBe("accepted");
+  expect(await outcomeOf(["an object state", MESSAGE, move], MESSAGE)).toBe("accepted");
 });

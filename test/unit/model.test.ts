@@ -55,9 +55,9 @@ describe("parsing the Spin model checker's output", () => {
 
   test.each([
     ["memory ran out", OUT_OF_MEMORY],
-    ["the way was too long", TOO_DEEP],
-    ["nothing was compiled", "pan.c:31: error"],
-    ["nothing was said", ""],
+    ["the search depth was exceeded", TOO_DEEP],
+    ["the model did not compile", "pan.c:31: error"],
+    ["the output is empty", ""],
     ["a bound of the model was reached", VIOLATED.replace("tokensRise", "(newToken<15)")],
   ])("a Spin search is reported as incomplete when %s", (_why, output) => {
     expect(readSearch(output).result).toBe("incomplete");
@@ -77,13 +77,13 @@ describe("comparing a Spin result with the expected one", () => {
   });
 
   test.each<[string, ModelRun["expected"], string]>([
-    ["a sound protocol that is broken", "holds", VIOLATED],
-    ["a broken protocol that is not found", "tokensRise", COMPLETE],
-    ["a protocol that breaks another claim", "isOnlyHolder", VIOLATED],
-    ["a search for an error that did not end", "tokensRise", OUT_OF_MEMORY],
-    ["a search of everything that did not end", "holds", OUT_OF_MEMORY],
-    ["a model in which nothing happens", "holds", COMPLETE.replace("802393", "38")],
-    ["a search that says nothing of its states", "holds", COMPLETE.replace("802393 states, stored", "")],
+    ["a violation in a protocol that should be correct", "holds", VIOLATED],
+    ["a known bug that the search misses", "tokensRise", COMPLETE],
+    ["a violation of a different assertion than expected", "isOnlyHolder", VIOLATED],
+    ["an incomplete search for a known bug", "tokensRise", OUT_OF_MEMORY],
+    ["an exhaustive search that did not finish", "holds", OUT_OF_MEMORY],
+    ["a model with too few states to be meaningful", "holds", COMPLETE.replace("802393", "38")],
+    ["output without a state count", "holds", COMPLETE.replace("802393 states, stored", "")],
   ])("the model check fails on %s", (_what, expected, output) => {
     expect(complaintOf(runThat(expected), readSearch(output))).toEqual(expect.any(String));
   });

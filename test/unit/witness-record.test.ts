@@ -45,10 +45,14 @@ describe("lease history checker", () => {
   });
 
   test.each<[string, readonly Told[], RegExp]>([
-    ["a holder that holds on", [[1, held(10, 10.5)]], /10 was held \(isHeld\) 0.3 ms after 11 was/],
-    ["a signal that is late", [[1, held(10, 10.5, "signal")]], /10 was held \(signal\)/],
     [
-      "a token that goes down",
+      "a holder that overlaps with its successor",
+      [[1, held(10, 10.5)]],
+      /10 was held \(isHeld\) 0.3 ms after 11 was/,
+    ],
+    ["a lease signal that aborts too late", [[1, held(10, 10.5, "signal")]], /10 was held \(signal\)/],
+    [
+      "a decreasing fencing token",
       [
         [3, asks(3, 11)],
         [3, granted(3, 9, 12)],
@@ -57,7 +61,7 @@ describe("lease history checker", () => {
       /9 was held/,
     ],
     [
-      "a token given twice",
+      "a fencing token granted twice",
       [
         [3, asks(3, 11)],
         [3, granted(3, 11, 12)],
@@ -65,28 +69,28 @@ describe("lease history checker", () => {
       /11 was granted twice/,
     ],
     [
-      "an abort of what is held",
+      "an abort of a lease that is still held",
       [[2, { kind: "aborted", token: 11, isHeld: true, atMs: 11 }]],
       /11 was aborted while it was held/,
     ],
     [
-      "a refused holder",
+      "a refusal of the current holder",
       [[2, { kind: "refused", token: 11, isHeld: true, atMs: 11 }]],
       /11 was refused while it was held/,
     ],
-    ["a lookup that finds nobody", [[3, { kind: "free", fromMs: 6, toMs: 7 }]], /none of/],
+    ["a lookup that misses the current holder", [[3, { kind: "free", fromMs: 6, toMs: 7 }]], /none of/],
     [
-      "a lookup that finds who has given it back",
+      "a lookup that returns a former holder",
       [[3, { kind: "found", pid: "pid 1", token: 10, fromMs: 9.5, toMs: 12 }]],
       /none of/,
     ],
     [
-      "a lookup that finds somebody who never asked",
+      "a lookup that returns a process that never registered",
       [[3, { kind: "found", pid: "nobody", token: 12, fromMs: 11, toMs: 12 }]],
       /none of/,
     ],
     [
-      "a refusal for somebody who has given it back",
+      "a refusal that names a former holder",
       [
         [3, asks(3, 9.5)],
         [3, { kind: "taken", id: 3, by: "pid 1", atMs: 12 }],

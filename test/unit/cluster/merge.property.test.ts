@@ -92,8 +92,8 @@ const check = (script: fc.Arbitrary<Happening[]>, numRuns = RUNS) =>
   fc.assert(fc.property(script, expectAgreementAfter), { numRuns, seed: 1 });
 
 for (const [what, arbitrary] of [
-  ["with loss and repetition", peaceful],
-  ["with loss, repetition, restarts and heals", happening],
+  ["with lost and duplicated messages", peaceful],
+  ["with lost and duplicated messages, restarts and partitions", happening],
 ] as const) {
   const script = fc.array(arbitrary, { maxLength: 150, size: "max" });
 
@@ -108,7 +108,7 @@ test("all nodes converge to the correct tables in any message order (with multi-
 /** Shrunk counterexamples that this property test found in the past. */
 const FOUND_BEFORE: [string, readonly Happening[]][] = [
   [
-    "an arbiter lets go of a grant whose return was lost",
+    "an arbiter drops an unused grant whose release message was lost",
     [
       { kind: "join", node: 2, group: 0, pid: 0 },
       { kind: "register", node: 2, name: 0, pid: 10 },
@@ -121,7 +121,7 @@ const FOUND_BEFORE: [string, readonly Happening[]][] = [
     ],
   ],
   [
-    "a contender that turns up while others are judged is judged too",
+    "a registration that arrives while a name conflict is being resolved is resolved too",
     [
       { kind: "register", node: 2, name: 0, pid: 4 },
       { kind: "restart", node: 0 },

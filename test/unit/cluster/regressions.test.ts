@@ -316,8 +316,8 @@ describe("a cancelled remote registration", () => {
 
   // Here the partition lasts so long that each side declares the other down.
   test.each([
-    ["was given up before", true],
-    ["failed for that", false],
+    ["was cancelled during the partition", true],
+    ["failed because of the partition", false],
   ])("a remote registration is undone after a long partition heals, if it %s", (_, givenUp) => {
     const { cluster, nodes, pids } = three("given up long ago");
     const [a, b, c] = nodes;

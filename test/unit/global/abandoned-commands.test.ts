@@ -129,7 +129,7 @@ test("a name request that arrives after its cancellation is not executed", () =>
 });
 
 test.each(["abandoned", "failed"])(
-  "a registration that %s across a partition is undone when the partition heals",
+  "a remote registration is undone when a partition heals (request %s)",
   (how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;

@@ -121,7 +121,7 @@ describe("name conflict verdicts", () => {
     expect([a, b, c].map((node) => clashEvents(node).length)).toEqual([2, 2, 2]);
   });
 
-  test.each(["fails", "names a stranger", "hangs"])(
+  test.each(["fails", "picks an unknown process", "hangs"])(
     "the oldest registration wins a name conflict if the resolver %s",
     (how) => {
       using cluster = new NameCluster();
@@ -259,7 +259,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(request.answer).toMatchObject({ registration: { pid: younger } });
   });
 
-  test.each(["meets the winner", "gives up"])(
+  test.each(["meets the winner", "times out"])(
     "a node that has seen only a conflict's loser delays registering the name until it %s",
     (how) => {
       using cluster = new NameCluster();
@@ -271,10 +271,10 @@ describe("changes while a name conflict is being resolved", () => {
       const request = c.register("x", c.spawn());
       cluster.run(ARBITER_TIMEOUT_MS - 1);
       expect(request.outcome).toBe("pending");
-      if (how === "gives up") cluster.isolate(a);
+      if (how === "times out") cluster.isolate(a);
       else cluster.heal();
       cluster.run(1);
-      expect(request.outcome).toBe(how === "gives up" ? "registration" : "NAME_TAKEN");
+      expect(request.outcome).toBe(how === "times out" ? "registration" : "NAME_TAKEN");
     },
   );
 });

@@ -64,7 +64,7 @@ test("a snapshot includes a conflict verdict for as long as the winning registra
 });
 
 test.each(["reset", "applySnapshotPart"] as const)(
-  "%s reports a name conflict once, and counts the names removed with a down node",
+  "a name conflict in a repeated snapshot is reported only once (%s)",
   (method) => {
     const { events, machine } = setUp();
     for (const upTo of [1, 2]) machine[method](b, upTo, [{ sequence: 1, operation: won("y", b) }]);

@@ -28,13 +28,13 @@ test.each<MessageOf<typeof operations>>([
 const meta = metaOf("m").bytes;
 
 test.each([
-  ["no joins", [1, "g", 1, meta, 0]],
-  ["a serial of 0", [1, "g", 0, meta, 1]],
-  ["a serial below 0", [2, "g", -1]],
-  ["a serial that is no whole number", [2, "g", 1.5]],
-  ["an empty group", [2, "", 1]],
+  ["a join count of 0", [1, "g", 1, meta, 0]],
+  ["a process serial number of 0", [1, "g", 0, meta, 1]],
+  ["a negative process serial number", [2, "g", -1]],
+  ["a fractional process serial number", [2, "g", 1.5]],
+  ["an empty group name", [2, "", 1]],
   ["metadata that is not bytes", [1, "g", 1, "m", 1]],
-  ["too little", [1, "g", 1]],
+  ["missing fields", [1, "g", 1]],
 ])("a group operation with %s is refused", (_title, wire) => {
   expect(() => operations.decodeAll(pack(wire))).toThrow(MalformedError);
 });

@@ -10,7 +10,7 @@ afterEach(() => {
 /** A user's test, or its test runner, may install fake timers before the package is loaded. */
 test.each([
   ["the global timers are", fakeGlobals],
-  ["those of Node's modules are too", () => vi.useFakeTimers({ now: 5 })],
+  ["the global timers and node:timers are", () => vi.useFakeTimers({ now: 5 })],
 ])("realClock uses real timers even if %s faked before it loads", async (_which, fake) => {
   vi.resetModules();
   fake();

@@ -13,7 +13,7 @@ const bufferOf = (length: number): Buffer =>
 
 const SHAPES: Record<string, (bytes: Uint8Array) => unknown> = {
   alone: (bytes) => bytes,
-  "in a tree": (bytes) => ({
+  "nested in plain objects": (bytes) => ({
     z: [0xc5, bytes, Uint8Array.of(0xc5)],
     1: Buffer.of(0xc4),
     a: Buffer.alloc(300),

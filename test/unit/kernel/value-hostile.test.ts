@@ -87,13 +87,13 @@ describe("decoding malicious bytes", () => {
         [NODE.SPARSE, MAX_HOLES],
       ],
     ],
-    ["a chain deeper than any value", chainOf(MAX_DEPTH + 2)],
-    ["a chain deeper than the stack", chainOf(100_000)],
-    ["a node that is not there", [[NODE.ARRAY, [1]]]],
-    ["a view that does not fit", [[NODE.VIEW, 8, Uint8Array.of(1)]]],
-    ["a regular expression that is none", [[NODE.REGEXP, "(", ""]]],
-    ["a hex number that is none", [[NODE.BIGINT, "0x1"]]],
-    ["a box around an object", [[NODE.BOXED, [1]], [NODE.OBJECT]]],
+    ["nesting beyond the depth limit", chainOf(MAX_DEPTH + 2)],
+    ["nesting deep enough to overflow the stack", chainOf(100_000)],
+    ["a reference to a missing node", [[NODE.ARRAY, [1]]]],
+    ["a typed array that does not fit its bytes", [[NODE.VIEW, 8, Uint8Array.of(1)]]],
+    ["an invalid regular expression", [[NODE.REGEXP, "(", ""]]],
+    ["an invalid BigInt", [[NODE.BIGINT, "0x1"]]],
+    ["a boxed primitive that contains an object", [[NODE.BOXED, [1]], [NODE.OBJECT]]],
   ])("value decoder refuses an object graph with %s", (_what, nodes) => {
     const bytes = Buffer.concat([Uint8Array.of(0xc1), pack(nodes)]);
     expect(() => Value.fromBytes(bytes).get()).toThrow(MalformedError);

@@ -100,8 +100,8 @@ describe("reconnecting to a bus with a smaller payload limit", () => {
   });
 
   test.each<[string, () => unknown, RegExp]>([
-    ["the answer", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
-    ["what the handler threw", () => Promise.reject(new Error("x".repeat(50_000))), /too large to send/],
+    ["its reply", () => "x".repeat(50_000), /^The answer .* 50003 bytes/],
+    ["the handler's error", () => Promise.reject(new Error("x".repeat(50_000))), /too large to send/],
   ])(
     "a call fails at once if %s exceeds the payload limit after a reconnect",
     async (_what, handler, words) => {

@@ -184,7 +184,7 @@ const BEHAVIOURS: Record<string, (proper: unknown, argument: unknown) => unknown
     throw Object.create(null);
   },
   hangs: never,
-  "returns nonsense": () => Symbol("nonsense"),
+  "returns an invalid value": () => Symbol("nonsense"),
   "changes its argument": (proper, argument) => {
     vandalise(argument);
     return proper;

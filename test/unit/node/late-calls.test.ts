@@ -58,7 +58,7 @@ async function setUp(seed: string) {
 describe("a call whose caller has stopped waiting", () => {
   for (const [how, giveUp] of Object.entries(giveUps)) {
     for (const [why, hinder] of Object.entries(obstacles)) {
-      test(`a call that the caller abandons ${how} while ${why} is never run`, async () => {
+      test(`a delayed call is never run if its caller stops waiting ${how} (fault: ${why})`, async () => {
         const { a, b, begun, callee, shells } = await setUp(`${how} ${why}`);
         const goOn = hinder(shells);
         for (const attempt of ["one", "two", "three"])

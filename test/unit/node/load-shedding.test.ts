@@ -206,7 +206,7 @@ describe.each([
     ["without", undefined],
     ["with", new AbortController().signal],
   ])(
-    "calls %s a signal that never abort are not refused when many others abort late",
+    "load shedding refuses no waiting call %s a signal when many other calls abort late",
     async (_how, signal) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       void send(20, 1_000, signal);

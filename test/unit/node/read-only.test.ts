@@ -104,7 +104,7 @@ interface Wrapped {
 }
 
 const places = [
-  ["by itself", (inner: unknown): unknown => inner, (outer: unknown): unknown => outer],
+  ["at the top level", (inner: unknown): unknown => inner, (outer: unknown): unknown => outer],
   [
     "deep inside plain objects",
     (inner: unknown): Wrapped => ({ deep: [inner] }),

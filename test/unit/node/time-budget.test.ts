@@ -31,7 +31,7 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
     void of("x").first();
     return all(() => of("x").touch());
   },
-  "reads that waited for a start": (stage) => {
+  "reads that waited for an object to start": (stage) => {
     const of = hosted(stage, { calls: {}, reads: { touch: stage.work } });
     return all(() => of("x").touch());
   },
@@ -40,7 +40,7 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
     const of = hosted(stage, { calls: { touch }, onAlarm: stage.work });
     return all((key) => of(key).touch());
   },
-  "effects of one save": (stage) => {
+  "the after-save callbacks of one save": (stage) => {
     const touch = (self: { state: { n: number }; after(effect: () => void): void }) => {
       self.state.n += 1;
       self.after(stage.work);
@@ -48,7 +48,7 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
     const of = hosted(stage, { calls: { touch } });
     return all(() => of("x").touch());
   },
-  "first states": (stage) => {
+  "initial-state callbacks": (stage) => {
     const of = hosted(stage, { state: () => [stage.work()] });
     return all((key) => of(key).touch());
   },
@@ -73,17 +73,20 @@ const CASES: Record<string, (stage: Stage) => unknown> = {
   },
 };
 
-test.each(Object.entries(CASES))("the scheduler yields to the event loop between %s", async (_what, run) => {
-  const shells = new Shells("time budget");
-  const cpu = new BusyClock(shells.clock);
-  const node = await shells.start("a", {}, cpu);
-  let worked = 0;
-  const work = (): undefined => {
-    worked += 1;
-    cpu.work(10);
-  };
-  await shells.until(Promise.resolve(run({ node, shells, work })));
-  await shells.run(4_000);
-  expect(worked).toBeGreaterThanOrEqual(COUNT);
-  expect(cpu.longestTurnMs).toBeLessThan(250);
-});
+test.each(Object.entries(CASES))(
+  "the scheduler yields to the event loop during slow callbacks: %s",
+  async (_what, run) => {
+    const shells = new Shells("time budget");
+    const cpu = new BusyClock(shells.clock);
+    const node = await shells.start("a", {}, cpu);
+    let worked = 0;
+    const work = (): undefined => {
+      worked += 1;
+      cpu.work(10);
+    };
+    await shells.until(Promise.resolve(run({ node, shells, work })));
+    await shells.run(4_000);
+    expect(worked).toBeGreaterThanOrEqual(COUNT);
+    expect(cpu.longestTurnMs).toBeLessThan(250);
+  },
+);

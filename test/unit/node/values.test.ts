@@ -55,8 +55,8 @@ test.each<[string, unknown]>([
 });
 
 test.each([
-  ["a tree", () => [{ tags: ["x"] }]],
-  ["a graph", () => [{ tags: ["x"], at: new Date(0) }]],
+  ["plain data", () => [{ tags: ["x"] }]],
+  ["data in the graph encoding", () => [{ tags: ["x"], at: new Date(0) }]],
 ])("each caller gets its own mutable copy of a reply: %s", async (_, make) => {
   const shells = new Shells("own answers");
   const [a, b] = await shells.startAll("a", "b");

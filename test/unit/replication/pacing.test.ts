@@ -103,8 +103,8 @@ function joining(owners: number, entries: number, path: Path): Star {
 const FAR = { roundTripMs: 2_000, bytesPerMs: 100_000 };
 const NARROW = { roundTripMs: 20, bytesPerMs: 64 };
 const PATHS = [
-  ["far", FAR],
-  ["narrow", NARROW],
+  ["high-latency", FAR],
+  ["low-bandwidth", NARROW],
 ] as const;
 
 test.each(PATHS)("each node's table is sent only once over a %s link", (_, path) => {

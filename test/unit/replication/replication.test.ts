@@ -191,10 +191,10 @@ describe("a replicated log", () => {
   });
 
   test.each([
-    ["for what comes after", { kind: "need", scope: "default", after: 1, snapshot: false }],
+    ["for missing log entries", { kind: "need", scope: "default", after: 1, snapshot: false }],
     ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
-    ["for the same piece of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
-    ["for a snapshot that is not held", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
+    ["for the same part of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
+    ["for an unknown snapshot", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
   ] as const)("repeated requests %s are rate-limited per peer", (_, question) => {
     const other = makeNodeId("other", makeIncarnation(1, [0, 3]));
     owner.replication.peerUp(other, 0);

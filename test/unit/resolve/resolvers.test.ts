@@ -71,8 +71,8 @@ describe("random conflict resolvers", () => {
 describe("keepBy", () => {
   test.each([
     ["NaN", Number.NaN],
-    ["text", "9"],
-    ["nothing", undefined],
+    ["a string", "9"],
+    ["undefined", undefined],
   ])("keepBy throws if a score is not a number: %s", (_title, score) => {
     const resolver = keepBy(() => score as number);
     expect(() => resolver(three)).toThrow(/score is .*\. It must be a number for the contender n1@/);

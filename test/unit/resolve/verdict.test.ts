@@ -9,13 +9,13 @@ const stranger = clashOf(["a", "b", "c"]).contenders[2]?.pid;
 
 describe("valid resolver results", () => {
   test.each([
-    ["keep and end the rest", { keep: newer, losers: "exit" }],
-    ["keep and tell the rest", { keep: older, losers: "notify" }],
-    ["keep with other metadata", { keep: older, meta: { merged: true }, losers: "exit" }],
-    ["keep with metadata 0", { keep: older, meta: 0, losers: "exit" }],
-    ["keep with metadata null", { keep: older, meta: null, losers: "exit" }],
-    ["nobody, and tell all", { keep: "none", notify: true }],
-    ["nobody, quietly", { keep: "none", notify: false }],
+    ["keep one process and end the others", { keep: newer, losers: "exit" }],
+    ["keep one process and notify the others", { keep: older, losers: "notify" }],
+    ["keep one process with new metadata", { keep: older, meta: { merged: true }, losers: "exit" }],
+    ["keep one process with the metadata 0", { keep: older, meta: 0, losers: "exit" }],
+    ["keep one process with the metadata null", { keep: older, meta: null, losers: "exit" }],
+    ["keep no process and notify all", { keep: "none", notify: true }],
+    ["keep no process and notify none", { keep: "none", notify: false }],
   ])("a conflict resolver may return: %s", (_title, verdict) => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });
@@ -35,20 +35,20 @@ describe("valid resolver results", () => {
 
 describe("invalid resolver results", () => {
   test.each([
-    ["nothing", undefined],
+    ["undefined", undefined],
     ["null", null],
-    ["a pid alone", older],
+    ["a bare pid", older],
     ["a promise that was not awaited", Promise.resolve({ keep: older, losers: "exit" })],
     ["an empty object", {}],
-    ["a pid that is no contender's", { keep: stranger, losers: "exit" }],
-    ["no winner", { keep: undefined, losers: "exit" }],
-    ["no word on the losers", { keep: older }],
-    ["another word on the losers", { keep: older, losers: "kill" }],
-    ["a word on notices instead of one on the losers", { keep: older, notify: true }],
-    ["nobody without a word on notices", { keep: "none" }],
-    ["nobody with a word on the losers instead", { keep: "none", losers: "notify" }],
-    ["nobody with another word on notices", { keep: "none", notify: "yes" }],
-    ["a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
+    ["a verdict for a process outside the conflict", { keep: stranger, losers: "exit" }],
+    ["a verdict without a winner", { keep: undefined, losers: "exit" }],
+    ["a verdict without the losers field", { keep: older }],
+    ["a verdict with an invalid losers field", { keep: older, losers: "kill" }],
+    ["a verdict with a notify field instead of losers", { keep: older, notify: true }],
+    ["a no-winner verdict without the notify field", { keep: "none" }],
+    ["a no-winner verdict with a losers field instead of notify", { keep: "none", losers: "notify" }],
+    ["a no-winner verdict with an invalid notify field", { keep: "none", notify: "yes" }],
+    ["a verdict with a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
     ["an array", [older, "exit"]],
     ["a function", () => ({ keep: older, losers: "exit" })],
   ])("a resolver result is rejected if it is %s", (_title, value) => {

@@ -170,10 +170,10 @@ describe("simulate", () => {
   );
 
   test.each<[string, (simulation: Simulation) => void]>([
-    ["a pause", (simulation) => simulation.pause("n2")],
-    ["a drop nobody noticed", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],
-    ["deafness", (simulation) => simulation.deafen("n2", "n1")],
-    ["a clog", (simulation) => simulation.clog("n2", "n1", 12_000)],
+    ["a paused node", (simulation) => simulation.pause("n2")],
+    ["a silently dropped connection", (simulation) => simulation.disconnect("n2", { noticeAfterMs: 500 })],
+    ["one-way message loss", (simulation) => simulation.deafen("n2", "n1")],
+    ["a clogged link", (simulation) => simulation.clog("n2", "n1", 12_000)],
   ])("peers notice %s in a simulation, and recover after heal()", async (_what, bringAbout) => {
     await simulate({
       seeds: 3,
@@ -192,15 +192,19 @@ describe("simulate", () => {
 
   test.each<[string, RegExp, (simulation: Simulation) => unknown]>([
     [
-      "a throw",
+      "an exception in the workload",
       /by the workload/,
       () => {
         throw new Error("by the workload");
       },
     ],
-    ["real time", /setTimeout in a simulation/, () => new Promise((resolve) => setTimeout(resolve, 1))],
     [
-      "a rejection that nobody handles",
+      "the use of a real timer",
+      /setTimeout in a simulation/,
+      () => new Promise((resolve) => setTimeout(resolve, 1)),
+    ],
+    [
+      "an unhandled rejection",
       /nobody looks/,
       (simulation) => {
         void Promise.reject(new Error("nobody looks"));
@@ -208,7 +212,7 @@ describe("simulate", () => {
       },
     ],
     [
-      "waiting for the dead",
+      "a wait for a killed node",
       /waiting for a killed node/,
       async (simulation) => {
         const [a, b] = simulation.nodes;
@@ -218,7 +222,7 @@ describe("simulate", () => {
       },
     ],
     [
-      "never settling",
+      "a cluster that never settles",
       /did not settle within 5000 ms: n2 is paused/,
       (simulation) => {
         simulation.pause("n2");

@@ -100,13 +100,13 @@ describe("message codec", () => {
   });
 
   test.each([
-    ["a number alone", 7],
-    ["a code that is text", ["1", node]],
-    ["no code", []],
-    ["an object", { kind: "hello" }],
-    ["a list over its maximum", [2, Array.from({ length: 4 }, () => [1, "a"]), true]],
-    ["a list that is text", [2, "abc", true]],
-    ["a tuple that is a number", [2, [1], true]],
+    ["a bare number as a message", 7],
+    ["a string as the message code", ["1", node]],
+    ["a message without a code", []],
+    ["an object as a message", { kind: "hello" }],
+    ["a list over its maximum length", [2, Array.from({ length: 4 }, () => [1, "a"]), true]],
+    ["a string in place of a list", [2, "abc", true]],
+    ["a number in place of a tuple", [2, [1], true]],
     ["an unknown code in a union", [3, [[9, "a"]], makePid(node, 1), 0]],
   ])("message codec refuses %s", (_what, value) => {
     expect(() => table.decodeAll(pack(value))).toThrow(MalformedError);
@@ -233,15 +233,15 @@ describe("malicious frames", () => {
     ["a map that claims four billion entries", [0xdf, 0xff, 0xff, 0xff, 0xff]],
     ["a string longer than the frame", [0x92, 0x01, 0xdb, 0x7f, 0xff, 0xff, 0xff]],
     ["bytes longer than the frame", [0xc5, 0x00, 0x02, 0x00]],
-    ["a number cut short", [0xcb, 0x00]],
+    ["a truncated number", [0xcb, 0x00]],
   ])("a frame with %s is refused before it is decoded", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a truncated value$/);
   });
 
   test.each([
-    ["a record, whose reader would be compiled", [0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0x01]],
-    ["a record of two bytes", [0xd5, 0x72, 0x40, 0x00, 0x91, 0xa1, 0x61, 0x01]],
-    ["a bundle of strings, which points anywhere", [0xd6, 0x62, 0xff, 0xff, 0xff, 0xff]],
+    ["a record extension, which would compile a reader", [0xd4, 0x72, 0x40, 0x91, 0xa1, 0x61, 0x01]],
+    ["a two-byte record extension", [0xd5, 0x72, 0x40, 0x00, 0x91, 0xa1, 0x61, 0x01]],
+    ["a string bundle, which can point anywhere", [0xd6, 0x62, 0xff, 0xff, 0xff, 0xff]],
     ["a reference", [0xd6, 0x70, 0x00, 0x00, 0x00, 0x01]],
     ["a date", [0xd6, 0xff, 0x00, 0x00, 0x00, 0x01]],
     ["a date in nanoseconds", [0xd7, 0xff, 0, 0, 0, 0, 0, 0, 0, 1]],
@@ -249,7 +249,7 @@ describe("malicious frames", () => {
     ["a typed array", [0xc7, 0x03, 0x74, 0x01, 0x01, 0x02]],
     ["a long extension", [0xc8, 0x00, 0x01, 0x74, 0x01]],
     ["a longer extension", [0xc9, 0x00, 0x00, 0x00, 0x01, 0x74, 0x01]],
-    ["the byte that is never used", [0xc1]],
+    ["the reserved type byte", [0xc1]],
   ])("unsupported MessagePack data is refused before it is decoded: %s", (_what, body) => {
     expect(() => readTuples(Uint8Array.from(body))).toThrow(/^malformed: a value of an unsupported type/);
   });

@@ -37,12 +37,12 @@ describe("a lease record that no node wrote", () => {
     ],
   ];
 
-  test.each(wrongs)("a lease record that contains %s is malformed", (_what, value) => {
+  test.each(wrongs)("a lease record with %s in place of its holder is malformed", (_what, value) => {
     expect(() => readHolder({ session: makeSessionId(OWNER, 1), token: 5, value })).toThrow(MalformedError);
   });
 
   test.each(wrongs)(
-    "a lease record that contains %s is counted as malformed, and lookups are indeterminate",
+    "a lease record with %s in place of its holder makes lookups fail as indeterminate",
     async (what, value) => {
       const stage = setUp(`vote with ${what}`);
       const a = await stage.start("a");

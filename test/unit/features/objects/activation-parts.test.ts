@@ -34,7 +34,7 @@ function trackSaves() {
   return { change, outcomes, tracker };
 }
 
-test("a save answers only the changes that it contains", () => {
+test("a confirmed save acknowledges only the changes that it contains", () => {
   const { outcomes, tracker } = trackSaves();
   expect(tracker.begin()).toBeUndefined();
   tracker.confirm();
@@ -48,7 +48,7 @@ test.each([
   [true, false, "unsaved"],
   [true, true, "unknown"],
   [false, false, "unknown"],
-])("an abandoned save (refused: %s, retried: %s) is %s", (isRefused, isRetried, outcome) => {
+])("an abandoned save (refused: %s, retried: %s) has the outcome %s", (isRefused, isRetried, outcome) => {
   const { change, outcomes, tracker } = trackSaves();
   if (isRetried) tracker.recordRetry();
   tracker.abandon(isRefused);
@@ -68,7 +68,7 @@ function setUpAlarm() {
   return { alarm, clock, rung, startMs: clock.now().wallMs, turn };
 }
 
-test("an alarm beyond the longest timer rings on time, and a replaced one never", () => {
+test("an alarm beyond the maximum timer delay fires on time, and a replaced alarm never fires", () => {
   const { alarm, clock, rung, startMs } = setUpAlarm();
   alarm.set(startMs + 1);
   alarm.set(startMs + MAX_TIMER_MS + 5);
@@ -79,13 +79,13 @@ test("an alarm beyond the longest timer rings on time, and a replaced one never"
   expect(rung).toHaveLength(1);
 });
 
-test("an alarm is near within 40 s", () => {
+test("isNear is true for an alarm that is due in under 40 s", () => {
   const { clock, startMs } = setUpAlarm();
   const times = [startMs + 39_999, startMs + 40_000, undefined];
   expect(times.map((atMs) => isNear(clock, atMs))).toEqual([true, false, false]);
 });
 
-test("a postponed alarm skips its queued run, and a running one stays in saves until it ends", () => {
+test("postponing an alarm cancels its queued run, and a running alarm stays saved until it finishes", () => {
   const { alarm, clock, startMs, turn } = setUpAlarm();
   alarm.set(startMs + 1);
   expect([turn.run(undefined as never), alarm.atMs]).toEqual([undefined, startMs + 1]);
@@ -99,7 +99,7 @@ test("a postponed alarm skips its queued run, and a running one stays in saves u
   expect(alarm.pendingMs).toBeUndefined();
 });
 
-test("the pause after a failed onAlarm doubles, and a success resets it", () => {
+test("the alarm backoff doubles after each failed onAlarm, and resets on success", () => {
   const { alarm, clock, startMs, turn } = setUpAlarm();
   const pauseAfterFailure = (): number => {
     alarm.set(startMs);
@@ -111,7 +111,7 @@ test("the pause after a failed onAlarm doubles, and a success resets it", () => 
   expect(pauseAfterFailure()).toBe(2_000);
 });
 
-test("a waiting read is answered once: by its successor, its timer, a save or a stop", () => {
+test("a long-poll read is answered exactly once: on replacement, timeout, save or stop", () => {
   const clock = new VirtualClock();
   const activation = {
     id: { type: "t", key: "k", shard: 7 },
@@ -143,7 +143,7 @@ test("a waiting read is answered once: by its successor, its timer, a save or a 
   expect([replies, reads.size, clock.pending]).toEqual([["read", [NOT_OWNER, 7], [NOT_OWNER, 7]], 0, 0]);
 });
 
-test("versions are ordered by turn and then by save, and only with a store", () => {
+test("state versions sort by ownership turn and then by save number, and need a store", () => {
   const others: Version[] = [
     [1, 5, 2n],
     [1, 6, 2n],
@@ -157,7 +157,7 @@ test("versions are ordered by turn and then by save, and only with a store", () 
   expect([formatVersion([36, 5, 0n]), formatVersion([36, 5, undefined])]).toEqual(["0.5", "r10.5"]);
 });
 
-test("an object's queue counts the bytes of its calls, and calls that wait for a save", () => {
+test("an object's queue counts the bytes of its calls, including calls that wait for a save", () => {
   const clock = new VirtualClock();
   const mailboxBytes = { bytes: 100, allows: (bytes: number) => bytes <= 100 };
   const cluster = { clock, mailbox: 4, mailboxBytes } as unknown as Cluster;
@@ -181,7 +181,7 @@ test("an object's queue counts the bytes of its calls, and calls that wait for a
   expect(add(0)).toEqual([FULL, "mailbox", 4]);
 });
 
-test("a full queue makes room by dropping abandoned entries", () => {
+test("a full call queue makes room by dropping cancelled entries", () => {
   const dropped: number[] = [];
   const check = (queue: number[], limit: number) => [
     hasRoom(

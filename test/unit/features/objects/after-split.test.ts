@@ -4,7 +4,7 @@ import { startStage } from "./stage.ts";
 
 const KEYS = ["1", "2", "3", "4", "5", "6"];
 
-/** Nodes a and b host doors, and c hosts nothing. */
+/** Nodes a and b host the door objects. Node c hosts nothing. */
 async function setUp(seed: string) {
   const { nodes, shells, store } = await startStage(seed, "a", "b", "c");
   const [a, b, c] = nodes;
@@ -35,14 +35,14 @@ async function setUp(seed: string) {
       await shells.until(b.drain());
     },
     async expectChangesOnA() {
-      // Before the reads: no call is needed to find the alarms.
+      // Checked before any read, to show that alarms fire without a call to their object.
       expect(rung).toHaveLength(KEYS.length);
       expect(await onAll((key) => a.object(Door, key).look())).toEqual(KEYS.map(() => "closed"));
     },
   };
 }
 
-test("a host reloads when a node that hosts nothing returns from the side of a lost host", async () => {
+test("a host reloads its objects when a non-hosting node returns from a lost host's partition", async () => {
   const { changeOnBAndDrain, expectChangesOnA, shells } = await setUp("bystander");
   shells.network.partition([["a"], ["b", "c"]]);
   await shells.run(13_000);
@@ -55,18 +55,21 @@ test("a host reloads when a node that hosts nothing returns from the side of a l
 test.each([
   ["before", 13_000, 3_000],
   ["after", 3_000, 13_000],
-])("a host reloads if it loses a host %s it regains the bus", async (_, awayMs, backMs) => {
-  const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
-  await shells.until(c.stop());
-  shells.network.disconnect("a");
-  await shells.run(awayMs);
-  await changeOnBAndDrain();
-  shells.network.reconnect("a");
-  await shells.run(backMs);
-  await expectChangesOnA();
-});
+])(
+  "a host reloads its objects if another host goes down %s it reconnects to the bus",
+  async (_, awayMs, backMs) => {
+    const { c, changeOnBAndDrain, expectChangesOnA, shells } = await setUp("cut off");
+    await shells.until(c.stop());
+    shells.network.disconnect("a");
+    await shells.run(awayMs);
+    await changeOnBAndDrain();
+    shells.network.reconnect("a");
+    await shells.run(backMs);
+    await expectChangesOnA();
+  },
+);
 
-test("a crash, a new node and an earlier reconnect reload nothing", async () => {
+test("a crash, a new node or an earlier reconnect does not make hosts reload objects", async () => {
   const { shells, stopped } = await setUp("crash");
   shells.network.disconnect("a");
   shells.network.reconnect("a");

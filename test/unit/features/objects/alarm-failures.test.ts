@@ -16,7 +16,7 @@ const set = (ms: number) =>
     { call: "set", args: [ms] },
   ] as const;
 
-test.each(["throws", "crashes"])("an alarm rings again if onAlarm saves and then %s", async (how) => {
+test.each(["throws", "crashes"])("an alarm fires again if onAlarm saves and then %s", async (how) => {
   const { nodes, shells, store } = await startStage(how, "a", "b");
   const [a, b] = nodes;
   const attempts: unknown[] = [];
@@ -40,7 +40,7 @@ test.each(["throws", "crashes"])("an alarm rings again if onAlarm saves and then
   expect(attempts).toEqual([1, 2]);
 });
 
-test("an alarm that onAlarm has set and saved replaces the one that rang, though it then throws", async () => {
+test("an alarm that onAlarm sets and saves is kept even if onAlarm then throws", async () => {
   const { nodes, shells, store } = await startStage("replaced", "a");
   let rings = 0;
   const Bell = define({
@@ -59,7 +59,7 @@ test("an alarm that onAlarm has set and saved replaces the one that rang, though
   expect(rings).toBe(2);
 });
 
-/** Node `b`, with an object in the store whose alarm is due in a second. */
+/** Starts node `b` with a stored object whose alarm is due in one second. */
 async function withStoredAlarm(seed: string) {
   const stage = await startStage(seed, "a", "b");
   const [a, b] = stage.nodes;
@@ -70,7 +70,7 @@ async function withStoredAlarm(seed: string) {
 }
 
 test.each(["onStart", "upgrade"])(
-  "a start for an alarm whose %s throws is logged and retried soon",
+  "if %s throws while an object starts for its alarm, the start is logged and retried soon",
   async (hook) => {
     const { b, shells, store } = await withStoredAlarm(hook);
     let tries = 0;
@@ -90,7 +90,7 @@ test.each(["onStart", "upgrade"])(
   },
 );
 
-test("a stored alarm of a type without onAlarm is logged, is kept, and does not keep the object active", async () => {
+test("a stored alarm without an onAlarm handler is logged and kept, and its object can deactivate", async () => {
   const { b, shells, store } = await withStoredAlarm("no onAlarm");
   const host = b.host(define({ idleMs: 500, calls: { go: (self) => self.alarmMs } }), { store });
   expect(await shells.until(b.call({ object: "bell", key: "k" }, { call: "go" }))).toBeTypeOf("number");
@@ -107,7 +107,7 @@ test("a stored alarm of a type without onAlarm is logged, is kept, and does not 
   await shells.eventually(() => hasRung, 3_000);
 });
 
-test("an alarm rings on time while its shard waits to move to a new host", async () => {
+test("an alarm fires on time while its shard waits to move to a new host", async () => {
   const { b, shells, store } = await withStoredAlarm("waits to move");
   const c = await shells.start("c");
   let hasRung = false;
@@ -125,7 +125,7 @@ test("an alarm rings on time while its shard waits to move to a new host", async
   expect(hasRung).toBe(true);
 });
 
-test("failures of one type do not hide those of another in the log", async () => {
+test("alarm failures of one object type do not suppress log entries of another type", async () => {
   const { nodes, shells } = await startStage("two types", "a");
   const { definition } = define({ onAlarm: () => Promise.reject(new Error("boom")) });
   for (const object of ["one", "two"]) {

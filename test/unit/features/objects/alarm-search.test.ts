@@ -14,7 +14,7 @@ const refuse = (): never => {
   throw new Error("refused");
 };
 
-/** A search of all shards, in virtual time, in a store that takes 50 ms per request. */
+/** Starts a search for due alarms in all shards, in virtual time. The store takes 50 ms per request. */
 function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   const shells = new Shells("alarm search");
   const seen = {
@@ -58,7 +58,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   return { search, seen, shells };
 }
 
-test("without dueShards, all shards are searched within 2 s, 64 at a time", async () => {
+test("without dueShards, the alarm search covers all shards within 2 s, 64 at a time", async () => {
   const { seen, shells } = start(oneAlarm);
   await shells.run(2_000);
   expect(seen.woken.size).toBe(SHARDS);
@@ -66,7 +66,7 @@ test("without dueShards, all shards are searched within 2 s, 64 at a time", asyn
   expect(seen).toMatchObject({ requests: SHARDS, mostRunning: 64, errors: [] });
 });
 
-test("with dueShards, only the shards that it names are searched", async () => {
+test("the alarm search reads only the shards that dueShards returns", async () => {
   const { search, seen, shells } = start(oneAlarm, () => [3, 700]);
   await shells.run(20_000);
   expect(seen).toMatchObject({ requests: 3, woken: new Set([3, 700]) });
@@ -78,7 +78,7 @@ test("with dueShards, only the shards that it names are searched", async () => {
 test.each([
   ["fails", refuse],
   ["is malformed", () => ["3"]],
-])("if dueShards %s, each shard is searched", async (_, dueShards) => {
+])("the alarm search reads every shard if dueShards %s", async (_, dueShards) => {
   const { seen, shells } = start(oneAlarm, dueShards);
   await shells.run(2_200);
   expect(seen.woken.size).toBe(SHARDS);
@@ -90,7 +90,7 @@ test.each([
   ["hang", () => NEVER],
   ["have malformed replies", () => undefined],
   ["have malformed entries", () => [{ id: "a" }]],
-])("shards that %s do not delay the others, and are retried", async (_, reply) => {
+])("the alarm search retries shards that %s, without delaying other shards", async (_, reply) => {
   const damaged = new Set([0, 1, 500, 1_023]);
   const { seen, shells } = start((shard) => (damaged.has(shard) ? reply() : oneAlarm(shard)));
   await shells.run(2_200);
@@ -104,18 +104,21 @@ test.each([
 test.each([
   ["refuses", refuse],
   ["hangs", () => NEVER],
-])("a store that %s gets about one request a second, and two warnings a minute", async (_, reply) => {
-  let isDown = true;
-  const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
-  await shells.run(60_000);
-  expect(seen.requests).toBeLessThan(80);
-  expect(seen.errors).toHaveLength(2);
-  isDown = false;
-  await shells.run(7_000);
-  expect(seen.woken.size).toBe(SHARDS);
-});
+])(
+  "the alarm search sends a store that %s about one request a second, and warns twice a minute",
+  async (_, reply) => {
+    let isDown = true;
+    const { seen, shells } = start((shard) => (isDown ? reply() : oneAlarm(shard)));
+    await shells.run(60_000);
+    expect(seen.requests).toBeLessThan(80);
+    expect(seen.errors).toHaveLength(2);
+    isDown = false;
+    await shells.run(7_000);
+    expect(seen.woken.size).toBe(SHARDS);
+  },
+);
 
-test("the host may check for a split every second, and shards are searched again after 30 s", async () => {
+test("the alarm search lets the host check for a split every second, and repeats after 30 s", async () => {
   const { seen, shells } = start(oneAlarm, () => [3]);
   await shells.run(30_500);
   expect(seen).toMatchObject({ polls: 30, requests: 2 });

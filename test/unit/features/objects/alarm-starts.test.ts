@@ -24,7 +24,7 @@ function setUp() {
   return { clock, memory, refuseLast, started, starts };
 }
 
-test("256 objects load for their alarms at once, and each that ends lets the next begin", () => {
+test("at most 256 objects load for their alarms at once, and the rest are queued", () => {
   const { refuseLast, started, starts } = setUp();
   starts.start(idOf("of another host", 0));
   for (let key = 0; key < 260; key += 1) starts.start(idOf(`${key}`));
@@ -36,7 +36,7 @@ test("256 objects load for their alarms at once, and each that ends lets the nex
   expect(started.slice(256)).toEqual(["257", "258"]);
 });
 
-test("a failed start is retried once after each pause, and the pause doubles", () => {
+test("a failed object start for an alarm is retried with exponential backoff", () => {
   const { clock, refuseLast, started, starts } = setUp();
   starts.start(idOf("x"));
   for (const [tries, ms] of [500, 1_000, 2_000].entries()) {
@@ -52,7 +52,7 @@ test("a failed start is retried once after each pause, and the pause doubles", (
   expect(clock.pending).toBe(0);
 });
 
-test("an evicted object starts a second before its alarm, and its timer counts as memory until then", () => {
+test("an evicted object restarts a second before its alarm, and its timer counts toward the memory limit", () => {
   const { clock, memory, started, starts } = setUp();
   const alarmMs = clock.now().wallMs + 5_000;
   for (const id of [idOf("x"), idOf("deleted"), idOf("moved", 2)]) starts.startBefore(id, alarmMs);

@@ -27,7 +27,7 @@ function makeBell(rings: string[], nowMs: () => number, fails: () => boolean = (
   });
 }
 
-test("an alarm rings once, also when its object was put away and its node has died", async () => {
+test("an alarm fires once even if its object was deactivated and its node crashed", async () => {
   const { nodes, shells, store } = await startStage("alarms", "a", "b", "c");
   const [a, b, c] = nodes;
   const rings: string[] = [];
@@ -46,7 +46,7 @@ test("an alarm rings once, also when its object was put away and its node has di
   for (const key of keys) expect(await shells.until(c.object(Bell, key).rings())).toBe(1);
 });
 
-test("an alarm without a store keeps its object, and one whose handler throws rings again", async () => {
+test("without a store an alarm keeps its object active, and it fires again if onAlarm throws", async () => {
   const { nodes, shells } = await startStage("alarms in memory", "a");
   const [a] = nodes;
   const rings: string[] = [];
@@ -75,7 +75,7 @@ test("an alarm without a store keeps its object, and one whose handler throws ri
   expect(rings).toHaveLength(1);
 });
 
-test("an alarm that is due while its object is busy rings once, and never in place of the next one", async () => {
+test("an alarm that falls due on a busy object fires once, and does not consume the next alarm", async () => {
   const { nodes, shells, store } = await startStage("busy alarms", "a");
   const [a] = nodes;
   const Bell = defineObject("busy bell", {
@@ -100,7 +100,7 @@ test("an alarm that is due while its object is busy rings once, and never in pla
   await shells.run(1_000);
   expect(await shells.until(bell.seen())).toEqual(["set", "rings"]);
   await shells.until(bell.set(1_000));
-  // In line before the alarm.
+  // These calls are queued ahead of the alarm.
   const calls = Promise.all([bell.work(false), bell.set(10_000)]);
   await shells.until(calls);
   await shells.run(5_000);
@@ -109,7 +109,7 @@ test("an alarm that is due while its object is busy rings once, and never in pla
   expect(await shells.until(bell.seen())).toEqual(["set", "rings", "set", "set", "rings"]);
 });
 
-test("an alarm whose handler throws waits for its next time, though calls throw meanwhile", async () => {
+test("a failed alarm keeps its retry time even if other calls throw meanwhile", async () => {
   const { nodes, shells, store } = await startStage("failing alarms", "a");
   const [a] = nodes;
   let rings = 0;
@@ -135,7 +135,7 @@ test("an alarm whose handler throws waits for its next time, though calls throw 
   expect(rings).toBe(1);
 });
 
-test("an alarm that is due behind the call that ends its object rings", async () => {
+test("an alarm still fires when it is queued behind a call that ends its object", async () => {
   const { nodes, shells, store } = await startStage("an end before an alarm", "a");
   const [a] = nodes;
   const rings: string[] = [];
@@ -156,7 +156,7 @@ test("an alarm that is due behind the call that ends its object rings", async ()
   expect(rings).toEqual(["x"]);
 });
 
-test("an alarm that was set on one side of a network split rings when it is due, though the other side keeps the object", async () => {
+test("an alarm set during a network split fires even if the other side keeps the object", async () => {
   const { nodes, shells, store } = await startStage("split alarms", "a", "b", "c");
   const [a, b] = nodes;
   const rings: string[] = [];
@@ -166,7 +166,7 @@ test("an alarm that was set on one side of a network split rings when it is due,
   for (const key of keys) await shells.until(a.object(Bell, key).set(undefined));
   shells.network.partition([["a"], ["b", "c"]]);
   await shells.run(15_000);
-  // Both sides run all of them by now, and have looked for alarms.
+  // By now each side of the split runs all objects and has searched the store for alarms.
   for (const key of keys)
     for (const node of [b, a]) await shells.until(node.object(Bell, key).set(undefined));
   await shells.run(2_000);
@@ -177,7 +177,7 @@ test("an alarm that was set on one side of a network split rings when it is due,
   expect(rings.toSorted()).toEqual(keys.map((key) => `${key} ${dueAtS}`).toSorted());
 });
 
-test("shards whose alarms cannot be read do not keep those of the others from ringing", async () => {
+test("unreadable alarms in some shards do not stop alarms in other shards from firing", async () => {
   const { nodes, shells, store } = await startStage("damaged alarms", "a");
   const rings: string[] = [];
   const Bell = makeBell(rings, () => shells.clock.now().monotonicMs);
@@ -197,7 +197,7 @@ test("shards whose alarms cannot be read do not keep those of the others from ri
   expect(rings.toSorted()).toEqual(healthy.map((key) => `${key} ${setAtS + 100}`).toSorted());
 });
 
-test("an alarm starts its object where calls look for it, though `together` has changed since it was set", async () => {
+test("an alarm starts its object in the current shard even if `together` has changed", async () => {
   const { nodes, shells, store } = await startStage("alarms together", "a", "b", "c");
   const [a, b, c] = nodes;
   const rang = new Map<string, string>();

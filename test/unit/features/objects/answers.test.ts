@@ -40,7 +40,7 @@ async function start(answerBytes: number, store = memoryObjects()) {
   };
 }
 
-test("a repeat whose answer was dropped fails and does not run again, also after a reload", async () => {
+test("a retried call whose cached result was dropped fails instead of running again, even after a reload", async () => {
   const { add, counter, lastSave, shells } = await start(25_000);
   await add("small", 1);
   for (let call = 0; call < 10; call += 1) await add(`large ${call}`, 10_000);
@@ -58,7 +58,7 @@ test("a repeat whose answer was dropped fails and does not run again, also after
   expect(await shells.until(counter.count())).toBe(11);
 });
 
-test("the newest answer is kept whatever its size, and a dropped one is stored as an empty answer", async () => {
+test("the newest call result is cached whatever its size, and dropped results are stored empty", async () => {
   const { add, lastSave } = await start(0);
   await add("one", 100);
   expect(await add("two", 70_000)).toBe(await add("two", 70_000));
@@ -67,7 +67,7 @@ test("the newest answer is kept whatever its size, and a dropped one is stored a
   expect((dropped as unknown[]).slice(0, 3)).toEqual(["add one", new Uint8Array(), true]);
 });
 
-test("a record with more answers than the limit is read whole, and shrinks at its next save", async () => {
+test("a stored record with too many cached results loads fully, and shrinks at the next save", async () => {
   const answers = ["a", "b", "c"].map((id) => [`add ${id}`, pack(id.repeat(10_000))]);
   const record = { version: 1, state: pack([pack({ count: 3 }), answers]) };
   const store: ObjectStore = {

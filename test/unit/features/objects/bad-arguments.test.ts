@@ -24,16 +24,16 @@ test.each<[string, object]>([
   ["reads.run", { reads: { run } }],
   // biome-ignore lint/suspicious/noThenProperty: this is the mistake under test
   ["calls.then", { calls: { then: run } }],
-])("a bad definition.%s is refused (%#)", (path, parts) => {
+])("an object definition with an invalid %s is rejected (%#)", (path, parts) => {
   expect(() => defineObject("box", { ...valid, ...parts })).toThrow(refusing(`definition.${path}`));
 });
 
-test("a definition must be an object, and may leave parts undefined", () => {
+test("an object definition must be an object, and its optional fields may be undefined", () => {
   expect(() => defineObject("box", null as never)).toThrow(refusing("definition"));
   expect(defineObject("box", { ...valid, version: 1, onStart: undefined }).name).toBe("box");
 });
 
-test("a key has at most 512 bytes and 512 parts", () => {
+test("an object key is limited to 512 bytes and 512 parts", () => {
   for (const key of ["é".repeat(256), ["x".repeat(511), "x"], Array(512).fill("")])
     expect(checkKey(key)).toBe(key);
   for (const key of [
@@ -48,13 +48,13 @@ test("a key has at most 512 bytes and 512 parts", () => {
     expect(() => checkKey(key)).toThrow(refusing("key"));
 });
 
-test("keys that look like JSON stay apart from what they look like", () => {
+test("a string key that looks like JSON does not collide with the matching array key", () => {
   const keys = ["a", '"a"', ["a"], '["a"]', "[", '"'];
   expect(keys.map((key) => keyOfText(textOfKey(key)))).toEqual(keys);
   expect(["a", '"a"', '["a"]', "[1]", "["].map(keyOfInput)).toEqual(["a", "a", ["a"], "[1]", "["]);
 });
 
-test("host(), object() and watch() name a bad argument", async () => {
+test("host(), object() and watch() name the invalid argument in their errors", async () => {
   const { nodes, shells, store } = await startStage("arguments", "a");
   const [a] = nodes;
   const cases: [string, () => unknown][] = [
@@ -80,7 +80,7 @@ test("host(), object() and watch() name a bad argument", async () => {
   await shells.until(a.object(Box, "x", { id: "1", ageMs: 0 }).run());
 });
 
-test("a handle keeps its key, though the caller changes the array", async () => {
+test("an object handle keeps its key when the caller mutates the key array", async () => {
   const { nodes, shells } = await startStage("key", "a");
   const Named = defineObject("named", { state: () => 0, calls: { key: (self) => self.key } });
   nodes[0].host(Named);
@@ -90,7 +90,7 @@ test("a handle keeps its key, though the caller changes the array", async () => 
   expect(await shells.until(handle.key())).toEqual(["a"]);
 });
 
-test("an error names the part of an argument that is wrong", async () => {
+test("a validation error names the invalid part of a call argument", async () => {
   const { nodes, shells } = await startStage("parts", "a");
   const Form = defineObject("form", {
     state: () => 0,
@@ -108,7 +108,7 @@ test("an error names the part of an argument that is wrong", async () => {
   });
 });
 
-test("only a call with a schema is marked as safe for browsers", () => {
+test("only a method with a schema is marked as safe for browsers", () => {
   const calls = [checked(z.string(), run), checked(undefined as never, run)];
   expect(calls.map((call) => Reflect.get(call, CHECKED))).toEqual([true, undefined]);
 });

@@ -9,7 +9,7 @@ import { failureOf, startStage } from "./stage.ts";
 
 type Step = (self: Self<unknown>) => unknown;
 
-/** One stored object, whose calls run the functions that the test gives them. */
+/** Sets up one stored object whose calls run functions supplied by the test. */
 async function setUp(seed: string, parts: Partial<AnyDefinition> = {}) {
   const { shells, store } = await startStage(seed);
   const wall = { offsetMs: 0 };
@@ -55,7 +55,7 @@ const thenThrow =
     throw new Error("failed");
   };
 
-test("a call that throws neither sets, moves nor clears the alarm", async () => {
+test("a call that throws leaves the object's alarm unchanged", async () => {
   let rings = 0;
   const { run, shells } = await setUp("rollback", { onAlarm: () => (rings += 1) });
   await run(thenThrow((self) => self.alarm(100)));
@@ -69,7 +69,7 @@ test("a call that throws neither sets, moves nor clears the alarm", async () => 
   expect([rings, await run((self) => self.alarmMs)]).toEqual([1, { resolved: undefined }]);
 });
 
-test("the pause after a failed onAlarm doubles, and a success resets it", async () => {
+test("the alarm backoff doubles after each failed onAlarm, and resets on success", async () => {
   const times: number[] = [];
   const { run, shells } = await setUp("backoff", {
     onAlarm(self) {
@@ -84,7 +84,7 @@ test("the pause after a failed onAlarm doubles, and a success resets it", async 
   ]);
 });
 
-test("an alarm follows a wall clock that is set back", async () => {
+test("an alarm follows the wall clock when the clock is set back", async () => {
   let rings = 0;
   const { run, shells, wall } = await setUp("set back", { onAlarm: () => (rings += 1) });
   await run((self) => self.alarm(1_000));
@@ -95,7 +95,7 @@ test("an alarm follows a wall clock that is set back", async () => {
   expect(rings).toBe(1);
 });
 
-test("self refuses bad arguments, and every change after its call", async () => {
+test("self rejects invalid arguments, and any change after the call has ended", async () => {
   const { run } = await setUp("self", { onAlarm: () => undefined });
   for (const afterMs of [-1, Number.NaN, Number.POSITIVE_INFINITY, "1"])
     expect(await run((self) => self.alarm(afterMs as number))).toMatchObject({ cause: { path: "afterMs" } });
@@ -112,7 +112,7 @@ test("self refuses bad arguments, and every change after its call", async () => 
   }
 });
 
-test("a second end() does not take back forget, and onStop cannot save again", async () => {
+test("a second end() does not undo forget, and onStop cannot save the deleted state", async () => {
   const reasons: string[] = [];
   const { run, shells, stored } = await setUp("forget", {
     onStop(self, why) {
@@ -129,7 +129,7 @@ test("a second end() does not take back forget, and onStop cannot save again", a
   expect([await stored(), reasons]).toEqual([undefined, ["ended"]]);
 });
 
-test("what onStop changes is saved, and its error is logged", async () => {
+test("state changes in onStop are saved, and an error in onStop is logged", async () => {
   const { look, redeploy, run, shells } = await setUp("onStop", { onStop: set("stopped") });
   await run(set("running"));
   await redeploy({ onStop: thenThrow(set("lost")) });
@@ -139,7 +139,7 @@ test("what onStop changes is saved, and its error is logged", async () => {
   expect(shells.log.map(({ message }) => message)).toContain("onStop of an object threw an error.");
 });
 
-test("an effect that throws is logged, and the next one runs", async () => {
+test("an after-save callback that throws is logged, and the next one still runs", async () => {
   const { a, run, shells } = await setUp("effects");
   const seen: unknown[] = [];
   await run(set("one"));
@@ -154,7 +154,7 @@ test("an effect that throws is logged, and the next one runs", async () => {
   expect(shells.log.at(-1)?.details).toMatchObject({ key: "x", error: "effect failed" });
 });
 
-test("a call whose save another owner refuses is certain not to have changed anything", async () => {
+test("a call fails as unsaved when another node has taken over its object", async () => {
   const { a, id, look, run, shells, store } = await setUp("superseded");
   await run(set("one"));
   await shells.until(store.claim(id, undefined));
@@ -170,7 +170,7 @@ test("a call whose save another owner refuses is certain not to have changed any
   expect(byType["box"]?.methods["run"]).toMatchObject({ calls: 2, failures: { OBJECT_MOVED: 1 } });
 });
 
-test("a save that is refused on its retry may have been applied, but not the changes behind it", async () => {
+test("a save rejected on retry has an unknown outcome, and later changes fail as unsaved", async () => {
   const { a, begin, id, look, run, shells, store } = await setUp("refused retry");
   await run(set("one"));
   store.loseAnswers();
@@ -185,7 +185,7 @@ test("a save that is refused on its retry may have been applied, but not the cha
   expect(await look()).toEqual({ resolved: "two" });
 });
 
-test("each answer waits for the save that has its own change", async () => {
+test("each reply waits for the save that contains its call's change", async () => {
   const { begin, look, run, shells, store } = await setUp("two saves");
   await run(set("one"));
   store.stall();
@@ -203,7 +203,7 @@ test("each answer waits for the save that has its own change", async () => {
   expect(answers).toEqual([{ resolved: "three" }]);
 });
 
-test("an object calls another only when its earlier changes are saved", async () => {
+test("an object saves its changes before it calls another object", async () => {
   const { a, begin, run, shells, store } = await setUp("call out");
   let calls = 0;
   const Other = defineObject("other", { state: () => 0, calls: { ping: () => (calls += 1) } });
@@ -218,13 +218,13 @@ test("an object calls another only when its earlier changes are saved", async ()
   expect(await shells.until(called)).toEqual({ resolved: 1 });
 });
 
-test("a call that changes nothing saves nothing", async () => {
+test("a call that leaves the state unchanged causes no save", async () => {
   const { a, run } = await setUp("unchanged");
   for (const step of [set({ n: 1 }), set({ n: 1 }), (self: Self<unknown>) => self.state]) await run(step);
   expect(a.stats().objects.saves).toBe(1);
 });
 
-test("stats count hooks and the arguments of queued calls", async () => {
+test("object stats count hooks and the arguments of queued calls", async () => {
   const onStart = () => undefined;
   const { a, begin, run, shells } = await setUp("stats", { onStart, onAlarm: thenThrow(() => undefined) });
   const stats = () => a.stats().objects.byType["box"];
@@ -241,7 +241,7 @@ test("stats count hooks and the arguments of queued calls", async () => {
   expect(Object.values(stats()?.methods["onAlarm"]?.failures ?? {})).toEqual([1]);
 });
 
-test("onStart and onAlarm wait until a call has repaired a state that the schema refuses", async () => {
+test("onStart and onAlarm are deferred until a call repairs a state that fails the schema", async () => {
   const hooks: unknown[] = [];
   const onAlarm: Step = (self) => hooks.push(`onAlarm ${self.state}`);
   const { look, redeploy, run, shells } = await setUp("repair", { onAlarm });
@@ -258,7 +258,7 @@ test("onStart and onAlarm wait until a call has repaired a state that the schema
   expect([hooks, await look()]).toEqual([["onStart 1", "onAlarm 1"], { resolved: 1 }]);
 });
 
-test("an object stops if its onStart throws after a repair, and keeps the repair", async () => {
+test("an object stops but keeps its repaired state if the deferred onStart throws", async () => {
   const { a, look, redeploy, run, shells } = await setUp("repair fails");
   await run(set("text"));
   await redeploy({ schema: z.number(), onStart: thenThrow(() => undefined) });
@@ -272,7 +272,7 @@ test("an object stops if its onStart throws after a repair, and keeps the repair
   expect(await look()).toEqual({ resolved: 1 });
 });
 
-test("an older state without an upgrade fails the call, and is kept", async () => {
+test("a stored state of an older version without upgrade() fails the call and is kept", async () => {
   const { look, redeploy, run, stored } = await setUp("no upgrade");
   await run(set("one"));
   await redeploy({ version: 2 });
@@ -280,14 +280,14 @@ test("an older state without an upgrade fails the call, and is kept", async () =
   expect((await stored())?.version).toBe(1);
 });
 
-test("a state over 16 MiB fails the call, and the former state stays", async () => {
+test("a state over 16 MiB fails the call, and the previous state is kept", async () => {
   const { look, run } = await setUp("large");
   await run(set("one"));
   const failure = await run((self) => void set(new Uint8Array(16 * 2 ** 20))(self));
   expect([failure, await look()]).toMatchObject([{ cause: { limit: "stateBytes" } }, { resolved: "one" }]);
 });
 
-test("an effect may call its own object", async () => {
+test("an after-save callback may call its own object", async () => {
   const { a, look, run, shells } = await setUp("detached");
   const seen: unknown[] = [];
   const Own =
@@ -302,7 +302,7 @@ test("an effect may call its own object", async () => {
   expect(a.stats().objects.starts).toBe(1);
 });
 
-test("a first state that another owner has replaced is not given to a read", async () => {
+test("a read never returns an initial state that another owner has replaced", async () => {
   const loaded = deferred<void>();
   let starts = 0;
   const state = () => loaded.promise.then(() => `start ${++starts}`);
@@ -315,7 +315,7 @@ test("a first state that another owner has replaced is not given to a read", asy
   expect(starts).toBeGreaterThan(1);
 });
 
-test("an object gives up a save that its store never confirms, and sends no more", async () => {
+test("an object eventually stops retrying a save that its store never confirms", async () => {
   const { a, begin, redeploy, run, shells, store } = await setUp("give up");
   await run(set("one"));
   store.refuse();
@@ -329,14 +329,14 @@ test("an object gives up a save that its store never confirms, and sends no more
   expect(a.stats().objects).toMatchObject({ saves: 1, bytes: 0 });
 });
 
-test("a schema's default is saved before a read shows it, also inside a Map", async () => {
+test("a schema default is saved before a read returns it, even inside a Map", async () => {
   const { a, look, redeploy, run } = await setUp("defaults");
   await run(set(new Map([["k", {}]])));
   await redeploy({ schema: z.map(z.string(), z.object({ n: z.number().default(1) })) });
   expect([await look(), a.stats().objects.saves]).toEqual([{ resolved: new Map([["k", { n: 1 }]]) }, 2]);
 });
 
-test("self.signal is aborted when the object has stopped, also if it is read only then", async () => {
+test("self.signal is aborted after the object stops, even if it is first accessed then", async () => {
   const { run, shells } = await setUp("signal");
   const kept: Self<unknown>[] = [];
   await run((self) => {
@@ -347,7 +347,7 @@ test("self.signal is aborted when the object has stopped, also if it is read onl
   expect(kept.map(({ signal }) => signal.aborted)).toEqual([true]);
 });
 
-test("a claim that the store refuses runs no call", async () => {
+test("no call runs when the store refuses to let the node claim the object", async () => {
   const { begin, shells, store } = await setUp("claim refused");
   const claim = store.claim.bind(store);
   store.claim = async () => "superseded";
@@ -359,7 +359,7 @@ test("a claim that the store refuses runs no call", async () => {
   expect(await shells.until(answer)).toEqual({ resolved: 1 });
 });
 
-test("a call that comes during onStop is served by the next start", async () => {
+test("a call that arrives during onStop is served after the object restarts", async () => {
   const events: string[] = [];
   const stop = deferred<void>();
   const { begin, run, shells } = await setUp("during onStop", {

@@ -49,7 +49,7 @@ function setUp(hosts: readonly object[], isUp = true) {
   return { clock, cluster, events, replies, reply, router, submit };
 }
 
-test("at most `mailbox` calls wait for an owner, and lookups are not limited", () => {
+test("the call router queues at most `mailbox` calls for an unknown owner, but any number of lookups", () => {
   const { clock, events, router, submit } = setUp([]);
   for (const kind of [CALL, CALL, CALL, FIND]) submit(kind);
   expect(events.splice(0)).toEqual(["failed"]);
@@ -60,7 +60,7 @@ test("at most `mailbox` calls wait for an owner, and lookups are not limited", (
 test.each([
   [[], ["unhosted", "unused"]],
   [[HOST], []],
-])("a router is released after its last call only if the type has no host (%#)", (hosts, expected) => {
+])("an idle call router is released only if its object type has no host (%#)", (hosts, expected) => {
   const { clock, events, replies, router, submit } = setUp(hosts, false);
   const call = submit();
   clock.advanceBy(10_000);
@@ -71,7 +71,7 @@ test.each([
   expect([events, clock.pending]).toEqual([expected, 0]);
 });
 
-test("a call follows the first corrected shard at once, and later ones slowly with a warning", async () => {
+test("a call follows the first shard redirect at once, and later redirects after a delay and a warning", async () => {
   const { clock, cluster, events, replies, reply, submit } = setUp([HOST]);
   const call = submit();
   await reply([NOT_OWNER, 2]);
@@ -83,7 +83,7 @@ test("a call follows the first corrected shard at once, and later ones slowly wi
   expect([replies.length, cluster.counts.sentOn]).toEqual([3, 2]);
 });
 
-test("a host that refused a call is asked again after 100 ms, unless the caller has given up", async () => {
+test("a call that a host refused is resent after 100 ms, unless it was cancelled", async () => {
   const { clock, cluster, replies, reply, submit } = setUp([HOST]);
   const call = submit();
   await reply([NOT_OWNER, 1]);

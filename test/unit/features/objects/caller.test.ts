@@ -22,7 +22,7 @@ import { failureOf, startStage } from "./stage.ts";
 const SENT_BACK: HostReply = [NOT_OWNER, shardOf("thing", "x")];
 const AGE = 8;
 
-test("each reply of a host gives its error and outcome", async () => {
+test("each kind of host reply maps to the right error code and outcome", async () => {
   const { caller, reply } = await startScripted("outcomes");
   const cases: [HostReply, object][] = [
     [[NOT_STARTED, "why"], { code: "CALL_FAILED", cause: "why", outcome: "none" }],
@@ -33,7 +33,7 @@ test("each reply of a host gives its error and outcome", async () => {
     [[MOVED, "unsaved"], { code: "OBJECT_MOVED", outcome: "unsaved" }],
     [[MOVED, "unknown"], { code: "OBJECT_MOVED", outcome: "unknown" }],
     [[NO_METHOD, ["a", "b"]], { code: "INVALID_ARGUMENT", expected: "one of a, b", outcome: "none" }],
-    // A reply of a later release.
+    // A reply code that only a newer release would send.
     [[99] as never, { code: "OBJECT_MOVED", outcome: "unknown" }],
   ];
   for (const [answer, error] of cases) {
@@ -47,7 +47,7 @@ test("each reply of a host gives its error and outcome", async () => {
   });
 });
 
-test("a repeat carries its age once an attempt may have been saved", async () => {
+test("a retried call includes its age if an earlier attempt may have been saved", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);
@@ -57,7 +57,7 @@ test("a repeat carries its age once an attempt may have been saved", async () =>
   expect(seconds).toEqual([Number.NaN, Number.NaN, 1, 2]);
 });
 
-test("a repeat after its host has gone carries its age", async () => {
+test("a call that is retried after its host went down includes its age", async () => {
   const { a, caller, host, shells } = await startScripted("gone");
   const failure = failureOf(caller.object(Thing, "x", { id: "1" }).run());
   await shells.run(100);
@@ -71,7 +71,7 @@ test("a repeat after its host has gone carries its age", async () => {
   expect(await shells.until(failure)).toMatchObject({ limit: "mailbox", outcome: "unknown" });
 });
 
-test("a call that its caller marks as a repeat never has a known outcome", async () => {
+test("a call that the caller marks as a retry always fails with an unknown outcome", async () => {
   const { caller, host, reply } = await startScripted("marked");
   const failure = failureOf(caller.object(Thing, "x", { id: "1", ageMs: 7_000 }).run());
   await reply([FULL, "mailbox", 1]);
@@ -82,17 +82,20 @@ test("a call that its caller marks as a repeat never has a known outcome", async
 test.each([
   [[], "none"],
   [[[MOVED, "unknown"]], "unknown"],
-] as const)("a call that is sent back after %j times out with the outcome %s", async (before, outcome) => {
-  const { caller, host, reply, shells } = await startScripted("sent back");
-  const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
-  for (const answer of before) await reply(answer);
-  await shells.run(before.length === 0 ? 950 : 730);
-  host.reply(SENT_BACK);
-  expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
-  expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
-});
+] as const)(
+  "a call that is redirected after the replies %j times out with the outcome %s",
+  async (before, outcome) => {
+    const { caller, host, reply, shells } = await startScripted("sent back");
+    const failure = failureOf(caller.object(Thing, "x", { id: "1", timeoutMs: 1_000 }).run());
+    for (const answer of before) await reply(answer);
+    await shells.run(before.length === 0 ? 950 : 730);
+    host.reply(SENT_BACK);
+    expect(await shells.until(failure, 60)).toMatchObject({ code: "TIMEOUT", outcome });
+    expect([caller.stats().pendingBytes, caller.stats().objects.sentOn]).toEqual([0, 1]);
+  },
+);
 
-test("a call without a reply times out, and may have run", async () => {
+test("a call without a reply times out with an unknown outcome", async () => {
   const { caller, shells } = await startScripted("no reply");
   expect(await shells.until(failureOf(caller.object(Thing, "x", { timeoutMs: 700 }).run()))).toMatchObject({
     message: expect.stringMatching(/thing\("x"\)\.run\(\).*700.*may have changed/),
@@ -100,7 +103,7 @@ test("a call without a reply times out, and may have run", async () => {
   });
 });
 
-test("calls wait for the former owner's replies, and reach the next one in order", async () => {
+test("calls wait for the previous owner's replies, and reach the new owner in order", async () => {
   const { a, caller, host, shells } = await startScripted("next owner");
   const call = (key: string) => failureOf(caller.object(Thing, "x", { id: key }).run());
   void call("first");
@@ -149,7 +152,7 @@ test("an aborted call is not sent to a host that appears later", async () => {
   expect([await failure, host.requests]).toEqual([controller.signal.reason, []]);
 });
 
-test("a node that stops fails the calls that wait for a host", async () => {
+test("stopping a node fails its calls that are waiting for a host", async () => {
   const { nodes, shells } = await startStage("stop", "a");
   const failure = failureOf(nodes[0].object(Thing, "x", { timeoutMs: 60_000 }).run());
   await shells.run(10);
@@ -157,7 +160,7 @@ test("a node that stops fails the calls that wait for a host", async () => {
   expect(await shells.until(failure, 100)).toMatchObject({ code: "BUS_CLOSED", outcome: "none" });
 });
 
-test("the last 16 types without a host are reported for five minutes", async () => {
+test("the last 16 object types called without a host are reported for five minutes", async () => {
   const { nodes, shells } = await startStage("unhosted", "a");
   const [a] = nodes;
   const miss = (type: string) =>
@@ -174,7 +177,7 @@ test("the last 16 types without a host are reported for five minutes", async () 
   expect([await reported(), a.stats().processes]).toEqual([[], 0]);
 });
 
-test("a monitor finds a running object, and starts none", async () => {
+test("monitoring an object finds it if it is running, and never starts it", async () => {
   const { nodes, shells } = await startStage("monitor", "a", "b");
   const [a, b] = nodes;
   const Lamp = defineObject("lamp", {
@@ -195,7 +198,7 @@ test("a monitor finds a running object, and starts none", async () => {
   expect((await shells.until(ended)).reason.kind).toBe("normal");
 });
 
-test("a monitor of an object ends if the last host leaves without a reply", async () => {
+test("an object monitor fires if the last host leaves without replying", async () => {
   const { caller, host, shells } = await startScripted("monitor gone");
   const { down } = caller.monitor({ object: "thing", key: "x" });
   await shells.run(1_500);
@@ -203,7 +206,7 @@ test("a monitor of an object ends if the last host leaves without a reply", asyn
   expect((await shells.until(down, 2_000)).reason.kind).toBe("noSuchProcess");
 });
 
-test("a monitor of a key that together() refuses finds no object", async () => {
+test("monitoring a key that together() rejects reports a missing object", async () => {
   const { nodes, shells } = await startStage("monitor together", "a", "b");
   const together = (): string => {
     throw new Error("not a lamp");
@@ -214,7 +217,7 @@ test("a monitor of a key that together() refuses finds no object", async () => {
   expect((await shells.until(down, 2_000)).reason.kind).toBe("noSuchProcess");
 });
 
-test("a handle can be printed and awaited without calling its object", async () => {
+test("an object handle can be printed and awaited without calling the object", async () => {
   const { nodes, shells } = await startStage("handle", "a");
   const [a] = nodes;
   const Plug = defineObject("plug", { state: () => 0, calls: { socket: () => "mine" } });
@@ -233,7 +236,7 @@ test("a handle can be printed and awaited without calling its object", async () 
   expect(await shells.until(plug.socket())).toBe("mine");
 });
 
-test("a caller tells the host how many calls of its queue have come back or may have", async () => {
+test("a caller reports to the host how many of its calls were, or may have been, redirected", async () => {
   const { caller, host, reply, shells } = await startScripted("counts");
   const call = (timeoutMs: number) => void failureOf(caller.object(Thing, "x", { timeoutMs }).run());
   const last = () => host.requests.at(-1)?.slice(6, 8) ?? [];
@@ -241,7 +244,7 @@ test("a caller tells the host how many calls of its queue have come back or may 
   for (const timeoutMs of [5_000, 50, 5_000]) call(timeoutMs);
   await shells.run(100);
   const [first] = last();
-  // The second call has timed out, and may be the other one that the host counts.
+  // The second call has timed out, so the caller must assume that the host redirected it too.
   await reply(sentBack(2));
   expect(last()).toEqual([first, 2]);
   host.reply(sentBack(3), 0);

@@ -12,7 +12,7 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 const link = (pid: string, call = 1): CallLink => ["t", pid, pid as Pid, call];
 const calling = (...links: CallLink[]) => new Map(links.map((by) => [by, ["t", by[1]] as const]));
 
-test("a search goes on after a failed probe, and ends after 16 steps", async () => {
+test("a deadlock search continues after a failed probe, and stops after 16 steps", async () => {
   const object = { turns: [], outgoingCalls: calling(link("a"), link("b")) };
   const probe: CycleProbe = async (_, key, { steps }) => {
     if (key === "a") throw new Error("away");
@@ -22,7 +22,7 @@ test("a search goes on after a failed probe, and ends after 16 steps", async () 
   expect(await findCycle(object, link("a", 2), 16, probe)).toBeUndefined();
 });
 
-test("a cycle lists only calls that are queued", async () => {
+test("a reported deadlock cycle lists only queued calls", async () => {
   const turns = [{ chain: [link("x"), link("a")], refuse: () => undefined }];
   const object = { turns, outgoingCalls: calling(link("goal")) };
   const search = (by: CallLink) =>
@@ -31,11 +31,11 @@ test("a cycle lists only calls that are queued", async () => {
 });
 
 test.each([
-  ["refuses the highest call of a cycle", "a", "", 1, 1],
-  ["leaves a lower call", "c", "", 0, 1],
-  ["leaves a call that began during the search", "a", "begin", 0, 1],
+  ["rejects the highest-ranked call of a cycle", "a", "", 1, 1],
+  ["does not reject a lower-ranked call", "c", "", 0, 1],
+  ["does not reject a call that began during the search", "a", "begin", 0, 1],
   ["does not search again after a stop", "c", "stop", 0, 0],
-])("the detector %s", async (_, other, event, refusals, timers) => {
+])("the deadlock detector %s", async (_, other, event, refusals, timers) => {
   const clock = new VirtualClock();
   const replies: unknown[] = [];
   const turns = [{ chain: [link("b")], refuse: (reply: unknown) => replies.push(reply) }];

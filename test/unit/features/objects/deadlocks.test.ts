@@ -9,7 +9,7 @@ type Calls = {
 };
 const Named = objectNamed<ObjectType<number, Calls, Record<never, never>>>("room");
 
-/** A visit keeps its room busy for `afterMs`, then visits the other keys one by one, and stays for `thenMs`. */
+/** Sets up room objects. A visit() call waits `afterMs`, calls the given rooms one by one, then waits `thenMs`. */
 async function setUp(seed: string, together?: () => string) {
   const { nodes, shells } = await startStage(seed, "a", "b");
   const visits: unknown[] = [];
@@ -38,7 +38,7 @@ test.each([
   [2, undefined],
   [3, () => "all"],
   [16, undefined],
-])("of %i calls that wait for each other, one is refused and never runs", async (size, together) => {
+])("in a deadlock of %i calls, one call is rejected and never runs", async (size, together) => {
   const { failuresOf, nodes, visit, visits } = await setUp("ring", together);
   const ring = Array.from({ length: size }, (_, index) => visit(`${index}`, 100, [`${(index + 1) % size}`]));
   expect(await failuresOf(...ring)).toMatchObject([{ code: "CALL_CIRCLE" }]);
@@ -50,26 +50,29 @@ test.each([
 test.each([
   ["x", "y"],
   ["y", "x"],
-])("a deadlock is found though %s closes it long after the first search", async (late, early) => {
-  const { failuresOf, visit } = await setUp("late");
-  const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));
-  expect(failures).toMatchObject([{ code: "CALL_CIRCLE" }]);
-});
+])(
+  "a deadlock is detected when object %s completes the cycle long after the first search",
+  async (late, early) => {
+    const { failuresOf, visit } = await setUp("late");
+    const failures = await failuresOf(visit(late, 2_000, [early]), visit(early, 100, [late]));
+    expect(failures).toMatchObject([{ code: "CALL_CIRCLE" }]);
+  },
+);
 
-test("a call that has returned is no part of a deadlock", async () => {
+test("a call that has returned does not count toward a deadlock", async () => {
   const { failuresOf, visit } = await setUp("returned");
-  // x has visited y and is merely slow when y calls it.
+  // The call from x to y has already returned, so x is only slow, not deadlocked, when y calls it.
   const first = visit("x", 0, ["y"], 2_000);
   await failuresOf(visit("clock", 100, []));
   expect(await failuresOf(first, visit("y", 0, ["x"]))).toEqual([]);
 });
 
-test("a chain of calls behind a slow object is no deadlock", async () => {
+test("a chain of calls waiting on a slow object is not reported as a deadlock", async () => {
   const { failuresOf, visit } = await setUp("chain");
   expect(await failuresOf(visit("z", 2_000, []), visit("y", 100, ["z"]), visit("x", 200, ["y"]))).toEqual([]);
 });
 
-test("a call that waits behind a deadlock is served", async () => {
+test("a call queued behind a deadlock runs once the deadlock is broken", async () => {
   const { failuresOf, visit } = await setUp("bystander");
   const ring = [visit("x", 1_000, ["y"]), visit("y", 1_000, ["x"])];
   expect(await failuresOf(visit("z", 100, ["x"]))).toEqual([]);

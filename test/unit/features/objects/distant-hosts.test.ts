@@ -10,10 +10,10 @@ const Counter = defineObject("counter", {
   reads: { get: (state) => state },
 });
 const PATIENT = { timeoutMs: 60_000 };
-/** Round trips of just over 2 s. */
+/** Network delays that give round trips of just over 2 s. */
 const FARTHEST = { delayMs: [1_000, 1_050] } as const;
 
-test("a drain hands all shards to a distant host", () =>
+test("a drain hands over all shards on a high-latency link", () =>
   run(async (sim, [a, b]) => {
     a.host(Counter);
     await Promise.all(times(1_000, (key) => a.object(Counter, `${key}`, PATIENT).add(1)));
@@ -25,7 +25,7 @@ test("a drain hands all shards to a distant host", () =>
   }));
 
 test.each([{ isEverywhere: true }, { isEverywhere: false }])(
-  "calls of onStop are served when distant hosts drain together (%o)",
+  "calls from onStop are served when high-latency hosts drain together (%o)",
   ({ isEverywhere }) =>
     run(
       async (sim, nodes) => {
@@ -58,7 +58,7 @@ test.each([{ isEverywhere: true }, { isEverywhere: false }])(
     ),
 );
 
-test("messages that onStop sends reach distant hosts that drain too", () =>
+test("messages from onStop reach high-latency hosts that are also draining", () =>
   run(
     async (sim, nodes) => {
       let received = 0;
@@ -82,7 +82,7 @@ test("messages that onStop sends reach distant hosts that drain too", () =>
     { delayMs: [480, 500] },
   ));
 
-test("overlapping refreshes leave the watch of a distant object live", () =>
+test("overlapping refreshes keep an object watch live on a high-latency link", () =>
   run(async (sim, [a, b]) => {
     a.host(Counter);
     const watch = b.watch(Counter, "key", "get");
@@ -91,7 +91,7 @@ test("overlapping refreshes leave the watch of a distant object live", () =>
     expect(seen).toEqual(times(4, () => ({ status: "live", value: 0 })));
   }));
 
-test("a deadlock across three distant hosts is detected", () =>
+test("a deadlock across three high-latency hosts is detected", () =>
   run(async (sim, nodes) => {
     const linkOf = (index: number) => objectNamed<typeof Counter>(`link ${index % nodes.length}`);
     const links = nodes.map((node, index) => {
@@ -114,7 +114,7 @@ test("a deadlock across three distant hosts is detected", () =>
     ]);
   }, FARTHEST));
 
-test("the overview includes the report of a distant host", () =>
+test("the object overview includes the report of a high-latency host", () =>
   run(async (sim, [a, b]) => {
     a.host(Counter);
     await sim.sleep(5_000);

@@ -14,11 +14,11 @@ const Adder = defineObject("adder", { state: () => 0, calls: { add: (_, _amount:
 const levelNamed = (level: number) => objectNamed<typeof Adder>(`level ${level}`);
 
 /**
- * Each object passes what it holds to an object of the next type when it stops, and the last type pays it out. So all that was put
- * in comes out only if every call of every `onStop` was served.
+ * In onStop, each object passes its count to an object of the next type, and the last type adds it to the total. The
+ * total is complete only if every call from every `onStop` was served.
  */
 test.each(Array.from({ length: SEEDS }, (_, seed) => seed))(
-  "calls of onStop are served when all hosts drain together (seed %d)",
+  "calls from onStop are served when all hosts drain together (seed %d)",
   async (seed) => {
     const random = new SeededRandom(`drain together ${seed}`);
     const below = (count: number): number => random.u32() % count;
@@ -86,7 +86,7 @@ test.each([
   { via: "process", hosts: 2, totalStops: false },
   { via: "process", hosts: 1, totalStops: true },
 ])(
-  "onStop of the last hosts reaches objects without self.object() (%o)",
+  "onStop on the last hosts can call objects without using self.object() (%o)",
   async ({ hosts, totalStops, via }) => {
     const { shells, start } = setUp("plain calls");
     const store = memoryObjects();
@@ -120,7 +120,7 @@ test.each([
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "steady calls from $from cause $rounds rounds of an onStop of $stopMs ms",
+  "steady calls from $from during a drain make a $stopMs ms onStop run $rounds times",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];
@@ -145,7 +145,7 @@ test.each([
   { hosts: 1, hasSuccessor: false },
   { hosts: 3, hasSuccessor: false },
   { hosts: 2, hasSuccessor: true },
-])("messages that onStop sends reach hosts that drain too (%o)", async ({ hasSuccessor, hosts }) => {
+])("messages from onStop reach hosts that are also draining (%o)", async ({ hasSuccessor, hosts }) => {
   const { shells, start } = setUp("sends");
   const store = memoryObjects();
   const Total = defineObject("total", {
@@ -158,7 +158,8 @@ test.each([
   while (nodes.length < hosts) nodes.push(await start(`n${nodes.length}`));
   for (const node of nodes) {
     const onStop = async (): Promise<void> => {
-      // With a successor, these hooks start at once, while the last hosts of the total still serve all calls.
+      // With a successor, these onStop hooks start at once, while the last hosts of the total's type still serve all
+      // calls.
       if (hasSuccessor) await pause(shells.clock, 400);
       node.send({ object: "total", key: "all" }, { call: "add", args: [1] });
     };
@@ -176,7 +177,7 @@ test.each([
   expect(shells.log.filter(({ level }) => level !== "debug")).toEqual([]);
 });
 
-test("a message of onStop that no host takes delays the drain by at most 2 s, and is logged", async () => {
+test("an undeliverable message from onStop is logged, and delays the drain by at most 2 s", async () => {
   const { shells, start } = setUp("lost send");
   const node = await start("host");
   const onStop = (): void => node.send({ object: "unhosted", key: "all" }, { call: "add" });

@@ -10,7 +10,7 @@ interface Asked extends AnyObjectType {
   readonly definition: { readonly calls: { ask(self: never, others: readonly string[]): Promise<string> } };
 }
 
-test("a node leaves though one object has asked another that is just being put away", async () => {
+test("a drain completes while one object is calling another that is deactivating", async () => {
   const { nodes, shells, store } = await startStage("ending", "a", "b");
   const [a, b] = nodes;
   const ending = new Set<string>();
@@ -40,7 +40,7 @@ test("a node leaves though one object has asked another that is just being put a
   await shells.until(left);
 });
 
-test("an object that a late owner took over is here again with the next call, and rings when it is due", async () => {
+test("an object claimed by a stale owner reloads on the next call, and its alarm still fires", async () => {
   const { nodes, shells, store } = await startStage("taken over", "a");
   const [a] = nodes;
   const Log = defineObject("log", {
@@ -73,7 +73,7 @@ test("an object that a late owner took over is here again with the next call, an
   expect(await shells.until(log.lines())).toEqual(["one", "three", "rings", "rings"]);
 });
 
-test("a named call that saved by hand is not begun again when its node dies, nor when it threw", async () => {
+test("a call with an id that ran self.save() is not rerun after a crash or an error", async () => {
   const { nodes, shells, store } = await startStage("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Purse = defineObject("purse", {
@@ -104,7 +104,7 @@ test("a named call that saved by hand is not begun again when its node dies, nor
   expect(await shells.until(b.object(Purse, "x").paid())).toBe(3);
 });
 
-test("a call whose save by hand has no answer says that it may have changed the state", async () => {
+test("a call whose self.save() gets no reply fails with an unknown outcome", async () => {
   const { nodes, shells, store } = await startStage("save by hand", "a");
   const [a] = nodes;
   const Purse = defineObject("purse", {
@@ -129,7 +129,7 @@ test("a call whose save by hand has no answer says that it may have changed the 
   expect(await shells.until(a.object(Purse, "x").paid())).toBe(2);
 });
 
-test("who is told that an object has forgotten its state will not find it again", async () => {
+test("a deleted state is gone from the store by the time the caller gets the reply", async () => {
   const { nodes, shells, store } = await startStage("forgotten", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
@@ -166,7 +166,7 @@ test("who is told that an object has forgotten its state will not find it again"
   expect(await shells.until(account.email())).toBe("");
 });
 
-test("an object that is forgotten by a call that throws, or after a save by hand, keeps what it should", async () => {
+test("end({ forget: true }) deletes the state after self.save(), but not if the call throws", async () => {
   const { nodes, shells, store } = await startStage("not forgotten", "a");
   const [a] = nodes;
   const stops: string[] = [];
@@ -196,7 +196,7 @@ test("an object that is forgotten by a call that throws, or after a save by hand
   expect(await shells.until(account.sum())).toBe(0);
 });
 
-test("a named call that may have been made before does not say that it has not begun", async () => {
+test("a retried call with an id reports an unknown outcome if an earlier attempt may have run", async () => {
   const { nodes, shells, store } = await startStage("made before", "a", "b");
   const [a, b] = nodes;
   let isBroken = false;
@@ -213,7 +213,7 @@ test("a named call that may have been made before does not say that it has not b
   });
   a.host(Purse, { store });
   await shells.until(b.object(Purse, "x").pay());
-  // It is saved, and its answer never leaves.
+  // The store applies the save, but its reply is lost.
   store.loseAnswers();
   const paid = failureOf(b.object(Purse, "x", { id: "order 7", timeoutMs: 60_000 }).pay());
   await shells.run(100);
@@ -224,7 +224,7 @@ test("a named call that may have been made before does not say that it has not b
   expect(await shells.until(paid)).toMatchObject({ cause: { message: "as planned" }, outcome: "unknown" });
 });
 
-test("a node that drains does other things between its shards, also when none of them has to wait for anything", async () => {
+test("a draining node yields to the event loop between shards, even if no shard has to wait", async () => {
   const { nodes, shells } = await startStage("in waves", "a");
   const [a] = nodes;
   const stoppedInTurn: number[] = [];
@@ -248,7 +248,7 @@ test("a node that drains does other things between its shards, also when none of
   expect(Math.max(...stoppedInTurn)).toBeLessThan(50);
 });
 
-test("a call that was given up, and then sent back, does not keep later ones behind a long call in its shard", async () => {
+test("a cancelled call that is then redirected does not block later calls to its shard", async () => {
   const { nodes, shells } = await startStage("given up", "a", "b");
   const [a, b] = nodes;
   const Near = defineObject("near", {
@@ -273,7 +273,7 @@ test("a call that was given up, and then sent back, does not keep later ones beh
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "the states of both sides are merged, though %s drain as a split ends",
+  "object states from both sides of a split are merged when %s drain as it heals",
   async (leaving) => {
     const { nodes, shells } = await startStage("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

@@ -12,7 +12,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const LIMIT = 200_000;
 const PAGE = "x".repeat(10_000);
-/** The memory of one object with a page. */
+/** Approximate memory of one object whose state holds PAGE. */
 const PAGE_BYTES = 12_000;
 
 const upTo = (length: number): string[] => Array.from({ length }, (_, index) => `${index}`);
@@ -26,12 +26,15 @@ interface Folder {
 interface Means {
   readonly key: string;
   readonly node: ClusterNode;
-  /** A process on the first node. It calls the parent of the key that it gets, after a pause if the key starts with "slow". */
+  /**
+   * A process on the first node that calls the parent object of the key it receives. It waits first if the key starts
+   * with "slow".
+   */
   readonly relay: Pid;
   folder(key: string): Folder;
 }
 
-/** Hosts folders. Those whose key starts with "leaf" are large, and run `report` in their `onStop`. */
+/** Hosts folder objects. Folders whose key starts with "leaf" are large, and run `report` in their `onStop`. */
 async function setUp(hosts: number, report: (means: Means) => PromiseLike<unknown>) {
   const shells = new Shells("eviction waits");
   const nodes: ClusterNode[] = [];
@@ -87,12 +90,12 @@ async function setUp(hosts: number, report: (means: Means) => PromiseLike<unknow
 
 const codeOf = (error: { code: string }): string => error.code;
 
-describe.each([1, 2])("on %d full hosts, onStop reaches its own type", (hosts) => {
+describe.each([1, 2])("onStop calls its own object type on %d hosts at their memory limit", (hosts) => {
   test.each<[string, (means: Means) => PromiseLike<unknown>]>([
     ["through a process", ({ key, node, relay }) => node.call(relay, key)],
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
-  ])("%s, also while other starts wait", async (_how, report) => {
+  ])("onStop can call its own type %s while other objects wait for memory", async (_how, report) => {
     const { open, results, shells } = await setUp(hosts, report);
     const opened: Promise<unknown>[] = [];
     for (const round of upTo(5)) {
@@ -117,7 +120,7 @@ describe.each([1, 2])("on %d full hosts, onStop reaches its own type", (hosts) =
       ({ first, relay }) => first.call(relay, "slow"),
       ({ key, node, relay }) => node.call(relay, key),
     ],
-  ])("behind %s that is already running", async (_what, begin, report) => {
+  ])("onStop can call an object of its own type that is busy with %s", async (_what, begin, report) => {
     const scene = await setUp(hosts, report);
     const { open, results, shells } = scene;
     const running = begin(scene);
@@ -129,7 +132,7 @@ describe.each([1, 2])("on %d full hosts, onStop reaches its own type", (hosts) =
   });
 });
 
-test("an onStop that waits for a slow process lends a bounded amount of memory, and gets it back", async () => {
+test("an onStop that waits for a slow process exceeds the memory limit only briefly and by a bounded amount", async () => {
   const shells = new Shells("eviction loans");
   const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
   const slow = node.spawn(() => pause(shells.clock, 4_000), { concurrency: 1_000 });

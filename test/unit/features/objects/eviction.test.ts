@@ -19,7 +19,7 @@ async function start() {
 
 const upTo = (length: number): string[] => Array.from({ length }, (_, index) => `${index}`);
 
-describe("objects with names or groups", () => {
+describe("eviction of objects with names or groups", () => {
   async function setUp(hold: (node: ClusterNode, pid: Pid, key: string) => unknown) {
     const { node, shells, store, warnings } = await start();
     const stopped: string[] = [];
@@ -30,7 +30,7 @@ describe("objects with names or groups", () => {
     });
     const Doc = defineObject("doc", {
       state: () => ({ page: PAGE }),
-      // Having a process is no reason to stay.
+      // Reading `self.pid` creates a process, which alone must not protect the object from eviction.
       calls: { edit: (self) => self.pid, hang: () => pause(shells.clock, 20_000) },
     });
     for (const type of [Room, Doc]) node.host(type, { store });
@@ -47,7 +47,7 @@ describe("objects with names or groups", () => {
       "a group of another scope",
       async (node: ClusterNode, pid: Pid) => (await node.scope("other")).groups.join("g", pid),
     ],
-  ])("an object with %s stays while others can go", async (_what, hold) => {
+  ])("an object with %s is not evicted while other objects can be", async (_what, hold) => {
     const { Doc, node, open, shells, stopped } = await setUp(hold);
     for (const key of upTo(5)) await open(key);
     await shells.until(Promise.all(upTo(60).map((key) => node.object(Doc, key).edit())));
@@ -56,7 +56,7 @@ describe("objects with names or groups", () => {
     expect(stopped).toEqual([]);
   });
 
-  test("they go, oldest first and with a warning, when there are no others", async () => {
+  test("objects with names or groups are evicted last, oldest first and with a warning", async () => {
     const { node, open, stopped, warnings } = await setUp(join);
     for (const key of upTo(30)) await open(key);
     expect(stopped).toEqual(upTo(stopped.length));
@@ -65,10 +65,10 @@ describe("objects with names or groups", () => {
     expect(warnings(/lost its names and groups/)).toHaveLength(1);
   });
 
-  test("they make room for a start if all others stay busy", async () => {
+  test("objects with names or groups are evicted for a new object if all others stay busy", async () => {
     const { Doc, node, open, shells, stopped } = await setUp(join);
     for (const key of upTo(5)) await open(key);
-    // The last two use up the loans of a stalled node.
+    // The last two objects use up the extra memory that a stalled node may borrow.
     for (const key of upTo(15)) {
       void node
         .object(Doc, key, { timeoutMs: 30_000 })
@@ -114,7 +114,7 @@ test.each(["self", "node"])(
   },
 );
 
-describe("evicted objects can call their own type from onStop", () => {
+describe("calls from onStop during eviction", () => {
   interface Parent {
     add(): Promise<number>;
     forward(): Promise<number>;
@@ -139,7 +139,7 @@ describe("evicted objects can call their own type from onStop", () => {
     ["on other full hosts", 3, afterAwaits],
     ["through a call that uses node.object()", 3, ({ parent }) => parent("parent").forward()],
     ["through an onStart that uses node.object()", 3, ({ parent }) => parent("eager parent").add()],
-  ])("%s", async (_how, hosts, report) => {
+  ])("an evicted object can call its own type from onStop %s", async (_how, hosts, report) => {
     const { node, shells, store } = await start();
     const nodes = [node];
     for (const name of upTo(hosts - 1))
@@ -184,7 +184,7 @@ describe("evicted objects can call their own type from onStop", () => {
   });
 });
 
-test("work that outlives its onStop cannot use the memory of stopping objects", async () => {
+test("work that outlives onStop cannot use the memory reserved for stopping objects", async () => {
   const { node, shells, store } = await start();
   const look = (key: string): Promise<unknown> => node.object(Session, key, { timeoutMs: 2_000 }).look();
   let peakBytes = 0;
@@ -224,7 +224,7 @@ test("onStop can send a call to its own object through node.object()", async () 
   expect(await restarted).toBe("seen");
 });
 
-test("the limit holds for a stream of new objects whose type stops slowly", async () => {
+test("the memory limit holds for a stream of new objects with a slow onStop", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),
@@ -243,7 +243,7 @@ test("the limit holds for a stream of new objects whose type stops slowly", asyn
   await shells.run(20_000);
 });
 
-test("a start waits for a slow onStop to free memory, and the limit holds meanwhile", async () => {
+test("a new object waits for a slow onStop to free memory, without exceeding the limit", async () => {
   const { node, shells, store } = await start();
   const Session = defineObject("session", {
     state: () => ({ page: PAGE }),
@@ -257,7 +257,7 @@ test("a start waits for a slow onStop to free memory, and the limit holds meanwh
   }
 });
 
-describe("a state that is dropped for idleness", () => {
+describe("warning about dropped idle states", () => {
   const DROPPED = /without a store was idle/;
   const define = (idleMs?: number) =>
     defineObject("cart", {
@@ -266,7 +266,7 @@ describe("a state that is dropped for idleness", () => {
       calls: { add: (self) => ++self.state.items, count: (self) => self.state.items },
     });
 
-  test("causes one warning that names the type", async () => {
+  test("dropping idle states without a store logs one warning that names the type", async () => {
     const { node, shells, warnings } = await start();
     const Cart = define();
     node.host(Cart);
@@ -277,7 +277,7 @@ describe("a state that is dropped for idleness", () => {
     expect(warnings(DROPPED).map(({ details }) => details)).toEqual([{ object: "cart", idleMs: 60_000 }]);
   });
 
-  test("causes the warning after a handover too", async () => {
+  test("dropping an idle state that was handed over also logs the warning", async () => {
     const { node, shells, warnings } = await start();
     const Cart = define(5_000);
     const first = node.host(Cart);
@@ -293,7 +293,7 @@ describe("a state that is dropped for idleness", () => {
     ["it has a store", 1_000, "add", true],
     ["it was never changed", 1_000, "count", false],
     ["idleMs is Infinity", Number.POSITIVE_INFINITY, "add", false],
-  ] as const)("causes none if %s", async (_why, idleMs, method, hasStore) => {
+  ] as const)("deactivating an idle object logs no warning if %s", async (_why, idleMs, method, hasStore) => {
     const { node, shells, store, warnings } = await start();
     const Cart = define(idleMs);
     node.host(Cart, hasStore ? { store } : {});

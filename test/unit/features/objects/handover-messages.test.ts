@@ -45,7 +45,7 @@ function setUp(strict = false) {
   return { clock, events, handover, sent, world };
 }
 
-test("states are handed over in batches of half a message", async () => {
+test("object states are handed over in batches of half the maximum message size", async () => {
   const { handover, sent } = setUp();
   await handover.handOver(1, recordsOf(1_500, 397, 397, 0), undefined);
   expect(sent).toEqual(["next:0", "next:1,2", "next:3"]);
@@ -54,14 +54,17 @@ test("states are handed over in batches of half a message", async () => {
 test.each([
   [false, ["other:", "winner:"]],
   [true, ["winner:"]],
-])("an empty shard is handed over only to a second owner (strict: %s)", async (strict, expected) => {
-  const { handover, sent, world } = setUp(strict);
-  await handover.handOver(1, [], undefined);
-  world.other = "other";
-  await handover.handOver(1, [], undefined);
-  await handover.handOver(1, [], "winner" as Pid);
-  expect(sent).toEqual(expected);
-});
+])(
+  "an empty shard is handed over only when two nodes have owned it at once (strict: %s)",
+  async (strict, expected) => {
+    const { handover, sent, world } = setUp(strict);
+    await handover.handOver(1, [], undefined);
+    world.other = "other";
+    await handover.handOver(1, [], undefined);
+    await handover.handOver(1, [], "winner" as Pid);
+    expect(sent).toEqual(expected);
+  },
+);
 
 test.each([
   ...["mailbox", "mailboxBytes", "inboundBytes", "outboundBytes", "pendingCalls", "pendingBytes"].map(
@@ -87,7 +90,7 @@ test("a shard that returns to its node gets its states back once", async () => {
   expect([sent, events]).toEqual([[], ["state 0", "state bell", "wake bell", "lost 1"]]);
 });
 
-test("a host that cannot own a shard passes its states on", () => {
+test("a host forwards handed-over states of a shard that it cannot own", () => {
   const { events, handover, sent, world } = setUp();
   world.canOwn = false;
   handover.receive(1, recordsOf(1));

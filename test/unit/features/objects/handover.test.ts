@@ -31,7 +31,7 @@ async function setUp(seed: string, limits: NodeOptions["limits"] = {}) {
   return { shells, a: await shells.start("a", { limits }), b: await shells.start("b", { limits }) };
 }
 
-test("the states of a shard are handed over though they exceed one message", async () => {
+test("a shard's states are handed over even if they do not fit in one message", async () => {
   const { a, b, shells } = await setUp("batches", { messageBytes: 8_192 });
   const Thing = defineThing();
   const host = a.host(Thing);
@@ -44,7 +44,7 @@ test("the states of a shard are handed over though they exceed one message", asy
   expect(a.stats().objects).toMatchObject({ active: 0, bytes: 0, shards: 0, starts: 10, ends: 10 });
 });
 
-test("an alarm that was handed over rings once, without a call", async () => {
+test("a handed-over alarm fires once, without a call to its object", async () => {
   const { a, b, shells } = await setUp("alarm");
   const rung: unknown[] = [];
   const Thing = defineThing({ onAlarm: (self) => rung.push(self.state) });
@@ -57,7 +57,7 @@ test("an alarm that was handed over rings once, without a call", async () => {
   expect(rung).toEqual(["kept"]);
 });
 
-test("a shard moves to a new host 5 s after it appears, and its object is told why", async () => {
+test("a shard moves to a new host after 5 s, and onStop receives the reason", async () => {
   const { a, b, shells } = await setUp("rebalance");
   const reasons: string[] = [];
   const Thing = defineThing({ onStop: (_self, why) => reasons.push(why) });
@@ -73,7 +73,7 @@ test("a shard moves to a new host 5 s after it appears, and its object is told w
   expect(reasons).toEqual(["moved", "drained"]);
 });
 
-test("states that the next host does not confirm are reported", async () => {
+test("a handover that the next host does not confirm is reported", async () => {
   const { a, b, shells } = await setUp("lost");
   const Thing = defineThing();
   const host = a.host(Thing);
@@ -88,8 +88,12 @@ test("states that the next host does not confirm are reported", async () => {
 
 test.each<[string, Partial<AnyDefinition>, string]>([
   ["returns nothing", { merge: () => undefined }, "merge() returned undefined"],
-  ["gives what the schema refuses", { merge: () => 1, schema: z.string() }, "does not fit its schema"],
-])("an object keeps one of its states if merge %s", async (_, parts, error) => {
+  [
+    "returns a state that fails the schema",
+    { merge: () => 1, schema: z.string() },
+    "does not fit its schema",
+  ],
+])("an object keeps one of two conflicting states if merge() %s", async (_, parts, error) => {
   const { a, b, shells } = await setUp("merge");
   const Thing = defineThing(parts);
   shells.network.partition([["a"], ["b"]]);
@@ -106,7 +110,7 @@ test.each<[string, Partial<AnyDefinition>, string]>([
   ]);
 });
 
-test("a state stays if its shard is assigned back while its object stops", async () => {
+test("an object keeps its state if its shard is assigned back while it stops", async () => {
   const { a, b, shells } = await setUp("back");
   const Thing = defineThing({ onStop: () => pause(shells.clock, 2_000) });
   a.host(Thing);
@@ -119,7 +123,7 @@ test("a state stays if its shard is assigned back while its object stops", async
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });
 
-test("a host passes on the states of a shard that belongs to another", async () => {
+test("a host forwards handed-over states of a shard that another host owns", async () => {
   const { a, b, shells } = await setUp("pass on");
   const Thing = defineThing();
   a.host(Thing);
@@ -136,7 +140,7 @@ test("a host passes on the states of a shard that belongs to another", async () 
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });
 
-test("a handover is repeated while the next host is overloaded", async () => {
+test("a handover is retried while the next host is overloaded", async () => {
   const { a, b, shells } = await setUp("overloaded", { mailbox: 1 });
   const Thing = defineThing();
   const host = a.host(Thing);

@@ -5,7 +5,7 @@ import { bitsOf } from "../../../../src/features/objects/shards.ts";
 
 const base = { shards: bitsOf([0, 1_023]), deployment: 0 };
 
-test("missing or unknown fields of a host's metadata count as not set", () => {
+test("missing or unknown fields in a host's metadata are treated as unset", () => {
   const meta = { ...base, leaving: "later", onStop: "later", awaitsStore: false };
   expect(hostMetaOf({ meta })).toStrictEqual({ ...base, strict: false, isStored: false, isAble: false });
   const full = { ...base, strict: true, isStored: true, isAble: true, hasServed: false, hasTogether: false };
@@ -14,18 +14,18 @@ test("missing or unknown fields of a host's metadata count as not set", () => {
     expect(hostMetaOf({ meta: other })).toBeUndefined();
 });
 
-test("a host is displayed with its number of shards, and other members as they are", () => {
+test("a host's metadata is displayed with its shard count, and other metadata unchanged", () => {
   expect(displayHostMeta("objects:t", base)).toMatchObject({ shards: 2 });
   expect(displayHostMeta("objects-missed", base)).toBeUndefined();
 });
 
-test("a reply without all parts of a report is no report", () => {
+test("a host report with missing parts is ignored", () => {
   const report = { active: 0, awaited: { shards: 0, forMs: 0 }, failing: [] };
   expect(readReport([0, report])).toEqual(report);
   for (const other of [null, ...Object.keys(report).map((field) => ({ ...report, [field]: undefined }))])
     expect(readReport([0, other])).toBeUndefined();
 });
 
-test("a reason that is cut within a character can still be sent", () => {
+test("a failure reason that is truncated in the middle of a character can still be sent", () => {
   expect(reasonOf(new Error(`${"x".repeat(499)}😀`))).toBe(`${"x".repeat(499)}\ufffd`);
 });

@@ -41,7 +41,7 @@ async function setUp(seed: string, limits: NodeOptions["limits"] = {}, options: 
 test("a running object queues `mailbox` calls, and refuses the next", async () => {
   const { bell, shells, stats } = await setUp("mailbox", { mailbox: 2 });
   const calls: Promise<unknown>[] = [];
-  // One at a time, or the mailbox of the host's process would be the one to overflow.
+  // Sent one at a time, so that the object's queue overflows and not the mailbox of the host process.
   for (let call = 0; call < 4; call += 1) {
     calls.push(failureOf(bell.work(1_000)));
     await shells.run(100);
@@ -59,7 +59,7 @@ test("a running object queues `mailbox` calls, and refuses the next", async () =
   });
 });
 
-test("a read may be async, and its error reaches the caller", async () => {
+test("an object's read method may be async, and its error reaches the caller", async () => {
   const { bell, shells, stats } = await setUp("async read");
   expect(await shells.until(bell.slow(false))).toBe(0);
   expect(await shells.until(failureOf(bell.slow(true)))).toMatchObject({ cause: { message: "read failed" } });
@@ -69,18 +69,18 @@ test("a read may be async, and its error reaches the caller", async () => {
   ]);
 });
 
-test("an alarm that finds maxObjects reached is logged, and rings when there is room", async () => {
+test("an alarm blocked by maxObjects is logged, and fires once there is room", async () => {
   const { b, Bell, bell, rung, shells } = await setUp("full", {}, { store: memoryObjects(), maxObjects: 1 });
   await shells.until(bell.ringIn(45_000));
   await shells.run(3_000);
   await shells.until(b.object(Bell, "y", { timeoutMs: 60_000 }).work(40_000));
   expect([rung, shells.log.at(-1)?.details]).toMatchObject([[], { error: "maxObjects (1) is reached." }]);
-  // Sooner than the next search would find it.
+  // Shorter than the wait for the next periodic alarm search.
   await shells.run(6_000);
   expect(rung).toEqual(["x"]);
 });
 
-test("alarms beyond the first page of a shard do not wait for the next search", async () => {
+test("one alarm search reads all pages of a shard's due alarms", async () => {
   const kept = memoryObjects();
   const pages = [Array(1_000).fill({ key: "x", atMs: 0 }), [{ key: "y", atMs: 0 }]];
   const claimed = new Set<unknown>();
@@ -127,7 +127,7 @@ test.each<[unknown]>([
   expect(() => readRequest(request)).toThrow("not a request");
 });
 
-test("a store that cannot be searched for alarms is logged", async () => {
+test("a failed search for alarms in the store is logged", async () => {
   const store = memoryObjects();
   const { shells } = await setUp("search fails", {}, { store });
   store.dueShards = () => Promise.reject(new Error("no index"));

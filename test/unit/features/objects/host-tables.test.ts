@@ -19,7 +19,7 @@ import { ByteBudget } from "../../../../src/kernel/byte-budget.ts";
 import type { Pid } from "../../../../src/kernel/ids.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-test("the pause after a failed start doubles, and a success resets it", () => {
+test("the backoff after a failed object start doubles, and resets on success", () => {
   const clock = new VirtualClock();
   const starts = new FailedStarts(clock);
   const expectPause = (ms: number): void => {
@@ -54,7 +54,7 @@ test("the ten objects that fail most are reported for five minutes", () => {
   expect(starts.report()).toEqual([]);
 });
 
-test("handed-over states count as memory until they are taken or expire", () => {
+test("handed-over states count toward the memory limit until they are used or expire", () => {
   const memory = new ObjectMemory(
     new ByteBudget("objectBytes", 2 ** 20),
     new VirtualClock(),
@@ -75,7 +75,7 @@ test("handed-over states count as memory until they are taken or expire", () => 
   expect([states.isEmpty, memory.used, memory.storelessBytes]).toEqual([true, 0, 0]);
 });
 
-test("a call is held back until its node knows of all calls that were sent back", () => {
+test("a host refuses a call that would overtake earlier redirected calls from the same node", () => {
   const call = (queue: number | undefined, known: number, chain: CallLink[] = []): CallRequest => [
     ...([CALL, "x", "run", new Uint8Array(), undefined] as const),
     ...([chain, queue, known] as const),
@@ -95,7 +95,7 @@ test("a call is held back until its node knows of all calls that were sent back"
   expect([calls.wouldOvertake(call(1, 0)), calls.wouldOvertake(call(2, 0))]).toEqual([false, true]);
 });
 
-test("calls go to the host that has a shard, and else to the one that should", () => {
+test("calls go to a shard's current owner, or to its assigned host if it has no owner", () => {
   const host = (pid: string, shards: number[], meta = {}) =>
     ({
       pid,
@@ -126,22 +126,25 @@ const idsOf = (prefix: string, count: number) => Array.from({ length: count }, (
 test.each([
   [14_999, 128],
   [15_000, 64],
-])("%i ms later, an object still remembers %i of 128 calls", (laterMs, count) => {
+])("after %i ms, an object's deduplication table holds %i of 128 call ids", (laterMs, count) => {
   const [early, late] = [idsOf("early", 64), idsOf("late", 64)];
   const answers = remember(remember(undefined, early, 1_000), late, 1_000 + laterMs);
   const all = [...early, ...late];
   expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
 });
 
-test("a repeat may be forgotten if it was first sent up to 5 s after a forgotten call", () => {
+test("a retry counts as possibly forgotten if first sent within 5 s of a dropped call id", () => {
   const early = remember(undefined, idsOf("early", 64), 1_000);
   expect(mayBeForgotten(early, 0, 2_000)).toBe(false);
   const answers = remember(early, ["late"], 20_000);
   expect([6_000, 6_001].map((sentMs) => mayBeForgotten(answers, sentMs, 20_000))).toEqual([true, false]);
 });
 
-test.each([0, 255, 256, 65_535, 65_536])("a state of %i bytes is read back with its answers", (length) => {
-  const state = Buffer.alloc(length, 7);
-  const parts = unpackState(packState(state, remember(undefined, ["id"], 0)).bytes);
-  expect([state.equals(parts.state), findAnswer(parts.answers, "id")?.[0]]).toEqual([true, "id"]);
-});
+test.each([0, 255, 256, 65_535, 65_536])(
+  "a state of %i bytes round-trips with its cached call results",
+  (length) => {
+    const state = Buffer.alloc(length, 7);
+    const parts = unpackState(packState(state, remember(undefined, ["id"], 0)).bytes);
+    expect([state.equals(parts.state), findAnswer(parts.answers, "id")?.[0]]).toEqual([true, "id"]);
+  },
+);

@@ -12,7 +12,7 @@ test.each<[string, object, boolean, boolean]>([
   ["with a far alarm and a store", alarm(false), true, true],
   ["with a far alarm and no store", alarm(false), false, false],
   ["with an alarm but no onAlarm", { ...alarm(true), hasOnAlarm: false }, true, true],
-])("an object %s is stopped for idleness only if nothing needs it", (_, parts, isStored, isStopped) => {
+])("the idle sweeper deactivates an object %s only if it is not needed", (_, parts, isStored, isStopped) => {
   const clock = new VirtualClock();
   const usedAtMs = clock.now().monotonicMs;
   const objects = new Set([{ usedAtMs, isIdle: true, hasOnAlarm: true, alarm: {}, state: {}, ...parts }]);

@@ -25,11 +25,14 @@ test.each<[string, unknown, unknown, unknown, boolean]>([
   ["a dropped field", counter, { n: 1, newer: 2 }, { n: 1 }, false],
   ["a transform that would repeat", z.string().transform((text) => `${text}!`), "a", "a", false],
   ["a transform to another type", z.string().transform(Number), "1", "1", false],
-])("a loaded state needs a save only for new values: %s", async (_, schema, stored, state, isUnsaved) => {
-  expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
-});
+])(
+  "a loaded state needs a save only if its schema adds values: %s",
+  async (_, schema, stored, state, isUnsaved) => {
+    expect(await load({ schema }, stored)).toEqual([state, isUnsaved, undefined]);
+  },
+);
 
-test("an upgraded state needs a save, unless its schema refuses it", async () => {
+test("an upgraded state needs a save, unless it fails the schema", async () => {
   const definition = { version: 3, upgrade: (n: unknown, from: number) => ({ n, from }) };
   expect(await load(definition, 5, 2)).toEqual([{ n: 5, from: 2 }, true, undefined]);
   expect(await load({ ...definition, schema: counter }, "x", 2)).toEqual([
@@ -41,7 +44,7 @@ test("an upgraded state needs a save, unless its schema refuses it", async () =>
   await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
 });
 
-test("a hook may return undefined only for a state that was undefined", () => {
+test("a state hook may return undefined only if the state was already undefined", () => {
   expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
     undefined,
     null,
@@ -50,7 +53,7 @@ test("a hook may return undefined only for a state that was undefined", () => {
 });
 
 test.each(["01", "9101", "92c40001", "92c400919201c400", "92c4009192a16101"])(
-  "the record %s is damaged",
+  "the stored bytes %s are rejected as a damaged record",
   (hex) => {
     expect(() => unpackState(Buffer.from(hex, "hex"))).toThrow("is damaged");
   },

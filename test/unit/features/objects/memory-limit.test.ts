@@ -5,7 +5,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const LIMIT = 500_000;
 const PAGE = "x".repeat(10_000);
-/** The memory of one object with a page, as a share of the limit. */
+/** Memory of one object whose state holds PAGE, as a fraction of the limit. */
 const ONE_OBJECT = 12_000 / LIMIT;
 
 const upTo = (length: number): string[] => Array.from({ length }, (_, index) => `${index}`);
@@ -27,7 +27,7 @@ async function start(latencyMs: number) {
   const measure = (): void => {
     seen.peak = Math.max(seen.peak, node.stats().objects.bytes / LIMIT);
   };
-  /** Calls 50 new objects per second for 4 s, which is more than slow stops make room for. */
+  /** Calls 50 new objects per second for 4 s, which is faster than slow onStop hooks can free memory. */
   const stream = async (call: (key: string, elapsedMs: number) => Promise<unknown>): Promise<void> => {
     const calls: Promise<unknown>[] = [];
     for (let index = 0; index < 200; index += 1) {
@@ -39,12 +39,12 @@ async function start(latencyMs: number) {
   return { measure, node, seen, shells, sleep, store, stream };
 }
 
-describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new objects", (latencyMs) => {
+describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d ms", (latencyMs) => {
   test.each([
     ["sleeps", 0, 1],
     ["sleeps, and state() is async", 30, 1],
     ["calls a slow process", 0, 1 + 1 / 24],
-  ])("keeps the limit while onStop %s", async (how, stateMs, bound) => {
+  ])("new objects stay within the memory limit while onStop %s", async (how, stateMs, bound) => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const audit = node.spawn(() => sleep(2_000), { concurrency: 1_000 });
     const Session = defineObject("session", {
@@ -59,7 +59,7 @@ describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new obj
     expect(seen.answers).toBeGreaterThan(90);
   });
 
-  test("borrows at most a twelfth of the limit while another type stops slowly", async () => {
+  test("new objects exceed the memory limit by at most a twelfth while another type stops slowly", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -71,7 +71,7 @@ describe.each([0, 5, 80])("with a store that loads in %d ms, a stream of new obj
   });
 });
 
-test("a burst whose state() calls another object leaves room for that object", async () => {
+test("a burst of new objects leaves memory for the object that their state() calls", async () => {
   const { node, shells, sleep, store } = await start(1);
   const Template = defineObject("template", { state: () => 0, calls: { page: () => PAGE } });
   const Doc = defineObject("doc", {
@@ -88,28 +88,31 @@ test("a burst whose state() calls another object leaves room for that object", a
 test.each([
   ["at once", 0],
   ["after a long pause", 600],
-])("a burst whose state() calls another object %s keeps the limit", async (_when, pauseMs) => {
-  const { measure, node, seen, shells, sleep, store } = await start(0);
-  const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
-  const Doc = defineObject("doc", {
-    async state(key) {
-      await sleep(pauseMs);
-      await node.object(Config, key).get();
-      return PAGE;
-    },
-    onStart: measure,
-    calls: { look: () => sleep(50) },
-  });
-  for (const type of [Config, Doc]) node.host(type, { store });
-  await shells.until(Promise.all(upTo(120).map((key) => node.object(Doc, key).look())));
-  expect(seen.peak).toBeGreaterThan(0.8);
-  expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
-});
+])(
+  "a burst of new objects whose state() calls another object %s stays within the memory limit",
+  async (_when, pauseMs) => {
+    const { measure, node, seen, shells, sleep, store } = await start(0);
+    const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
+    const Doc = defineObject("doc", {
+      async state(key) {
+        await sleep(pauseMs);
+        await node.object(Config, key).get();
+        return PAGE;
+      },
+      onStart: measure,
+      calls: { look: () => sleep(50) },
+    });
+    for (const type of [Config, Doc]) node.host(type, { store });
+    await shells.until(Promise.all(upTo(120).map((key) => node.object(Doc, key).look())));
+    expect(seen.peak).toBeGreaterThan(0.8);
+    expect(seen.peak).toBeLessThan(1 + 1 / 12 + 2 * ONE_OBJECT);
+  },
+);
 
 test.each([
   ["once if the burst fits", 30, 1],
   ["at most twice if it does not", 120, 2],
-])("an async state() runs %s", async (_how, count, mostRuns) => {
+])("in a burst of new objects, an async state() runs %s", async (_how, count, mostRuns) => {
   const { node, shells, sleep, store } = await start(0);
   const runs = new Map<unknown, number>();
   const Doc = defineObject("doc", {
@@ -126,7 +129,7 @@ test.each([
   expect(Math.max(...runs.values())).toBe(mostRuns);
 });
 
-test("a state() that hangs gives its reserved memory back when its callers have gone", async () => {
+test("a hanging state() releases its reserved memory once no caller is waiting", async () => {
   const { node, shells, sleep, store } = await start(0);
   const Doc = defineObject("doc", {
     state: (key) => (`${key}`.startsWith("hung") ? sleep(8_000).then(() => PAGE) : PAGE),
@@ -141,7 +144,7 @@ test("a state() that hangs gives its reserved memory back when its callers have 
   await shells.run(8_000);
 });
 
-test("onStop hooks whose calls are slow are all served, within twice the limit", async () => {
+test("slow calls from onStop hooks are all served, within twice the memory limit", async () => {
   const { measure, node, seen, shells, sleep, store } = await start(0);
   const Archive = defineObject("archive", {
     state: () => PAGE,
@@ -168,7 +171,7 @@ test("onStop hooks whose calls are slow are all served, within twice the limit",
 });
 
 test.each([0, 10])(
-  "an onStop whose timer calls another type is served, with %d ms between starts",
+  "a call that onStop makes through a timer is served, with %d ms between object starts",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep, store } = await start(0);
     const jobs: (() => void)[] = [];
@@ -186,7 +189,7 @@ test.each([0, 10])(
       });
     const [Session, Other] = [define("session"), define("other")];
     for (const hosted of [Session, Other]) node.host(hosted, { store });
-    // The timer is older than the hooks, so it does not inherit their context.
+    // The timer is created before the onStop hooks run, so it does not inherit their async context.
     const timer = (async () => {
       for (let tick = 0; tick < 250; tick += 1) {
         await sleep(20);
@@ -204,7 +207,7 @@ test.each([0, 10])(
   },
 );
 
-test("starts that fail give their reserved memory back", async () => {
+test("a failed object start releases its reserved memory", async () => {
   const { node, shells, store } = await start(1);
   const Doc = defineObject("doc", {
     state(key) {

@@ -5,7 +5,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const LIMIT = 400_000;
 const PAGE = "x".repeat(10_000);
-/** The memory of one object with a page, as a share of the limit. */
+/** Memory of one object whose state holds PAGE, as a fraction of the limit. */
 const ONE_OBJECT = 12_000 / LIMIT;
 const BURST = 150;
 
@@ -28,43 +28,46 @@ describe.each(["onStart", "call", "onAlarm"])("a burst of objects that are busy 
     { via: "node", type: "same", child: "shared", depth: 1 },
     { via: "node", type: "same", child: "own", depth: 1 },
     { via: "node", type: "same", child: "own", depth: 2 },
-  ])("reaches the objects that it calls: %o", async ({ child, depth, type, via }) => {
-    const { measure, node, seen, shells, sleep } = await start();
-    const finished = new Set<unknown>();
-    /** The first character of a key is the object's level. */
-    const callNext = async (self: Self<unknown>): Promise<void> => {
-      const level = Number(`${self.key}`[0]);
-      measure();
-      if (level === depth) return;
-      await sleep(10);
-      const key = `${level + 1}${child === "own" ? self.key : ""}`;
-      const Next = type === "same" ? Parent : Other;
-      await (via === "self" ? self.object(Next, key) : node.object(Next, key)).work();
-      if (level === 0) finished.add(self.key);
-    };
-    const define = (name: string) =>
-      defineObject(name, {
-        state: () => PAGE,
-        onStart: (self): Promise<void> | undefined => (busyIn === "onStart" ? callNext(self) : undefined),
-        onAlarm: (self): Promise<void> => callNext(self),
-        calls: {
-          work: (self): Promise<void> | undefined => (busyIn === "onStart" ? undefined : callNext(self)),
-          arm: (self) => self.alarm(0),
-        },
-      });
-    const [Parent, Other] = [define("parent"), define("other")];
-    const store = memoryObjects();
-    for (const hosted of [Parent, Other]) node.host(hosted, { store });
-    await shells.run(100);
-    const parents = Array.from({ length: BURST }, (_, index) => node.object(Parent, `0 ${index}`));
-    await shells.until(Promise.all(parents.map((one) => (busyIn === "onAlarm" ? one.arm() : one.work()))));
-    await shells.run(3_000);
-    expect(finished.size).toBe(BURST);
-    expect(seen.peak).toBeLessThan(1.5);
-  });
+  ])(
+    "busy objects at the memory limit can still call other objects: %o",
+    async ({ child, depth, type, via }) => {
+      const { measure, node, seen, shells, sleep } = await start();
+      const finished = new Set<unknown>();
+      /** The first character of a key is the object's depth in the call chain. */
+      const callNext = async (self: Self<unknown>): Promise<void> => {
+        const level = Number(`${self.key}`[0]);
+        measure();
+        if (level === depth) return;
+        await sleep(10);
+        const key = `${level + 1}${child === "own" ? self.key : ""}`;
+        const Next = type === "same" ? Parent : Other;
+        await (via === "self" ? self.object(Next, key) : node.object(Next, key)).work();
+        if (level === 0) finished.add(self.key);
+      };
+      const define = (name: string) =>
+        defineObject(name, {
+          state: () => PAGE,
+          onStart: (self): Promise<void> | undefined => (busyIn === "onStart" ? callNext(self) : undefined),
+          onAlarm: (self): Promise<void> => callNext(self),
+          calls: {
+            work: (self): Promise<void> | undefined => (busyIn === "onStart" ? undefined : callNext(self)),
+            arm: (self) => self.alarm(0),
+          },
+        });
+      const [Parent, Other] = [define("parent"), define("other")];
+      const store = memoryObjects();
+      for (const hosted of [Parent, Other]) node.host(hosted, { store });
+      await shells.run(100);
+      const parents = Array.from({ length: BURST }, (_, index) => node.object(Parent, `0 ${index}`));
+      await shells.until(Promise.all(parents.map((one) => (busyIn === "onAlarm" ? one.arm() : one.work()))));
+      await shells.run(3_000);
+      expect(finished.size).toBe(BURST);
+      expect(seen.peak).toBeLessThan(1.5);
+    },
+  );
 });
 
-test("calls that have grown their states far beyond the limit reach the objects that they call", async () => {
+test("calls that grow their states far beyond the memory limit can still call other objects", async () => {
   const { node, shells, sleep } = await start();
   const Index = defineObject("index", { state: () => PAGE, calls: { add: () => 1 } });
   const Doc = defineObject("doc", {
@@ -86,7 +89,7 @@ test("calls that have grown their states far beyond the limit reach the objects 
 });
 
 test.each([20, 400])(
-  "slow calls, one every %d ms, borrow at most a twelfth of the limit",
+  "slow calls every %d ms exceed the memory limit by at most a twelfth",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

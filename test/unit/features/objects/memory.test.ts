@@ -9,7 +9,7 @@ import { failureOf } from "./stage.ts";
 const LIMIT = 1_000_000;
 const REFUSAL = { code: "LIMIT_EXCEEDED", limit: "objectBytes", allowed: LIMIT };
 
-/** One node with a small limit, and a store whose saves can be held back. */
+/** Starts one node with a small memory limit, and a store whose saves the test can delay. */
 async function start(objectBytes = LIMIT) {
   const shells = new Shells("memory");
   const node = await shells.start("a", { limits: { objectBytes } });
@@ -89,7 +89,7 @@ test("the least recently used objects are evicted, and start again with their st
   expect(stats().bytes).toBe(0);
 });
 
-test("small objects are soon loaded many at a time", async () => {
+test("the number of concurrent loads grows quickly when objects are small", async () => {
   const { loads, shells, stored } = await start();
   await shells.until(Promise.all(upTo(40).map((key) => stored(key).size())));
   expect(loads.most).toBeGreaterThan(10);
@@ -106,7 +106,7 @@ test("a burst of large objects is loaded a few at a time, and all are served", a
 test.each([
   ["near", 35_000],
   ["far", 100_000],
-])("%s alarms of evicted objects ring on time, with at most two more loads each", async (_, alarmMs) => {
+])("%s alarms of evicted objects fire on time, with at most two extra loads each", async (_, alarmMs) => {
   const { seen, shells, stats, stored } = await start();
   for (const key of upTo(40)) {
     await shells.until(stored(key).fill(50_000, alarmMs));
@@ -119,14 +119,14 @@ test.each([
   expect(seen.claims).toBeLessThanOrEqual(3 * 40);
 });
 
-test("more alarms than are loaded at once all ring", async () => {
+test("all alarms fire when more are due than can load at once", async () => {
   const { seen, shells, stored } = await start(300_000);
   await shells.until(Promise.all(upTo(500).map((key) => stored(key).fill(1, 45_000))));
   await shells.run(46_000);
   expect(seen.rings).toHaveLength(500);
 });
 
-test("objects without a store are never evicted: new ones are refused, and then growth", async () => {
+test("objects without a store are never evicted: the host refuses new objects, then state growth", async () => {
   const { shells, stats, stored, storeless } = await start();
   for (const key of upTo(15)) await shells.until(storeless(key).fill(50_000));
   expect(await shells.until(failureOf(storeless(15).fill(1)))).toMatchObject({ ...REFUSAL, outcome: "none" });
@@ -143,7 +143,7 @@ test("objects without a store are never evicted: new ones are refused, and then 
   await shells.until(storeless(15).fill(1));
 });
 
-test("in a burst of new objects without a store, those that do not fit are refused before their call runs", async () => {
+test("new objects without a store that exceed the memory limit are refused before their call runs", async () => {
   const { node, shells } = await start();
   let runs = 0;
   const Slow = defineObject("slow", {
@@ -166,7 +166,7 @@ test("in a burst of new objects without a store, those that do not fit are refus
   expect(runs).toBe(40 - refusals.length);
 });
 
-test("handed-over states count, and are dropped with a warning only far above the limit", async () => {
+test("handed-over states count toward the memory limit, and are dropped with a warning only far above it", async () => {
   const { close, shells, stats, Storeless, storeless } = await start();
   const large = await shells.start("b");
   large.host(Storeless, { deployment: 1 });
@@ -182,7 +182,7 @@ test("handed-over states count, and are dropped with a warning only far above th
   expect(stats().bytes).toBe(0);
 });
 
-test("calls wait while effects or answers pile up behind a save, and then run in order", async () => {
+test("calls pause while callbacks or replies pile up behind a save, then run in order", async () => {
   const { holdSaves, seen, shells, stats, stored } = await start();
   await shells.until(Promise.all([stored(0).fill(20_000), stored(1).fill(0)]));
   const before = stats().bytes;
@@ -197,7 +197,7 @@ test("calls wait while effects or answers pile up behind a save, and then run in
   expect(stats().bytes).toBe(before);
 });
 
-test("unsaved changes that fill the node pause calls and hold starts back, until the store answers", async () => {
+test("calls and object starts pause while unsaved changes fill the node's memory", async () => {
   const { holdSaves, seen, shells, stats, stored } = await start();
   for (const key of upTo(40)) await shells.until(stored(key).fill(0));
   const open = holdSaves();
@@ -242,7 +242,7 @@ test("an idle object that was changed and read takes at most twice its state plu
   expect(((await memoryAfter("b")) - before) / 250).toBeLessThan(2 * 10_000 + 2_048);
 });
 
-test("reads and effects share one decoded state, also across saves that do not change it", async () => {
+test("reads and after-save callbacks share one decoded copy of an unchanged state", async () => {
   const { node, shells } = await start();
   const states = new Set<unknown>();
   const Doc = defineObject("doc", {

@@ -17,7 +17,7 @@ const Log = defineObject("log", {
   merge: (mine, theirs) => ({ lines: [...new Set([...mine.lines, ...theirs.lines])].toSorted() }),
 });
 
-test("nodes replaced one by one with a higher deployment move each object once, and no call fails", async () => {
+test("a rolling deployment moves each object once, and no call fails", async () => {
   const { nodes, shells, store } = await startStage("deployment", "a1", "b1", "c1", "caller");
   const [a, b, c, caller] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store, deployment: 1 });
@@ -58,11 +58,11 @@ test("nodes replaced one by one with a higher deployment move each object once, 
     expect(kept).toEqual(Array.from({ length: lines }, (_, index) => String(index + 1)));
   }
   const moves = [...pids.values()].map((seen) => seen.size - 1);
-  // Three new nodes come one after the other, and each gets its part of the others.
+  // Three new nodes join one after another, and each takes its share of the objects.
   expect(Math.max(...moves)).toBe(1);
 });
 
-test("all nodes start at once, and each object runs in one place", async () => {
+test("each object runs on exactly one node when all nodes start at once", async () => {
   const { nodes, shells, store } = await startStage("all at once", "a", "b", "c");
   for (const node of nodes) node.host(Log, { store });
   const calls = Array.from({ length: 30 }, (_, index) =>
@@ -74,7 +74,7 @@ test("all nodes start at once, and each object runs in one place", async () => {
   }
 });
 
-test("objects in memory go on with their state when their node leaves, and those of two sides are merged", async () => {
+test("in-memory objects keep their state when their node leaves, and merge states after a split", async () => {
   const { nodes, shells } = await startStage("merge", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Log);
@@ -113,7 +113,7 @@ test("an object that ran on both sides of a network split can be called at once 
   for (const key of keys) expect(await shells.until(a.object(Log, key).add("two"))).toContain("/");
 });
 
-test("keys that belong together live on one node, also for callers that do not know how", async () => {
+test("keys grouped by together() run on one node, even for callers without the definition", async () => {
   const { nodes, shells, store } = await startStage("together", "a", "b", "c");
   const [a, b, c] = nodes;
   const Device = defineObject("device", {
@@ -137,7 +137,7 @@ test("keys that belong together live on one node, also for callers that do not k
   expect(places.size).toBe(2);
 });
 
-test("a call whose node dies says that it may have happened", async () => {
+test("a call fails with an unknown outcome when its object's node crashes", async () => {
   const { nodes, shells } = await startStage("dies", "a", "b");
   const [a, b] = nodes;
   const Slow = defineObject("slow", {
@@ -153,7 +153,7 @@ test("a call whose node dies says that it may have happened", async () => {
   expect(failure).toMatchObject({ outcome: "unknown" });
 });
 
-test("a node is refused that hosts a type in another way than the others", async () => {
+test("a node cannot host an object type with settings that conflict with other hosts", async () => {
   const { nodes, shells, store } = await startStage("unlike", "a", "b");
   const [a, b] = nodes;
   a.host(Log, { store });
@@ -161,7 +161,7 @@ test("a node is refused that hosts a type in another way than the others", async
   expect(() => b.host(Log)).toThrow(/All nodes must do the same/);
 });
 
-test("a node that leaves while it takes an object over does not take it from the next owner", async () => {
+test("a node that leaves while claiming an object does not take it from the next owner", async () => {
   const { nodes, shells, store } = await startStage("late claim", "a", "b");
   const [a, b] = nodes;
   let delayMs = 2_000;
@@ -207,7 +207,7 @@ test("an object that cannot start leaves no process behind", async () => {
   expect(a.stats().processes).toBe(processes);
 });
 
-test("a node that has given a shard away does not load what stood in line there", async () => {
+test("a node drops its queued loads for a shard once it has handed the shard over", async () => {
   const { nodes, shells, store } = await startStage("late in line", "b");
   const [a, b] = [await shells.start("a", { limits: { storeRequests: 8 } }), nodes[0]];
   const Together = defineObject("log", { ...Log.definition, together: () => "one shard" });

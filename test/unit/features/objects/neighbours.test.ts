@@ -38,7 +38,7 @@ async function setUp(
   b.host(type, { store: hasStore ? store : undefined });
   await shells.run(500);
   const at = (key: string, timeoutMs = 2_000) => b.object(type, key, { timeoutMs });
-  /** Calls the object every 100 ms until the promise settles. No call may time out, and none may be lost. */
+  /** Calls the object every 100 ms until `work` settles. Fails if a call times out or is lost. */
   const callDuring = async (key: string, work: Promise<unknown>): Promise<void> => {
     let isOver = false;
     void work.then(() => {
@@ -56,7 +56,7 @@ describe.each([
   ["with a store", true],
   ["without a store", false],
 ])("a drain %s", (_, hasStore) => {
-  test("serves the neighbours of a long call, and lets that finish", async () => {
+  test("a drain lets a long call finish while serving other objects in its shard", async () => {
     const { a, at, callDuring, shells } = await setUp(hasStore);
     const slow = at("s/slow", 20_000);
     const calls = Promise.all([slow.add(1), slow.work(7_000), slow.work(7_000), slow.add(1)]);
@@ -67,17 +67,20 @@ describe.each([
     expect(await shells.until(calls)).toEqual([1, undefined, undefined, 2]);
   });
 
-  test.each(["onStart", "onStop"])("serves the neighbours of an %s that hangs", async (hook) => {
-    const { a, at, callDuring, shells } = await setUp(hasStore, {
-      [hook]: (self: Self<number>) =>
-        self.key === "s/slow" && self.pid.startsWith("a@") ? never() : undefined,
-    });
-    void failureOf(at("s/slow").add(1));
-    await shells.until(at("s/idle").add(1));
-    await callDuring("s/idle", a.drain());
-  });
+  test.each(["onStart", "onStop"])(
+    "a drain serves other objects in the shard while an %s hangs",
+    async (hook) => {
+      const { a, at, callDuring, shells } = await setUp(hasStore, {
+        [hook]: (self: Self<number>) =>
+          self.key === "s/slow" && self.pid.startsWith("a@") ? never() : undefined,
+      });
+      void failureOf(at("s/slow").add(1));
+      await shells.until(at("s/idle").add(1));
+      await callDuring("s/idle", a.drain());
+    },
+  );
 
-  test("ends although calls of one shard always overlap, and fails none", async () => {
+  test("a drain completes without failing calls even if a shard is never idle", async () => {
     const { a, at, shells } = await setUp(hasStore);
     let isDrained = false;
     const workers = [0, 1, 2, 3].map(async (index) => {
@@ -91,7 +94,7 @@ describe.each([
   });
 
   test.each([5_000, 1_500])(
-    "hands all states over within a deadline of %i ms, though calls hang in 100 shards",
+    "a drain hands over all states within a %i ms deadline while calls hang in 100 shards",
     async (deadlineMs) => {
       const stopped: unknown[] = [];
       const { a, at, shells } = await setUp(hasStore, { onStop: (self) => void stopped.push(self.key) });
@@ -107,7 +110,7 @@ describe.each([
     },
   );
 
-  test.each(["s/total", "other"])("lets onStop call %s", async (total) => {
+  test.each(["s/total", "other"])("onStop can call the object %s during a drain", async (total) => {
     const onStop = async (self: Self<unknown>): Promise<void> => {
       if (self.key !== total)
         await self.object(objectNamed<Counter>("counter"), total).add(self.state as number);
@@ -119,7 +122,7 @@ describe.each([
     expect(shells.log).toEqual([]);
   });
 
-  test("ends although each onStop starts the other object", async () => {
+  test("a drain completes even if two objects restart each other from onStop", async () => {
     const onStop = async (self: Self<unknown>): Promise<void> =>
       void (await self.object(objectNamed<Counter>("counter"), self.key === "s/1" ? "s/2" : "s/1").add(1));
     const { a, at, shells } = await setUp(hasStore, { onStop });
@@ -129,7 +132,7 @@ describe.each([
   });
 });
 
-test("a drain serves the neighbours of an object whose save hangs", async () => {
+test("a drain serves other objects in the shard while one object's save hangs", async () => {
   const { a, at, callDuring, shells } = await setUp(true, {}, (store) => ({
     claim: (...given) => store.claim(...given),
     save: (...given) => (given[0].key === "s/slow" ? never() : store.save(...given)),
@@ -191,7 +194,7 @@ test.each(["call", "handler", "onNotice", "singleton"])(
   },
 );
 
-describe("a circle through onStart is a CallCircleError", () => {
+describe("call cycles through onStart", () => {
   const Peer = objectNamed<ReturnType<typeof define>>("peer");
   const define = (onStart: AnyDefinition["onStart"]) =>
     defineObject("peer", {
@@ -217,27 +220,30 @@ describe("a circle through onStart is a CallCircleError", () => {
       ],
     ],
     ["to a read of the starting object", { x: "x" }, "get", [["x", "z"]]],
-  ] as const)("%s", async (name, asks: Record<string, string>, method, calls) => {
-    const { nodes, shells, store } = await startStage(name, "a", "b");
-    const type = define(async (self) => {
-      const other = asks[String(self.key)];
-      if (other !== undefined) await self.object(Peer, other)[method](1);
-    });
-    for (const node of nodes) node.host(type, { store });
-    await shells.run(500);
-    const results = calls.map(([key, other]) => failureOf(nodes[0].object(type, key).ask(other)));
-    const [first] = await shells.until(Promise.all(results), 2_000);
-    const codes: unknown[] = [];
-    for (let error = first; error instanceof Error; error = error.cause)
-      codes.push(Reflect.get(error, "code"));
-    expect(codes).toContain("CALL_CIRCLE");
-  });
+  ] as const)(
+    "a call from onStart %s fails with CallCircleError",
+    async (name, asks: Record<string, string>, method, calls) => {
+      const { nodes, shells, store } = await startStage(name, "a", "b");
+      const type = define(async (self) => {
+        const other = asks[String(self.key)];
+        if (other !== undefined) await self.object(Peer, other)[method](1);
+      });
+      for (const node of nodes) node.host(type, { store });
+      await shells.run(500);
+      const results = calls.map(([key, other]) => failureOf(nodes[0].object(type, key).ask(other)));
+      const [first] = await shells.until(Promise.all(results), 2_000);
+      const codes: unknown[] = [];
+      for (let error = first; error instanceof Error; error = error.cause)
+        codes.push(Reflect.get(error, "code"));
+      expect(codes).toContain("CALL_CIRCLE");
+    },
+  );
 });
 
 test.each([
   ["one has none", undefined],
   ["they differ", (key: unknown) => `other ${key}`],
-])("hosts that disagree on together say so: %s", async (name, together) => {
+])("hosts report that their together() functions disagree: %s", async (name, together) => {
   const { nodes, shells, store } = await startStage(name, "a", "b");
   const [a, b] = nodes;
   const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
@@ -269,7 +275,7 @@ test("a drain calls onStop after an onStart that finishes meanwhile", async () =
   expect(hooks).toEqual(["start a", "stop a", "start b"]);
 });
 
-test("with a store, a call may finish until half a second before the deadline", async () => {
+test("a draining host with a store lets a call run until 500 ms before the deadline", async () => {
   const { a, at, shells } = await setUp(true);
   const call = at("k", 10_000).work(4_450);
   await shells.run(100);
@@ -310,7 +316,7 @@ test("a read of a deleted object waits for its onStop without blocking the shard
   expect(await shells.until(read)).toBe(0);
 });
 
-test("a node that loses a clash stops serving the shard that it was closing", async () => {
+test("a node that loses a shard's name conflict stops serving the shard, even during a drain", async () => {
   const { nodes, shells, store } = await startStage("clash", "first", "spare", "third");
   const [winner, , loser] = nodes;
   const calls = { work: never, where: (self: Self<number>) => self.pid.split("@")[0] };

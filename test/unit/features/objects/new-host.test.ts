@@ -46,7 +46,7 @@ async function setUp(fault: keyof typeof FAULTS = "refuses") {
         node.spawn(() => true),
       ),
     );
-  /** A working store without alarms, whose key column takes only the keys of `addToAll`. */
+  /** A working store without alarms that accepts only the keys used by `addToAll`. */
   const picky: ObjectStore = {
     claim: (id, token) =>
       String(id.key).startsWith("key ") ? store.claim(id, token) : Promise.reject(new Error("invalid uuid")),
@@ -63,7 +63,7 @@ test.each([
   ["refuses", 1],
   ["hangs", 1],
 ] as const)(
-  "a host whose store %s takes no shards until it answers (deployment %d)",
+  "a host whose store %s takes no shards until the store answers (deployment %d)",
   async (fault, deployment) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp(fault);
     old.host(Counter, { store });
@@ -80,7 +80,7 @@ test.each([
   },
 );
 
-test("states are read by a working host, not by a broken one", async () => {
+test("states() reads from a host with a working store, not a broken one", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -89,7 +89,7 @@ test("states are read by a working host, not by a broken one", async () => {
   expect(await shells.until(old.states(Counter).get("key 0"))).toMatchObject({ state: { count: 1 } });
 });
 
-test("an export moves on from a host whose store fails, and stays with the next", async () => {
+test("an export fails over from a host whose store fails, and stays on the next host", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   const fail = vi.fn(FAULTS.refuses);
@@ -111,22 +111,25 @@ test.each([
   ["before a working host", -100, {}],
   ["with a list() that hangs", 100, { list: FAULTS.hangs }],
   ["with a stub list()", 100, { list: async () => ({ keys: [] }) }],
-])("a hanging store behind a stub due() takes no shards if it starts %s", async (_, afterMs, methods) => {
-  const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
-  shells.clock.after(100, () => old.host(Counter, { store }));
-  shells.clock.after(100 + afterMs, () =>
-    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 }),
-  );
-  await shells.run(300);
-  expect(await addToAll(old)).toEqual(all(1));
-  await shells.run(12_000);
-  expect([await addToAll(added), added.stats().objects.shards]).toEqual([all(2), 0]);
-  link.isBroken = false;
-  await shells.run(13_000);
-  expect([await addToAll(old), added.stats().objects.active]).toEqual([all(3), 8]);
-});
+])(
+  "a host with a hanging store and a stub due() takes no shards if it starts %s",
+  async (_, afterMs, methods) => {
+    const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
+    shells.clock.after(100, () => old.host(Counter, { store }));
+    shells.clock.after(100 + afterMs, () =>
+      added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 }),
+    );
+    await shells.run(300);
+    expect(await addToAll(old)).toEqual(all(1));
+    await shells.run(12_000);
+    expect([await addToAll(added), added.stats().objects.shards]).toEqual([all(2), 0]);
+    link.isBroken = false;
+    await shells.run(13_000);
+    expect([await addToAll(old), added.stats().objects.active]).toEqual([all(3), 8]);
+  },
+);
 
-test("probing a user's store saves nothing, and takes no object from its host", async () => {
+test("the health probe of a custom store saves nothing, and takes no object from its host", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store, deployment: 1 });
@@ -144,7 +147,7 @@ const DISLIKES = {
 };
 
 describe.each(Object.entries(DISLIKES))(
-  "a store that takes all keys but the probe's, and %s,",
+  "a store that rejects only the health probe's key, and %s",
   (_, dislike) => {
     const pickyOf = (store: ObjectStore): ObjectStore => ({
       claim: (id, token) => (String(id.key).startsWith("key ") ? store.claim(id, token) : dislike()),
@@ -152,7 +155,7 @@ describe.each(Object.entries(DISLIKES))(
       due: async () => [],
     });
 
-    test("serves the first calls of hosts that start together", async () => {
+    test("hosts that start together serve their first calls although the health probe fails", async () => {
       const { added, addToAll, old, shells, store } = await setUp();
       for (const node of [old, added]) node.host(Counter, { store: pickyOf(store) });
       await shells.run(50);
@@ -166,22 +169,25 @@ describe.each(Object.entries(DISLIKES))(
       ["answers", 0, async () => []],
       ["throws", 0, FAULTS.refuses],
       ["is slow", 1_500, async () => []],
-    ])("gets shards from a host that has loaded objects, if its due() %s", async (_, dueMs, search) => {
-      const { added, addToAll, old, shells, store } = await setUp();
-      old.host(Counter, { store: pickyOf(store) });
-      await addToAll(old);
-      const due = () => pause(shells.clock, dueMs).then(search);
-      added.host(Counter, { store: { ...pickyOf(store), due }, deployment: 1 });
-      await shells.run(dueMs > 0 ? 15_000 : 7_000);
-      expect([await addToAll(old), added.stats().objects.active]).toEqual([all(2), 8]);
-    });
+    ])(
+      "a host whose store rejects the health probe gets shards from an active host if due() %s",
+      async (_, dueMs, search) => {
+        const { added, addToAll, old, shells, store } = await setUp();
+        old.host(Counter, { store: pickyOf(store) });
+        await addToAll(old);
+        const due = () => pause(shells.clock, dueMs).then(search);
+        added.host(Counter, { store: { ...pickyOf(store), due }, deployment: 1 });
+        await shells.run(dueMs > 0 ? 15_000 : 7_000);
+        expect([await addToAll(old), added.stats().objects.active]).toEqual([all(2), 8]);
+      },
+    );
   },
 );
 
 test.each([
   ["hangs", Number.POSITIVE_INFINITY],
   ["times out", 3_000],
-])("a store that %s takes no shards from a user's store that has served alone", async (_, afterMs) => {
+])("a host whose store %s takes no shards from a host with a working custom store", async (_, afterMs) => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, {
     store: { ...broken, claim: store.claim.bind(store), save: store.save.bind(store), due: async () => [] },
@@ -197,7 +203,7 @@ test.each([
   }
 });
 
-test("a hanging store loses its trial when a peer's store takes the probe's key", async () => {
+test("a host with a hanging store gives up its shards once a peer's store passes the health probe", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp("hangs");
   const connected = pause(shells.clock, 2_000);
   const claim: ObjectStore["claim"] = (...given) => connected.then(() => store.claim(...given));
@@ -208,25 +214,28 @@ test("a hanging store loses its trial when a peer's store takes the probe's key"
 });
 
 test.each([
-  ["loses its trial when a load times out", {}, 5_900],
-  ["gets no trial if its list() hangs too", { list: FAULTS.hangs }, 500],
-])("beside a store that refuses the probe's key, a hanging store %s", async (_, methods, timeoutMs) => {
-  const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
-  old.host(Counter, { store: picky });
-  await shells.run(100);
-  added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
-  await shells.run(3_000);
-  expect(await addToAll(old, timeoutMs)).toEqual(all(1));
-});
+  ["loses its trial shards when a load times out", {}, 5_900],
+  ["gets no trial shards if its list() hangs too", { list: FAULTS.hangs }, 500],
+])(
+  "when the other host's store rejects the health probe, a hanging store %s",
+  async (_, methods, timeoutMs) => {
+    const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
+    old.host(Counter, { store: picky });
+    await shells.run(100);
+    added.host(Counter, { store: { ...broken, due: async () => [], ...methods }, deployment: 1 });
+    await shells.run(3_000);
+    expect(await addToAll(old, timeoutMs)).toEqual(all(1));
+  },
+);
 
-test("a user's store that fails its probes does not make the node unready", async () => {
+test("a custom store that fails its health probes does not make the node unready", async () => {
   const { added, broken, readinessOf, shells } = await setUp();
   const readiness = await readinessOf(added);
   added.host(Counter, { store: broken });
   expect((await shells.until(readiness.status())).ready).toBe(true);
 });
 
-test("a store that dislikes the probe's key gets shards, also again after a failed load", async () => {
+test("a host whose store rejects the health probe's key gets shards, even after a failed load", async () => {
   const { added, addToAll, old, picky, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -240,7 +249,7 @@ test("a store that dislikes the probe's key gets shards, also again after a fail
   expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
 });
 
-test("a user's store gets no trial if its claim and its due() fail with the same error", async () => {
+test("a custom store gets no trial shards if claim() and due() fail with the same error", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -261,21 +270,24 @@ test.each([
       due: (...given) => store.due(...given),
     }),
   ],
-])("beside %s working store, one whose errors name the operation gets no trial", async (_, wrap) => {
-  const { added, addToAll, broken, old, shells, store } = await setUp();
-  old.host(Counter, { store: wrap(store) });
-  await addToAll(old);
-  const claim = vi.fn<ObjectStore["claim"]>(() => Promise.reject(new Error("claim failed")));
-  const due = () => Promise.reject(new Error("due failed"));
-  added.host(Counter, { store: { ...broken, claim, due }, deployment: 1 });
-  for (let count = 2; count < 20; count += 1) {
-    await shells.run(700);
-    expect(await addToAll(old)).toEqual(all(count));
-  }
-  expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
-});
+])(
+  "next to %s working store, a store whose errors differ only by operation gets no trial shards",
+  async (_, wrap) => {
+    const { added, addToAll, broken, old, shells, store } = await setUp();
+    old.host(Counter, { store: wrap(store) });
+    await addToAll(old);
+    const claim = vi.fn<ObjectStore["claim"]>(() => Promise.reject(new Error("claim failed")));
+    const due = () => Promise.reject(new Error("due failed"));
+    added.host(Counter, { store: { ...broken, claim, due }, deployment: 1 });
+    for (let count = 2; count < 20; count += 1) {
+      await shells.run(700);
+      expect(await addToAll(old)).toEqual(all(count));
+    }
+    expect(new Set(claim.mock.calls.map(([{ key }]) => key))).toEqual(new Set(["rollcall.store-probe"]));
+  },
+);
 
-test("a broken host gives up its shards when a healthy one starts at the same time", async () => {
+test("a host with a broken store gives up its shards to a healthy host that starts at the same time", async () => {
   const { added, addToAll, broken, old, store } = await setUp();
   added.host(Counter, { store: broken, deployment: 1 });
   const calls = addToAll(added, 3_000);
@@ -283,7 +295,7 @@ test("a broken host gives up its shards when a healthy one starts at the same ti
   expect(await calls).toEqual(all(1));
 });
 
-test("a sole host gives callers its store's error, and serves them once the store is back", async () => {
+test("a single host passes store errors to callers, and serves them once the store recovers", async () => {
   const { added, addToAll, broken, link, old, shells } = await setUp();
   added.host(Counter, { store: broken });
   await expect(addToAll(old)).rejects.toThrow("wrong password");
@@ -291,7 +303,7 @@ test("a sole host gives callers its store's error, and serves them once the stor
   expect(await addToAll(old, 5_000)).toEqual(all(1));
 });
 
-test("a healthy host drains beside a broken one, which then reports its store's error", async () => {
+test("a healthy host can drain when the only other host has a broken store, whose error callers then get", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -307,7 +319,7 @@ test.each([
   ["throws", FAULTS.refuses],
   ["hangs", FAULTS.hangs],
   ["returns nothing", () => undefined as never],
-])("a working store whose due() %s gets its shards without a warning", async (_, due) => {
+])("a host with a working store whose due() %s gets shards without a warning", async (_, due) => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store });
@@ -318,7 +330,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("a sole host's store that works is asked for no foreign key", async () => {
+test("a single host sends no health probe key to a working store", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -327,7 +339,7 @@ test("a sole host's store that works is asked for no foreign key", async () => {
   expect(claim).not.toHaveBeenCalled();
 });
 
-test("a sole host's store is asked for no foreign key after a failed load", async () => {
+test("a single host sends no health probe key to its store after a failed load", async () => {
   const { added, addToAll, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
@@ -339,7 +351,7 @@ test("a sole host's store is asked for no foreign key after a failed load", asyn
   );
 });
 
-test("a refusing store behind a stub due() loses no call in its trials", async () => {
+test("no call is lost while a host with a failing store and a stub due() gets trial shards", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -352,7 +364,7 @@ test("a refusing store behind a stub due() loses no call in its trials", async (
   expect(claim.mock.calls.map(([{ key }]) => key)).toContainEqual(expect.stringMatching(/^key /));
 });
 
-test("the doctor and the readiness check name a store that has never answered", async () => {
+test("the doctor and the readiness check report a store that has never answered", async () => {
   const { added, broken, link, old, readinessOf, shells, store } = await setUp();
   const [ofOld, ofAdded] = [await readinessOf(old), await readinessOf(added)];
   old.host(Counter, { store });
@@ -395,7 +407,7 @@ test.each([
   { firstMs: 0, secondMs: 1_500, aloneMs: 500 },
   { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 },
 ])(
-  "slow stores leave no claim that takes an object from its host: %o",
+  "a slow store's late claim never takes an object from its current host: %o",
   async ({ aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {

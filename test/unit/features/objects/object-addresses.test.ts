@@ -33,7 +33,7 @@ async function stage(seed: string) {
   return { shells, a, b, c, failure };
 }
 
-test("an object is called and sent to by the name of its type and its key, from any node and in order", async () => {
+test("calls and messages addressed by object type and key arrive in order from any node", async () => {
   const { a, b, c, failure, shells } = await stage("object addresses");
   const home = { object: "list", key: "home" };
   expect(await shells.until(c.call(home, { call: "add", args: ["milk"] }))).toBe(1);
@@ -44,7 +44,7 @@ test("an object is called and sent to by the name of its type and its key, from 
   c.send(home, { call: "add", args: ["first"] });
   expect(await shells.until(c.call(home, { call: "add", args: ["then"] }))).toBe(6);
   expect(await shells.until(c.call({ object: "list", key: ["home"] }, { call: "todos" }))).toEqual([]);
-  // Named, it is done once.
+  // A call with an id runs only once.
   const once = { call: "add", args: ["bread"], id: "1" };
   expect(await shells.until(c.call(home, once))).toBe(7);
   expect(await shells.until(c.call(home, once))).toBe(7);
@@ -53,12 +53,12 @@ test("an object is called and sent to by the name of its type and its key, from 
   expect(error).toMatchObject({ outcome: "unsaved" });
 });
 
-test("what is sent to an object is taken by copy, and what fails is counted", async () => {
+test("a message sent to an object is copied, and failed sends are counted", async () => {
   const { a, c, shells } = await stage("object sends");
   const args = ["milk"];
   c.send({ object: "late", key: "home" }, { call: "add", args });
   args[0] = "poison";
-  // Until now it had to wait.
+  // The message has been waiting for a host of its type.
   a.host(defineObject("late", List.definition));
   c.send({ object: "list", key: "home" }, { call: "fail" });
   c.send({ object: "list", key: "home" }, { call: "unknown" });
@@ -70,7 +70,7 @@ test("what is sent to an object is taken by copy, and what fails is counted", as
   ]);
 });
 
-test("a wrong address or message is refused before anything happens", async () => {
+test("an invalid object address or message is rejected before anything is sent", async () => {
   const { c, failure } = await stage("wrong object addresses");
   const home = { object: "list", key: "home" };
   const wrong: readonly (readonly [to: object, message: unknown, path: string])[] = [
@@ -92,14 +92,14 @@ test("a wrong address or message is refused before anything happens", async () =
     expect(error).toMatchObject({ path });
     expect(() => c.send(to as typeof home, message)).toThrow(InvalidArgumentError);
   }
-  // Found out by the object's node.
+  // This error is detected on the object's node, not by the caller.
   expect(await failure(c.call(home, { call: "constructor" }))).toMatchObject({
     ...{ path: "method", outcome: "none" },
     message: 'Objects of type "list" have no call or read "constructor". Known: add, fail, todos.',
   });
 });
 
-test("a monitor tells when the running object ends, and starts none", async () => {
+test("an object monitor fires when the running object ends, and never starts the object", async () => {
   const { a, b, c, shells } = await stage("object monitors");
   const home = { object: "list", key: "home" };
   const active = () => a.stats().objects.active + b.stats().objects.active;
@@ -123,7 +123,7 @@ test("a monitor tells when the running object ends, and starts none", async () =
   expect(monitor.cancel()).toBe(false);
 });
 
-test("a monitor of an object tells of the crash of its node", async () => {
+test("an object monitor fires when the object's node crashes", async () => {
   const { a, b, c, shells } = await stage("object monitors and crashes");
   const home = { object: "list", key: "home" };
   await shells.until(c.call(home, { call: "add", args: ["milk"] }));
@@ -134,7 +134,7 @@ test("a monitor of an object tells of the crash of its node", async () => {
   expect(await shells.until(monitor.down)).toMatchObject({ node: owner.id, reason: { kind: "nodeDown" } });
 });
 
-test("types that nobody hosts are not remembered once nobody waits for them", async () => {
+test("a node forgets an unhosted object type once no call is waiting for it", async () => {
   const { c, failure, shells } = await stage("unknown object types");
   const { watches } = c.stats();
   const calls = Array.from({ length: 20 }, (_, index) =>
@@ -150,7 +150,7 @@ test("types that nobody hosts are not remembered once nobody waits for them", as
   expect(c.stats().watches).toBe(watches);
 });
 
-test("a node that has stopped leaves nothing behind of objects that it watched or called in vain", async () => {
+test("stopping a node cleans up its object monitors and its calls to unhosted types", async () => {
   const { c, shells } = await stage("objects and a stop");
   c.call({ object: "unknown", key: "x" }, { call: "add" }, { timeoutMs: 60_000 }).catch(() => undefined);
   c.monitor({ object: "list", key: "home" });

@@ -16,7 +16,7 @@ const Counter = defineObject("counter", {
   },
 });
 
-test("stats tell what a node hosts, and what became of its objects", async () => {
+test("object stats report what a node hosts, and how its objects started and ended", async () => {
   const shells = new Shells("object stats");
   const [a] = await shells.startAll("a");
   const nothing = { watches: 0, types: 0, shards: 0, active: 0, starts: 0, ends: 0, saves: 0 };
@@ -57,14 +57,14 @@ test("stats tell what a node hosts, and what became of its objects", async () =>
   expect(a.stats().objects).toMatchObject({ active: 2, refusedStarts: 1 });
   await shells.run(25_000);
   expect(a.stats().objects).toMatchObject({ active: 0, starts: 2, ends: 2 });
-  // Its start fails, and then it is not tried for a while.
+  // The object's start fails, and further starts are refused during the backoff.
   for (const refusedStarts of [2, 3]) {
     await expect(shells.until(a.object(Counter, "broken").add(1))).rejects.toThrow("no such counter");
     expect(a.stats().objects).toMatchObject({ active: 0, starts: 2, refusedStarts });
   }
 });
 
-test("objects that a node gives away have ended there, and calls that came too late were sent on", async () => {
+test("object stats count moved objects as ended, and late calls as redirected", async () => {
   const shells = new Shells("object stats of a move");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const hostOfA = a.host(Counter);
@@ -86,7 +86,7 @@ test("objects that a node gives away have ended there, and calls that came too l
   expect(c.stats().objects.sentOn).toBeGreaterThan(0);
 });
 
-test("a node that stops without a drain has no timer left of what it hosted", async () => {
+test("a node that stops without draining leaves no object timers running", async () => {
   const shells = new Shells("stopped host");
   const [a] = await shells.startAll("a");
   a.host(Counter);

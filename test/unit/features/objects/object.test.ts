@@ -10,7 +10,7 @@ import {
 } from "../../../../src/kernel/errors.ts";
 import { failureOf, startStage } from "./stage.ts";
 
-/** Written out, for TypeScript does not infer what refers to itself. */
+/** Declared explicitly, because TypeScript cannot infer a self-referencing type. */
 interface Payer {
   readonly name: string;
   readonly definition: { readonly calls: { pay(self: never): void } };
@@ -31,7 +31,7 @@ const Counter = defineObject("counter", {
   reads: { count: ({ count }) => count },
 });
 
-test("an answer leaves when what it tells of is saved, and reads tell of nothing else", async () => {
+test("an object replies only after saving, and reads see only saved state", async () => {
   const { nodes, shells, store } = await startStage("object saves", "a", "b");
   const [a, b] = nodes;
   a.host(Counter, { store });
@@ -50,7 +50,7 @@ test("an answer leaves when what it tells of is saved, and reads tell of nothing
   expect(await shells.until(counter.count())).toBe(3);
 });
 
-test("what runs after a save is given what was saved, and not what later calls made of it", async () => {
+test("an after-save callback receives the saved state, without changes from later calls", async () => {
   const { nodes, shells, store } = await startStage("object tells", "a");
   const [a] = nodes;
   const told: unknown[] = [];
@@ -76,7 +76,7 @@ test("what runs after a save is given what was saved, and not what later calls m
   }
 });
 
-test("a call whose save has no answer says that it may have happened, and with an id it is done once", async () => {
+test("a call whose save gets no reply has an unknown outcome, and with an id it runs once", async () => {
   const { nodes, shells, store } = await startStage("object unknown", "a", "b");
   const [a, b] = nodes;
   a.host(Counter, { store });
@@ -94,7 +94,7 @@ test("a call whose save has no answer says that it may have happened, and with a
   expect(await shells.until(b.object(Counter, "x").add(0))).toBe(111);
 });
 
-test("a named call is done once though the node that has it dies", async () => {
+test("a call with an id runs once even if its object's node crashes", async () => {
   const { nodes, shells, store } = await startStage("object dies", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Counter, { store });
@@ -113,7 +113,7 @@ test("a named call is done once though the node that has it dies", async () => {
     expect(await shells.until(c.object(Counter, `key ${round}`).count())).toBe(11);
 });
 
-test("an idle object is put away, and goes on with its state", async () => {
+test("an idle object is deactivated, and resumes with its state", async () => {
   const { nodes, shells, store } = await startStage("object idle", "a");
   const [a] = nodes;
   const stops: string[] = [];
@@ -140,7 +140,7 @@ test("an idle object is put away, and goes on with its state", async () => {
   expect(second.pid).not.toBe(first.pid);
 });
 
-test("a forgotten object begins anew", async () => {
+test("an object that deleted its state restarts with the initial state", async () => {
   const { nodes, shells, store } = await startStage("object forgets", "a");
   const [a] = nodes;
   a.host(Counter, { store });
@@ -150,7 +150,7 @@ test("a forgotten object begins anew", async () => {
   expect(await shells.until(counter.add(1))).toBe(1);
 });
 
-test("what follows a save runs when it is saved, and not for a call that throws", async () => {
+test("an after-save callback runs after the save, and not if the call throws", async () => {
   const { nodes, shells, store } = await startStage("object after", "a");
   const [a] = nodes;
   const told: string[] = [];
@@ -177,7 +177,7 @@ test("what follows a save runs when it is saved, and not for a call that throws"
   expect(told).toEqual(["one", "two"]);
 });
 
-test("what comes back to the object that waits for it is refused at once, but for reads", async () => {
+test("a call cycle between objects is rejected at once, but reads are allowed", async () => {
   const { nodes, shells } = await startStage("object circle", "a", "b");
   const Person = defineObject("person", {
     state: () => ({ asked: 0 }),
@@ -212,7 +212,7 @@ test("what comes back to the object that waits for it is refused at once, but fo
   expect(own).toMatchObject({ cause: { name: CallCircleError.name } });
 });
 
-test("an object that cannot start tells its callers why, and rests before the next try", async () => {
+test("an object that cannot start passes the error to its callers, and backs off before retrying", async () => {
   const { nodes, shells, store } = await startStage("object fails", "a", "b");
   const [a, b] = nodes;
   let starts = 0;
@@ -238,7 +238,7 @@ test("an object that cannot start tells its callers why, and rests before the ne
   expect(starts).toBe(3);
 });
 
-test("a state of an older version is brought up to date, and a newer one is left alone", async () => {
+test("a stored state of an older version is upgraded, and a newer one is left untouched", async () => {
   const { nodes, shells, store } = await startStage("object versions", "a", "b", "c");
   const [a, b, c] = nodes;
   const One = defineObject("doc", {
@@ -274,7 +274,7 @@ test("a state of an older version is brought up to date, and a newer one is left
   expect(String((failure as Error).message)).toContain("version 2");
 });
 
-test("input from outside is checked before the call sees it", async () => {
+test("call arguments are validated before the method runs", async () => {
   const { nodes, shells } = await startStage("object checked", "a");
   const [a] = nodes;
   const List = defineObject("list", {
@@ -298,7 +298,7 @@ test("input from outside is checked before the call sees it", async () => {
   });
 });
 
-test("a call that does not exist, and what cannot be an object, are refused with what would be right", async () => {
+test("unknown methods and invalid object definitions are rejected with a helpful message", async () => {
   const { nodes, shells } = await startStage("object refuses", "a");
   const [a] = nodes;
   a.host(Counter);
@@ -319,7 +319,7 @@ test("a call that does not exist, and what cannot be an object, are refused with
   expect(String((nobody as Error).message)).toContain("node.host()");
 });
 
-test("too many objects, and too many calls that wait for one, are refused at once", async () => {
+test("calls beyond the object limit or the queue limit are rejected at once", async () => {
   const { shells, store } = await startStage("object limits");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   a.host(Counter, { store, maxObjects: 2 });
@@ -338,7 +338,7 @@ test("too many objects, and too many calls that wait for one, are refused at onc
   ]);
 });
 
-test("a call that is given up before it began is not begun", async () => {
+test("a call that is cancelled while queued never runs", async () => {
   const { nodes, shells } = await startStage("object gives up", "a", "b");
   const [a, b] = nodes;
   const done: string[] = [];
@@ -366,7 +366,7 @@ test("a call that is given up before it began is not begun", async () => {
   expect(done).toEqual(["first", "fourth"]);
 });
 
-test("what a call uses of its object after its end is refused, and no change slips in", async () => {
+test("using self after the call has ended throws, and leaves the state unchanged", async () => {
   const { nodes, shells } = await startStage("object later", "a");
   const [a] = nodes;
   const errors: unknown[] = [];
@@ -392,7 +392,7 @@ test("what a call uses of its object after its end is refused, and no change sli
   expect(await shells.until(a.object(Late, "x").count())).toBe(0);
 });
 
-test("options and ids that are wrong are refused, and do no harm to the object", async () => {
+test("invalid options and call ids are rejected without affecting the object", async () => {
   const { nodes, shells, store } = await startStage("object options", "a");
   const [a] = nodes;
   expect(() => a.host(Counter, { stor: store } as never)).toThrow(/Known options: store/);
@@ -403,7 +403,7 @@ test("options and ids that are wrong are refused, and do no harm to the object",
   expect(await shells.until(a.object(Counter, "x").add(1))).toBe(1);
 });
 
-test("errors name the object and the call", async () => {
+test("errors name the object and the method", async () => {
   const { nodes, shells } = await startStage("object names", "a", "b");
   const [a, b] = nodes;
   const Odd = defineObject("odd", {
@@ -424,11 +424,11 @@ test("errors name the object and the call", async () => {
   expect(failed?.message).toBe('odd("x").fail() failed: no more');
   expect(refused?.message).toContain('argument 2 of odd("x").take(): .deep');
   expect(late?.message).toBe('odd("x").wait() timed out after 500 ms. It may have changed the object.');
-  // What a caller is given is its own.
+  // The caller gets its own mutable copy of the result.
   expect((await shells.until(odd.list())).push(2)).toBe(2);
 });
 
-test("a call may take its object apart", async () => {
+test("an object's method may destructure its self argument", async () => {
   const { nodes, shells } = await startStage("object apart", "a");
   const [a] = nodes;
   const told: number[] = [];
@@ -449,7 +449,7 @@ test("a call may take its object apart", async () => {
   expect(told).toEqual([1]);
 });
 
-test("a caller can tell what an object refuses from what failed elsewhere, as deep as that was", async () => {
+test("a caller can distinguish an object's own error from a nested call's error by the cause chain", async () => {
   const { nodes, shells } = await startStage("object refuses", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
@@ -475,7 +475,7 @@ test("a caller can tell what an object refuses from what failed elsewhere, as de
   });
 });
 
-test("a call that a browser makes is passed on by its name, and what a named call did after its save is not repeated", async () => {
+test("node.call() reaches an object's method by name, and a retry with an id skips after-save callbacks", async () => {
   const { nodes, shells, store } = await startStage("object passed on", "a", "b");
   const [a, b] = nodes;
   const told: number[] = [];

@@ -8,7 +8,7 @@ describeObjectStore("memoryObjects", async () => {
   return { open: () => store, async [Symbol.asyncDispose]() {} };
 });
 
-test("who reads many keys that have no state has the first forgotten, not the memory filled", async () => {
+test("the memory store evicts old keys without a state instead of growing without limit", async () => {
   const store = memoryObjects();
   const [full, empty] = [idOf("full"), idOf("empty")];
   const kept = await take(store, full);

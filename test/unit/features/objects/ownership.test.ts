@@ -10,7 +10,7 @@ import type { Process } from "../../../../src/runtime/types.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** The ownership of shards 0 to 99, over a registry of names that the test can change. */
+/** Sets up the ownership of shards 0 to 99 on top of a name registry that the test controls. */
 function setUp({ closeMs = 0, isBusy = false } = {}) {
   const shells = new Shells("ownership");
   const { clock } = shells;
@@ -74,7 +74,7 @@ test.each([
   }
 });
 
-test("requests wait for a shard until it is assigned elsewhere, and are reported meanwhile", async () => {
+test("requests for a shard wait until it is assigned elsewhere, and are reported while they wait", async () => {
   const { acquire, names, ownership, seen, shells } = setUp();
   names.register = (_name, _pid, { signal }) =>
     new Promise((_resolve, reject) => signal.addEventListener("abort", reject));
@@ -92,7 +92,7 @@ test("requests wait for a shard until it is assigned elsewhere, and are reported
   expect([seen.owned, seen.warnings, ownership.awaited.shards]).toEqual([[false, false], 0, 1]);
 });
 
-test("a shard that could not be taken is logged, and taken for the next request", async () => {
+test("a failure to acquire a shard is logged, and retried on the next request", async () => {
   const { acquire, names, seen, shells } = setUp();
   for (const register of [() => Promise.reject(new Error("no")), async () => true]) {
     names.register = register;
@@ -102,7 +102,7 @@ test("a shard that could not be taken is logged, and taken for the next request"
   expect([seen.owned, seen.warnings]).toEqual([[false, true], 1]);
 });
 
-test("an overloaded node keeps trying to free a shard's name", async () => {
+test("an overloaded node keeps trying to unregister a shard's name", async () => {
   const { acquire, names, ownership, shells } = setUp();
   let tries = 0;
   names.unregister = async () => {
@@ -115,7 +115,7 @@ test("an overloaded node keeps trying to free a shard's name", async () => {
   expect([tries, ownership.owned]).toEqual([3, []]);
 });
 
-test("a full queue drops abandoned entries, and keeps the others in order", () => {
+test("a full request queue drops cancelled entries, and keeps the rest in order", () => {
   const [queue, dropped] = [[-1, 2, -3, 4], [] as number[]];
   const fits = (limit: number) =>
     hasRoom(
@@ -141,7 +141,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a host may come from a split if it was lost, or is new and has served", () => {
+test("a split is suspected when a lost host returns, or a new host has already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],
@@ -156,7 +156,7 @@ test("a host may come from a split if it was lost, or is new and has served", ()
   expect([splits.recordHosts([]), splits.recordHosts([host("a3")])]).toEqual([false, false]);
 });
 
-test("a node that returns is a sign of a split only after a host was lost", () => {
+test("a returning node suggests a network split only if a host was lost before", () => {
   const { change, host, splits } = detectSplits();
   const returns = () => change("down", "c1") || change("up", "c1");
   splits.recordHosts([host("a1")]);
@@ -170,7 +170,7 @@ test("a node that returns is a sign of a split only after a host was lost", () =
 test.each([
   [29_999, true],
   [30_000, false],
-])("a host that is lost %i ms after a reconnect is a sign of a split: %s", (laterMs, isSplit) => {
+])("losing a host %i ms after a reconnect suggests a network split: %s", (laterMs, isSplit) => {
   const { clock, host, node, splits } = detectSplits();
   splits.recordHosts([host("a1")]);
   node.reconnects += 1;

@@ -5,7 +5,7 @@ import { failureOf, startStage } from "./stage.ts";
 
 const Note = defineObject("note", { state: () => ({}), calls: { touch() {} } });
 
-test("a saved state that is cut short fails calls as damaged", async () => {
+test("calls to an object with a truncated stored state fail with a damaged-state error", async () => {
   const { nodes, shells } = await startStage("object damaged", "a");
   const [node] = nodes;
   const record = { version: 1, state: Uint8Array.of(0x91, 0xc4, 200, 1) };

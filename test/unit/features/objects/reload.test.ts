@@ -12,7 +12,7 @@ type Bag = Record<string, unknown>;
 
 const SHARED = { list: [] as unknown[] };
 
-/** What a call may put into its state, besides what it is given. */
+/** Values that a call can create and store in its state, in addition to its arguments. */
 const MADE: Record<string, (state: Bag) => unknown> = {
   frozen: () => Object.freeze({ list: Object.freeze([1]) }),
   buffer: () => Buffer.from("abc"),
@@ -73,7 +73,7 @@ const SCHEMAS = {
 };
 
 test.each(Object.entries(SCHEMAS))(
-  "calls give the same answers with a reload between any two: %s",
+  "an object gives the same results when it is reloaded between any two calls: %s",
   async (name, schema) => {
     const { nodes, shells, store } = await startStage(name, "a");
     const [node] = nodes;
@@ -112,7 +112,7 @@ test.each(Object.entries(SCHEMAS))(
   },
 );
 
-/** One node, on which the type "box" can be hosted with one definition after another. */
+/** Starts one node that can host successive definitions of the type "box". */
 async function setUp(seed: string) {
   const { nodes, shells, store } = await startStage(seed, "a");
   const [node] = nodes;
@@ -139,14 +139,14 @@ async function setUp(seed: string) {
   };
 }
 
-describe.each(["get", "look"])("what %s has answered with is saved", (method) => {
+describe.each(["get", "look"])("state returned by %s is saved", (method) => {
   let codes = 0;
   const invent = () => {
     codes += 1;
     return { code: codes };
   };
 
-  test("a first state, before the answer leaves", async () => {
+  test("an object's initial state is saved before the first reply", async () => {
     const { call, deploy, stored } = await setUp("first");
     await deploy({ state: invent });
     const first = await call(method);
@@ -160,7 +160,7 @@ describe.each(["get", "look"])("what %s has answered with is saved", (method) =>
   test.each([
     ["an upgraded state", { version: 2, upgrade: invent }],
     ["a default of the schema", { schema: z.object({ code: z.number().default(() => invent().code) }) }],
-  ])("%s", async (_, parts) => {
+  ])("%s is saved before a reply exposes it", async (_, parts) => {
     const { call, deploy } = await setUp("upgraded");
     await deploy({});
     await call("put", "x", "a field that the schema drops");
@@ -171,7 +171,7 @@ describe.each(["get", "look"])("what %s has answered with is saved", (method) =>
   });
 });
 
-test("an object that was only read stays in the store only if state() gives another state", async () => {
+test("an object that was only read is stored only if state() is not deterministic", async () => {
   const { call, deploy, shells, stored } = await setUp("only read");
   await deploy({ state: async () => ({}) });
   await call("look");
@@ -182,7 +182,7 @@ test("an object that was only read stays in the store only if state() gives anot
   expect(await call("look")).toBe(createdAt);
 });
 
-test("a first state that an error tells of is saved", async () => {
+test("an object's initial state is saved before an error can expose it", async () => {
   const { call, deploy, shells } = await setUp("thrown");
   const guess = (self: Self<unknown>) => Promise.reject(new Error(`it is ${self.state}`));
   const attempt = async () => {
@@ -192,7 +192,7 @@ test("a first state that an error tells of is saved", async () => {
   expect(await attempt()).toBe(await attempt());
 });
 
-test("a call on a stored state that the schema refuses cannot call other objects", async () => {
+test("a call cannot call other objects while the stored state fails the schema", async () => {
   const { call, deploy } = await setUp("damaged caller");
   await deploy({});
   await call("put", "count", -1);
@@ -206,7 +206,7 @@ test("a call on a stored state that the schema refuses cannot call other objects
   expect(isReached).toBe(false);
 });
 
-test("an upgrade that forgets its return does not erase the state", async () => {
+test("an upgrade() that returns nothing does not erase the state", async () => {
   const { call, deploy } = await setUp("no return");
   await deploy({});
   await call("put", "x", 1);
@@ -216,10 +216,10 @@ test("an upgrade that forgets its return does not erase the state", async () => 
   expect(await call("get")).toEqual({ x: 1 });
 });
 
-describe("a schema", () => {
+describe("state schema", () => {
   const schema = z.object({ count: z.number().min(0) });
 
-  test("fails the call that leaves a state which it refuses", async () => {
+  test("a call fails if it leaves a state that the schema rejects", async () => {
     const { call, deploy } = await setUp("refuses");
     await deploy({ schema, state: () => ({ count: 1 }) });
     for (const attempt of [() => call("put", "count", -1), () => call("saveAndThrow", "count")])
@@ -232,21 +232,24 @@ describe("a schema", () => {
 
   test.each([
     ["escapes it", (text: string) => text.replaceAll("&", "&amp;")],
-    ["makes something else of it", (text: string) => text.length],
-  ])("leaves a field alone if its transform %s", async (_, transform: (text: string) => unknown) => {
-    const { call, deploy } = await setUp("transform");
-    const parts = {
-      schema: z.looseObject({ title: z.string().transform(transform) }),
-      state: () => ({ title: "A & B" }),
-    };
-    for (const count of [1, 2]) {
-      await deploy(parts);
-      await call("put", "count", count);
-    }
-    expect(await call("get")).toEqual({ title: "A & B", count: 2 });
-  });
+    ["converts it", (text: string) => text.length],
+  ])(
+    "a stored field stays unchanged if the schema's transform %s",
+    async (_, transform: (text: string) => unknown) => {
+      const { call, deploy } = await setUp("transform");
+      const parts = {
+        schema: z.looseObject({ title: z.string().transform(transform) }),
+        state: () => ({ title: "A & B" }),
+      };
+      for (const count of [1, 2]) {
+        await deploy(parts);
+        await call("put", "count", count);
+      }
+      expect(await call("get")).toEqual({ title: "A & B", count: 2 });
+    },
+  );
 
-  test("lets a new object begin with a state that a call has to complete", async () => {
+  test("a new object may start with a state that fails the schema until a call completes it", async () => {
     const { call, deploy } = await setUp("incomplete");
     await deploy({ schema });
     expect([await call("look"), await call("get")]).toEqual([{}, {}]);
@@ -258,7 +261,7 @@ describe("a schema", () => {
     ["repaired", ["put", "count", 3], 3],
     ["deleted", ["forget"], 0],
   ] as const)(
-    "lets a stored state that it refuses be %s, and nothing else",
+    "a stored state that fails the schema can be %s, but not otherwise used",
     async (_, [name, ...args], count) => {
       const { call, deploy } = await setUp("damaged");
       await deploy({});

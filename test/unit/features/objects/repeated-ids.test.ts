@@ -22,11 +22,11 @@ function warningsOf({ log }: Shells): readonly unknown[] {
   return log.filter(({ message }) => message.includes("arguments differ")).map(({ details }) => details);
 }
 
-test("an id with other arguments warns once for each method, without quoting them", async () => {
+test("reusing a call id with different arguments warns once per method, without logging the arguments", async () => {
   const { nodes, shells, store } = await startStage("ids", "a");
   nodes[0].host(Cart, { store });
   const cart = nodes[0].object(Cart, "x", { id: "request" });
-  // The repeats arrive before the first call has been saved.
+  // The duplicate calls arrive before the first call has been saved.
   const added = Promise.all([cart.add("milk"), cart.add("secret"), cart.add("tea")]);
   expect(await shells.until(added)).toEqual([1, 1, 1]);
   for (const item of ["milk", "secret"]) await failureOf(shells.until(cart.pay(item)));
@@ -40,7 +40,7 @@ test("an id with other arguments warns once for each method, without quoting the
 test.each([
   ["reload", memoryObjects()],
   ["move", undefined],
-])("only other arguments warn after a %s", async (_, store) => {
+])("after a %s, a reused call id warns only if the arguments differ", async (_, store) => {
   const { nodes, shells } = await startStage("ids", "a", "b");
   const [a, b] = nodes;
   a.host(Cart, { store });
@@ -55,7 +55,7 @@ test.each([
   expect(warningsOf(shells)).toHaveLength(1);
 });
 
-test("other arguments warn when the answer was dropped", async () => {
+test("a reused call id with different arguments warns even if the cached result was dropped", async () => {
   const shells = new Shells("ids");
   const node = await shells.start("a", { limits: { answerBytes: 2_000 } });
   node.host(Cart);
@@ -108,6 +108,6 @@ test("different arguments have different digests", () => {
   expect(new Set(values.map((value) => digestArguments([value]))).size).toBe(values.length);
 });
 
-test("the digest in stored records never changes", () => {
+test("the argument digest in stored records keeps its format", () => {
   expect(digestArguments(["milk", { count: 2, tags: new Set([Buffer.of(1)]) }])).toBe(1866498956);
 });

@@ -7,7 +7,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
 
-test("calls at a new host go to the host that took their shard just before its store answered", async () => {
+test("calls on a new host go to the host that took their shard while the new host's store was connecting", async () => {
   const shells = new Shells("rolling");
   const [staying, added] = await shells.startAll("staying", "added");
   const store = memoryObjects();
@@ -26,7 +26,7 @@ test("calls at a new host go to the host that took their shard just before its s
   shells.network.clog("staying", "added", 300);
   connected.resolve();
   await shells.run(50);
-  // The new host is assigned the shard, and does not know yet that it is taken.
+  // The shard is assigned to the new host, which does not know yet that another host owns it.
   const second = added.object(Counter, "x").add();
   expect(await shells.until(Promise.all([first, second]))).toEqual([1, 2]);
 });

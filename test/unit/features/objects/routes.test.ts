@@ -32,9 +32,9 @@ const HOST: HostView = {
 };
 
 test.each([
-  ["their owner sends only the first back", false],
-  ["it sends a search for the object back as well", true],
-])("calls of one node begin in order, also when %s", async (_, isSought) => {
+  ["the owner redirects only the first call", false],
+  ["the owner also redirects a lookup of the object", true],
+])("object calls from one node start in order even if %s", async (_, isSought) => {
   const clock = new VirtualClock();
   const refusals = new SentBackCalls();
   const begun: string[] = [];
@@ -76,7 +76,7 @@ test.each([
     clock.advanceBy(200);
   }
   calls.push(call("second"));
-  // What was sent back arrives when both are under way.
+  // The redirects arrive while both calls are in flight.
   for (const resolve of sentBack.splice(0)) resolve([NOT_OWNER, shardOf("t", "x")]);
   for (let turn = 0; turn < 20; turn += 1) {
     await new Promise((resolve) => setImmediate(resolve));

@@ -12,7 +12,7 @@ export const Thing =
     "thing",
   );
 
-/** Makes a node the owner of all things. It keeps each request until the test replies, in any way that a host could. */
+/** Makes a node the owner of all `Thing` objects. It holds each request until the test replies with any host reply. */
 export function scriptHost(node: ClusterNode, concurrency = 100) {
   const requests: HostRequest[] = [];
   const pending: ((reply: HostReply) => void)[] = [];

@@ -6,7 +6,7 @@ import { failureOf, startStage } from "./stage.ts";
 
 const Plain = defineObject("plain", { state: () => 0, calls: { go: () => true } });
 
-test("calls that wait for an owner are refused at once when too many do", async () => {
+test("calls are rejected at once when too many are waiting for a shard's owner", async () => {
   const { shells, store } = await startStage("no owner");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   const calls = Array.from({ length: 8 }, () => failureOf(a.object(Plain, "x", { timeoutMs: 5_000 }).go()));
@@ -18,7 +18,7 @@ test("calls that wait for an owner are refused at once when too many do", async 
   expect(ended.filter((end) => "resolved" in (end as object))).toHaveLength(5);
 });
 
-test("calls that wait for a lease are refused at once when too many do, and not kept for ever", async () => {
+test("calls that wait for a shard's lease are limited in number and in time", async () => {
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   const { shells, start, store: leases } = setUp("no lease");
   const limits = { mailbox: 5 };
@@ -40,7 +40,7 @@ test("calls that wait for a lease are refused at once when too many do, and not 
   }
 });
 
-test("a call that its host sends back ends when its time is up, and has not begun", async () => {
+test("a call that its host keeps redirecting times out, and is reported as not started", async () => {
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   const { shells, start, cutAll } = setUp("sent back");
   const [a, b] = [await start("a"), await start("b")];
@@ -51,13 +51,13 @@ test("a call that its host sends back ends when its time is up, and has not begu
   expect(await shells.until(call, 31_000)).toMatchObject({ code: "TIMEOUT", outcome: "none" });
 });
 
-test("strict objects need leases, and say so when they are hosted", async () => {
+test("hosting a strict object type without a lease store throws", async () => {
   const { nodes } = await startStage("no leases", "a");
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   expect(() => nodes[0].host(Strict)).toThrow(/leases/);
 });
 
-test("a `together` that gives no text is named", async () => {
+test("the error names `together` when it does not return a string", async () => {
   const { nodes, shells } = await startStage("bad together", "a");
   const [a] = nodes;
   const Bad = defineObject("bad", {
@@ -69,7 +69,7 @@ test("a `together` that gives no text is named", async () => {
   expect(String(await shells.until(failureOf(a.object(Bad, "x").go())))).toContain("together");
 });
 
-test("an alarm of a type that has no onAlarm is refused", async () => {
+test("setting an alarm fails if the object type has no onAlarm", async () => {
   const { nodes, shells, store } = await startStage("no alarm", "a");
   const [a] = nodes;
   const Mute = defineObject("mute", { state: () => 0, calls: { set: (self) => self.alarm(1_000) } });
@@ -77,7 +77,7 @@ test("an alarm of a type that has no onAlarm is refused", async () => {
   expect(String(await shells.until(failureOf(a.object(Mute, "x").set())))).toContain("onAlarm");
 });
 
-test("a host whose scope could not be opened at first runs objects later", async () => {
+test("a host runs objects after recovering from a failure to open its scope", async () => {
   const shells = new Shells("objects late scope");
   const a = await shells.start("a", { limits: { startMs: 2_000 } });
   await shells.start("b");
@@ -89,7 +89,7 @@ test("a host whose scope could not be opened at first runs objects later", async
   expect(await shells.until(a.object(Plain, "x").go())).toBe(true);
 });
 
-test("hosts that disagree about what lives together do not send a call to and fro without a pause", async () => {
+test("hosts with different together() functions do not bounce a call between them without a delay", async () => {
   const shells = new Shells("objects disagree");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   for (const node of [a, b])

@@ -3,7 +3,7 @@ import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { SimulatedObjects } from "../../../../src/testing/memory-objects.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** Nodes in virtual time, and a store that fails on command. */
+/** Starts nodes in virtual time, and a store that fails on command. */
 export async function startStage<const N extends readonly string[]>(
   seed: string,
   ...names: N
@@ -18,7 +18,7 @@ export async function startStage<const N extends readonly string[]>(
   return { shells, store, nodes };
 }
 
-/** What it rejects with. */
+/** Returns the promise's rejection reason, or `{ resolved }` if it resolves. */
 export async function failureOf(promise: Promise<unknown>): Promise<unknown> {
   try {
     return { resolved: await promise };

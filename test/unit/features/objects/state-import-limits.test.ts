@@ -34,11 +34,11 @@ test.each<[string, unknown]>([
   ['{"$sparse":[3,[[0,1],[1,2]]]}', Object.assign(Array(3), [1, 2])],
   ['{"$set":[],"other":1}', { $set: [], other: 1 }],
   ['[{"$ref":0},{"$shared":[0,{"$date":"1970-01-01T00:00:00Z"}]},1]', [shared, shared, 1]],
-])("%s is imported as a save would store it", async (json, value) => {
+])("importing %s stores the same bytes as a normal save", async (json, value) => {
   expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
 });
 
-test("a $ref in front of its $shared is imported whatever unused memory holds", async () => {
+test("importing a $ref before its $shared does not depend on uninitialized memory", async () => {
   const spy = vi.spyOn(Buffer, "allocUnsafe").mockImplementation((size) => Buffer.alloc(size, 0xd8));
   onTestFinished(() => spy.mockRestore());
   const point = { x: 1 };
@@ -59,11 +59,11 @@ test.each([
     (content) => `{"$error":${content}}`,
   ),
   ...['{"$regexp":["a"]}', '{"$regexp":["a","x"]}', '{"$number":"one"}', '{"$view":["Date","AA=="]}'],
-])("%s is refused", async (json) => {
+])("importing the state %s fails", async (json) => {
   await expect(importState(json)).rejects.toThrow(`${/\$\w+/.exec(json)?.[0]} is not valid`);
 });
 
-test("the holes of all arrays in a state count against one limit", async () => {
+test("an import counts the holes of all sparse arrays in a state against one limit", async () => {
   const withHoles = (holes: number) => `[{"$sparse":[${holes},[[0,1]]]},{"$sparse":[1,[]]}]`;
   await expect(importState(withHoles(MAX_HOLES))).resolves.toBeDefined();
   await expect(importState(withHoles(MAX_HOLES + 1))).rejects.toThrow("too many holes");
@@ -73,20 +73,20 @@ test.each([
   ['{"$set":[', "]}"],
   ['{"$map":[[1,', "]]}"],
   ['{"$map":[[', ",1]]}"],
-])("%s counts as one level of nesting", async (open, close) => {
+])("an import counts %s as one level of nesting", async (open, close) => {
   const nested = (depth: number) => `${"[".repeat(depth - 2)}${open}[]${close}${"]".repeat(depth - 2)}`;
   await expect(importState(nested(200))).resolves.toBeDefined();
   await expect(importState(nested(201))).rejects.toThrow("nested more than 200");
 });
 
-test("UTF-16 that ends within a character is refused", async () => {
+test("an import rejects UTF-16 input that ends in the middle of a character", async () => {
   const bytes = Buffer.from('\ufeff{"key":"k","state":1}\n', "utf16le");
   await expect(read(bytes.subarray(0, -1))).rejects.toThrow("not valid UTF-16");
 });
 
 const lineWith = (fields: object): Buffer => Buffer.from(JSON.stringify({ key: "k", state: 1, ...fields }));
 
-test("a line without a version has the hosts' version, and null stands for a missing field", async () => {
+test("an imported line defaults to the hosts' version, and null means a missing field", async () => {
   const [line] = await read(lineWith({ type: null, alarmMs: null, answers: null }));
   expect(line?.record).toMatchObject({ version: 3, alarmMs: undefined });
   const [other] = await read(lineWith({ type: "cart", version: 1, alarmMs: 0 }), { anyType: true });
@@ -100,11 +100,11 @@ test.each([
   { alarmMs: -1 },
   { type: 1 },
   { answers: 1 },
-])("a line with %j is refused", async (fields) => {
+])("an import rejects a line with %j", async (fields) => {
   await expect(read(lineWith(fields), { anyType: true })).rejects.toThrow(`Line 1: ${Object.keys(fields)} `);
 });
 
-test("a key that is too long for a store is imported only without one", async () => {
+test("a key that is too long for a store can be imported only into a type without a store", async () => {
   const line = lineWith({ key: '"'.repeat(512) });
   await expect(read(line)).rejects.toThrow("key must be at most 1024 bytes");
   expect(await read(line, { isStored: false })).toHaveLength(1);

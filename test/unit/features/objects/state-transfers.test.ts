@@ -21,7 +21,7 @@ function setUp() {
   return { begin: (id: string, total: number) => send(id, 0, total, Uint8Array.of(0)), clock, send };
 }
 
-test("unfinished transfers share 80 MiB, and one alone may have twice that", async () => {
+test("unfinished state transfers share 80 MiB, and a single transfer may use twice that", async () => {
   const { begin, clock } = setUp();
   expect(await begin("a", 160 * MIB + 1)).toEqual(NO_ROOM);
   expect(await begin("a", 160 * MIB)).toEqual(ACCEPTED);
@@ -30,7 +30,7 @@ test("unfinished transfers share 80 MiB, and one alone may have twice that", asy
   expect([await begin("c", 3), await begin("c", 2)]).toEqual([NO_ROOM, ACCEPTED]);
 });
 
-test("a transfer is dropped 10 s after its latest chunk", async () => {
+test("an unfinished state transfer is dropped 10 s after its latest chunk", async () => {
   const { begin, clock, send } = setUp();
   await begin("a", 10);
   for (const [offset, pauseMs, reply] of [
@@ -43,7 +43,7 @@ test("a transfer is dropped 10 s after its latest chunk", async () => {
   }
 });
 
-test("a long reply is held until its last chunk, and only if there is room", async () => {
+test("a host buffers a chunked reply until its last chunk is read, if there is room", async () => {
   const { begin, clock, send } = setUp();
   const request = Uint8Array.from(pack({ kind: "read", key: "k" }));
   await send("a", 0, request.length, request);

@@ -21,7 +21,7 @@ const endOfTurn = (run: () => void): void => {
 };
 const pace = { clock: { ...realClock, endOfTurn } };
 
-/** Returns how often the work lets the event loop go round. */
+/** Returns how many event loop turns pass while `work` runs. */
 async function turnsOf(work: () => Promise<unknown>): Promise<number> {
   const before = turns;
   await work();
@@ -57,7 +57,7 @@ const cycle: unknown[] = [new Map()];
 cycle.push(cycle);
 const deep = Array.from({ length: 199 }).reduce<unknown>((inner) => [inner], [new Date(0)]);
 
-test("tagged JSON keeps every value type", async () => {
+test("tagged JSON round-trips every value type", async () => {
   const values = [
     ...[undefined, null, "é\u2028", -0, Number.NaN, Number.NEGATIVE_INFINITY, 1e21, 5n, -(2n ** 90n)],
     ...[
@@ -93,7 +93,7 @@ test("tagged JSON keeps every value type", async () => {
   await expectState('{"key":"k","state":{"$bytes":"AQ=="}}', Uint8Array.of(1));
 });
 
-test("any value comes back as the same bytes, also indented and in small blocks", async () => {
+test("any state round-trips through JSON to the same bytes, also when indented or read in small blocks", async () => {
   const text = fc.string({ unit: "binary", maxLength: 40, size: "max" });
   const value = fc.anything({
     key: fc.oneof(text, fc.constantFrom("$ref", "$date", "constructor", "7")),
@@ -118,13 +118,13 @@ test("any value comes back as the same bytes, also indented and in small blocks"
   await fc.assert(property, { seed: 1, numRuns: 100 });
 });
 
-test("show indents as JSON.stringify does, and escapes what a terminal would obey", async () => {
+test("a displayed state is indented like JSON.stringify, with terminal control characters escaped", async () => {
   const line = await lineOf({ a: [[], {}, 1.5, 'é😀"\\u0041,:[\n\u0001', null], "": { b: "\u202e\u009b" } });
   const expected = JSON.stringify(JSON.parse(line), null, 2).replace("\u202e\u009b", "\\u202e\\u009b");
   expect([...indentJson(line)].join("")).toBe(`${expected}\n`);
 });
 
-test("a Buffer is $bytes with a mark, which no other value has", async () => {
+test("a Buffer is exported as $bytes with a marker that no other value has", async () => {
   const bytes = Buffer.from("hi");
   const marked = { $bytes: "aGk=", as: { $view: "Buffer" } };
   expect(JSON.parse(await lineOf(bytes)).state).toStrictEqual(marked);
@@ -133,7 +133,7 @@ test("a Buffer is $bytes with a mark, which no other value has", async () => {
     await expectState(await lineOf(value), value);
 });
 
-test("a long bigint is converted in steps, and exactly", async () => {
+test("a huge bigint is converted exactly, without blocking the event loop", async () => {
   const value = -(7n ** 400_000n);
   const line = `{"key":"k","version":1,"state":{"$bigint":"${value}"},"type":"list"}\n`;
   expect(await turnsOf(() => expectState(line, value))).toBeGreaterThan(3);
@@ -142,19 +142,19 @@ test("a long bigint is converted in steps, and exactly", async () => {
   await expectState(withState(`{"$bigint":"-${"0".repeat(30)}5"}`), -5n);
 });
 
-test("a bigint whose halves are too long for one operation keeps its digits", async () => {
+test("a bigint that must be split more than once for conversion keeps its digits", async () => {
   const converter = new DecimalConverter(new StepCounter());
   const value = await runSteps(converter.parse("9".repeat(1_300_000)), pace);
   expect(value === 10n ** 1_300_000n - 1n).toBe(true);
   expect((await runSteps(converter.format(value), pace)) === "9".repeat(1_300_000)).toBe(true);
 });
 
-test("a bigint that no state can hold is refused before it is converted", async () => {
+test("a bigint too large for any state is rejected before it is converted", async () => {
   const line = withState(`{"$bigint":"${"7".repeat(20_300_000)}"}`);
   expect(await turnsOf(() => expect(read(line)).rejects.toThrow("too large"))).toBe(0);
 });
 
-test("a costly pattern is checked in steps", async () => {
+test("an expensive regular expression is validated without blocking the event loop", async () => {
   const long = new RegExp("(?:[(]|\\))".repeat(200_000), "gi");
   expect(await turnsOf(async () => expectState(await lineOf(long), long))).toBeGreaterThan(3);
   const patternOf = (source: string, flags: string): string => JSON.stringify({ $regexp: [source, flags] });
@@ -169,13 +169,13 @@ test("a costly pattern is checked in steps", async () => {
     await expect(read(withState(bad))).rejects.toThrow("$regexp is not valid");
 });
 
-test("a $ref may come before its $shared", async () => {
+test("an imported $ref may come before the $shared value it points to", async () => {
   const state = '{"a":{"$ref":2},"b":{"$shared":[1,[{"$shared":[2,{"n":1}]}]]},"c":{"$ref":1}}';
   const list = [shared];
   await expectState(`{"key":"k","state":${state}}`, { a: shared, b: list, c: list });
 });
 
-test("an import takes the states that a save takes, and no larger ones", async () => {
+test("an import has the same state size limit as a save", async () => {
   const largest = "x".repeat(MAX_STATE_BYTES - 5);
   expect(encodeState(largest).bytes).toHaveLength(MAX_STATE_BYTES);
   expect(() => encodeState(`${largest}x`)).toThrow("too large");
@@ -183,7 +183,7 @@ test("an import takes the states that a save takes, and no larger ones", async (
   await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
 });
 
-test("an import does not count the mark of a Buffer against the size limit", async () => {
+test("an import does not count a Buffer's marker against the size limit", async () => {
   const text = "x".repeat(MAX_STATE_BYTES - 9);
   expect(() => encodeState([Buffer.of(1), `${text}x`])).toThrow("too large");
   expect(await read(await lineOf([Buffer.of(1), text]))).toHaveLength(1);
@@ -242,19 +242,19 @@ test.each([
     '{"$error":{"class":"secret","hidden":{},"fields":{}}}',
     '{"$error":{"class":"Error"}}',
   ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
-])("a bad line is refused without its values (%#)", async (line, problem) => {
+])("an import error does not quote the values of the invalid line (%#)", async (line, problem) => {
   const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
   expect(message).toContain(problem);
   expect(message).not.toMatch(/secret|1234567/);
 });
 
-test("a file of another kind is named", async () => {
+test("importing the wrong kind of file gives an error that names the kind", async () => {
   await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");
   await expect(read("PK\x03\x04\x14\0")).rejects.toThrow("It is a zip file");
   await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");
 });
 
-test("lines are read as editors and Windows save them", async () => {
+test("an import accepts files as editors and Windows save them", async () => {
   for (const end of ["\n", "\r\n", "\r"])
     for (const start of ["", "\ufeff"]) {
       const text = ['{"key":"é😀","state":1}', " ", '{"key":"b",', '"state":2}']

@@ -15,7 +15,7 @@ async function setUp() {
   await shells.until(
     Promise.all(Array.from({ length: KEYS }, (_, key) => reader.object(Counter, `${key}`).add())),
   );
-  /** Counts the exported states, and runs `meanwhile` after the first. */
+  /** Counts the exported states, and runs `meanwhile` after the first state. */
   const exportWith = (meanwhile: () => unknown): Promise<unknown> => {
     const count = async (): Promise<number> => {
       const lines = new Set<string>();
@@ -43,7 +43,7 @@ test("an export without a store fails if a host is lost, and a new listing succe
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);
 });
 
-test("an export without a store is whole if its hosts drain just as another starts", async () => {
+test("an export without a store is complete if its hosts drain just as another starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = async (): Promise<void> => {
     await b.drain();
@@ -59,7 +59,7 @@ test("an export without a store fails if the last hosts drain before another sta
   expect(await exportWith(replaceHosts)).toMatchObject(INCOMPLETE);
 });
 
-test("a listing without a store fails on any node if a host is lost between its pages, also after another has begun", async () => {
+test("a listing without a store fails on any node if a host is lost between pages, even after another listing starts", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.stop());
@@ -69,7 +69,7 @@ test("a listing without a store fails on any node if a host is lost between its 
     expect(await restOf(node, next)).toMatchObject({ ...INCOMPLETE, node: b.id });
 });
 
-test("a listing without a store does not fail on another node for a loss before it began", async () => {
+test("a listing without a store continues on another node if a host was lost before it began", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   await firstPage(a);
   await shells.until(b.stop());
@@ -97,7 +97,7 @@ test("a listing without a store continues on any node after a host has drained",
   for (const node of [reader, a]) expect(await restOf(node, next)).toEqual({ resolved: KEYS - 5 });
 });
 
-test("a cursor in the form of 0.2.0 continues a listing, and a damaged one is refused", async () => {
+test("a listing accepts a cursor in the 0.2.0 format, and rejects a damaged cursor", async () => {
   const { firstPage, reader, restOf } = await setUp();
   const { next = "" } = await firstPage(reader);
   const asReadByOldNode = Buffer.from(next, "base64url").toString("base64url");
@@ -106,7 +106,7 @@ test("a cursor in the form of 0.2.0 continues a listing, and a damaged one is re
   expect(await restOf(reader, `${asReadByOldNode}=abcd`)).toMatchObject({ code: "INVALID_ARGUMENT" });
 });
 
-test("a cursor notices a host that came and was lost, also after more hosts have joined than publish losses", async () => {
+test("a listing cursor detects a host that joined and was lost, even after many hosts have joined", async () => {
   const hostNames = Array.from({ length: 12 }, (_, index) => `host${index}`);
   const { nodes, shells } = await startStage("many hosts", "first", "reader", "lost", ...hostNames);
   const [first, reader, lost, ...others] = nodes;

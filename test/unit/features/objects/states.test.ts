@@ -46,69 +46,78 @@ async function exported(states: States): Promise<string[]> {
   return lines.sort();
 }
 
-test.each([true, false])("looking at states starts nothing (stored: %s)", async (isStored) => {
-  const { counter, hooks, shells, states } = await open("look", isStored);
-  const keys = ["x1", "x2", ["x", "y"], "z"];
-  await shells.until(states.import(keys.map((key) => line(key, { count: 4 }))));
-  await shells.until(counter("running").add());
-  const listed: Key[] = [];
-  let after: string | undefined;
-  do {
-    const page = await shells.until(states.list({ prefix: "x", limit: 2, after }));
-    listed.push(...page.keys);
-    after = page.next;
-  } while (after !== undefined);
-  expect(listed.sort()).toStrictEqual([["x", "y"], "x1", "x2"]);
-  expect(await shells.until(states.get(["x", "y"]))).toStrictEqual({
-    key: ["x", "y"],
-    version: 2,
-    state: { count: 4 },
-  });
-  expect(await shells.until(states.get("missing"))).toBeUndefined();
-  expect(await shells.until(exported(states))).toHaveLength(5);
-  expect(await shells.until(counter("running").add())).toBe(2);
-  expect(hooks).toStrictEqual(["start running"]);
-});
+test.each([true, false])(
+  "reading object states does not start the objects (stored: %s)",
+  async (isStored) => {
+    const { counter, hooks, shells, states } = await open("look", isStored);
+    const keys = ["x1", "x2", ["x", "y"], "z"];
+    await shells.until(states.import(keys.map((key) => line(key, { count: 4 }))));
+    await shells.until(counter("running").add());
+    const listed: Key[] = [];
+    let after: string | undefined;
+    do {
+      const page = await shells.until(states.list({ prefix: "x", limit: 2, after }));
+      listed.push(...page.keys);
+      after = page.next;
+    } while (after !== undefined);
+    expect(listed.sort()).toStrictEqual([["x", "y"], "x1", "x2"]);
+    expect(await shells.until(states.get(["x", "y"]))).toStrictEqual({
+      key: ["x", "y"],
+      version: 2,
+      state: { count: 4 },
+    });
+    expect(await shells.until(states.get("missing"))).toBeUndefined();
+    expect(await shells.until(exported(states))).toHaveLength(5);
+    expect(await shells.until(counter("running").add())).toBe(2);
+    expect(hooks).toStrictEqual(["start running"]);
+  },
+);
 
-test.each([true, false])("a change takes its place in the queue (stored: %s)", async (isStored) => {
-  const { Counter, counter, hooks, nodes, shells, states } = await open("queue", isStored);
-  const watch = nodes[2].watch(Counter, "k", "count");
-  const before = counter("k").add(500);
-  await shells.run(100);
-  const imported = states.import(line("k", { count: 10 }), { overwrite: true });
-  await shells.run(100);
-  const after = counter("k").add();
-  expect(await shells.until(Promise.all([before, imported, after]))).toStrictEqual([
-    1,
-    { imported: 1, unchanged: 0, skipped: 0 },
-    11,
-  ]);
-  await shells.eventually(() => watch.current?.value === 11, 1_000);
-  expect(await shells.until(states.import(line("k", { count: 3 })))).toMatchObject({ skipped: 1 });
-  expect(hooks).toStrictEqual(["start k", `stop k ${isStored ? "ended" : "drained"}`, "start k"]);
-  expect(await shells.until(states.delete("k"))).toBe(true);
-  await shells.eventually(() => watch.current?.value === 0, 1_000);
-});
+test.each([true, false])(
+  "an external state change is queued in order with the object's calls (stored: %s)",
+  async (isStored) => {
+    const { Counter, counter, hooks, nodes, shells, states } = await open("queue", isStored);
+    const watch = nodes[2].watch(Counter, "k", "count");
+    const before = counter("k").add(500);
+    await shells.run(100);
+    const imported = states.import(line("k", { count: 10 }), { overwrite: true });
+    await shells.run(100);
+    const after = counter("k").add();
+    expect(await shells.until(Promise.all([before, imported, after]))).toStrictEqual([
+      1,
+      { imported: 1, unchanged: 0, skipped: 0 },
+      11,
+    ]);
+    await shells.eventually(() => watch.current?.value === 11, 1_000);
+    expect(await shells.until(states.import(line("k", { count: 3 })))).toMatchObject({ skipped: 1 });
+    expect(hooks).toStrictEqual(["start k", `stop k ${isStored ? "ended" : "drained"}`, "start k"]);
+    expect(await shells.until(states.delete("k"))).toBe(true);
+    await shells.eventually(() => watch.current?.value === 0, 1_000);
+  },
+);
 
-test.each([true, false])("alarms follow imports and deletions (stored: %s)", async (isStored) => {
-  const { counter, hooks, shells, states } = await open("alarms", isStored);
-  await shells.until(counter("deleted").ring(2_000));
-  expect(await shells.until(states.delete("deleted"))).toBe(true);
-  expect(await shells.until(states.delete("deleted"))).toBe(false);
-  const { wallMs } = shells.clock.now();
-  const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
-  await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
-  await shells.run(1_500);
-  expect(hooks).toContain("alarm soon");
-  await shells.run(70_000);
-  expect(hooks).toContain("alarm late");
-  expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
-    "start deleted",
-    "stop deleted ended",
-  ]);
-});
+test.each([true, false])(
+  "importing or deleting a state also updates its alarm (stored: %s)",
+  async (isStored) => {
+    const { counter, hooks, shells, states } = await open("alarms", isStored);
+    await shells.until(counter("deleted").ring(2_000));
+    expect(await shells.until(states.delete("deleted"))).toBe(true);
+    expect(await shells.until(states.delete("deleted"))).toBe(false);
+    const { wallMs } = shells.clock.now();
+    const ringing = (key: string, afterMs: number) => line(key, { count: 1 }, { alarmMs: wallMs + afterMs });
+    await shells.until(states.import([ringing("soon", 1_000), ringing("late", 70_000)]));
+    await shells.run(1_500);
+    expect(hooks).toContain("alarm soon");
+    await shells.run(70_000);
+    expect(hooks).toContain("alarm late");
+    expect(hooks.filter((hook) => hook.includes("deleted"))).toStrictEqual([
+      "start deleted",
+      "stop deleted ended",
+    ]);
+  },
+);
 
-test("an export restores versions and remembered calls", async () => {
+test("importing an export restores state versions and call ids", async () => {
   const { counter, shells, states } = await open("restore");
   await shells.until(counter("k", "once").add());
   await shells.until(states.import(line("old", 7, { version: 1 })));
@@ -121,7 +130,7 @@ test("an export restores versions and remembered calls", async () => {
   expect(await shells.until(counter("old").count())).toBe(7);
 });
 
-test("a run of large states after small ones is exported", async () => {
+test("an export succeeds when many large states follow small ones", async () => {
   const { shells, states, store } = await open("large");
   const keys = Array.from({ length: 63 }, (_, index) => `k${100 + index}`);
   await shells.until(states.import(keys.map((key) => line(key, 0))));
@@ -142,7 +151,7 @@ test("a run of large states after small ones is exported", async () => {
   expect(await shells.until(count())).toBe(63);
 });
 
-test("an import goes on after more bytes than it may have in flight", async () => {
+test("an import larger than its in-flight byte limit completes", async () => {
   const { shells, states } = await open("window");
   // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
   const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
@@ -157,7 +166,7 @@ test("an import repairs an object that cannot start", async () => {
   expect(await shells.until(counter("k").add())).toBe(2);
 });
 
-test("a bad line prevents the whole import", async () => {
+test("one invalid line prevents the whole import", async () => {
   const { shells, states } = await open("bad");
   const failure = await shells.until(failureOf(states.import(`${line("a", 1)}\n{"key":"b"}`)));
   expect(failure).toMatchObject({ code: "INVALID_ARGUMENT", message: expect.stringContaining("Line 3") });
@@ -174,7 +183,7 @@ test("an import without a store survives the drain of a host", async () => {
   expect(await shells.until(exported(states))).toHaveLength(100);
 });
 
-test("errors name the missing host, method or release", async () => {
+test("errors from states() name the missing host, method or release", async () => {
   const { nodes, shells, states, store } = await open("errors");
   const [a, , c] = nodes;
   const failure = (promise: Promise<unknown>) => shells.until(failureOf(promise));
@@ -207,14 +216,14 @@ test("errors name the missing host, method or release", async () => {
     });
 });
 
-test("a host refuses a request about states that is made of JSON", async () => {
+test("a host rejects a state request that consists only of JSON values", async () => {
   const { nodes, shells } = await open("json");
   const host = nodes[2].groups.members(groupOf("counter"))[0]?.pid;
   const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));
   expect(failure).toMatchObject({ code: "CALL_FAILED", message: expect.stringContaining("not a request") });
 });
 
-test("an object without a store keeps its state if the replacement does not fit", async () => {
+test("an object without a store keeps its state if the replacement exceeds the memory limit", async () => {
   const { Counter, shells } = await open("no room");
   const Small = defineObject("small", Counter.definition);
   const node = await shells.start("d", { limits: { objectBytes: 1_048_576 } });

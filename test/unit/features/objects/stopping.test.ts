@@ -6,7 +6,7 @@ import { failureOf, startStage } from "./stage.ts";
 
 const never = (): Promise<void> => new Promise(() => undefined);
 
-test("a node that has stopped rings no alarms, saves nothing, and tells its objects", async () => {
+test("a stopped node fires no alarms, saves nothing, and notifies its objects", async () => {
   const { nodes, shells, store } = await startStage("stopped", "a", "b");
   const [a, b] = nodes;
   const seen: string[] = [];
@@ -70,7 +70,7 @@ test("a call that ignores its signal delays its shard for 11 s, and changes noth
   expect(await shells.until(b.object(Deaf, "x").add())).toBe(2);
 });
 
-test("a hundred calls that hang in as many shards delay a node that leaves no more than one", async () => {
+test("a hundred hanging calls in different shards delay a drain no longer than one does", async () => {
   const { nodes, shells, store } = await startStage("many hang", "a", "b");
   const [a, b] = nodes;
   const Hung = defineObject("hung", { state: () => 0, calls: { wait: never, go: () => true } });
@@ -88,7 +88,7 @@ test("a hundred calls that hang in as many shards delay a node that leaves no mo
   await shells.until(host.close());
 });
 
-test("objects whose start hangs leave room for the others", async () => {
+test("objects whose start hangs do not block other objects from starting", async () => {
   const { nodes, shells, store } = await startStage("starts hang", "a");
   const [a] = nodes;
   const Hung = defineObject("hung", {
@@ -103,7 +103,7 @@ test("objects whose start hangs leave room for the others", async () => {
   await shells.until(Promise.all(bad));
 });
 
-test("calls that wait for a start are refused when too many do, and forgotten when nobody waits for them", async () => {
+test("calls that wait for an object to start are limited in number, and dropped when cancelled", async () => {
   const { shells, store } = await startStage("start line");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   const ran: string[] = [];
@@ -131,7 +131,7 @@ test("calls that wait for a start are refused when too many do, and forgotten wh
   expect(ran).toEqual(new Array(5).fill("second"));
 });
 
-test("an object in memory keeps the state it was handed, though its start fails or its node leaves meanwhile", async () => {
+test("an in-memory object keeps its handed-over state if its start fails or its node leaves", async () => {
   const { nodes, shells } = await startStage("handed on", "a", "b", "c");
   const [a, b, c] = nodes;
   let start = (): unknown => undefined;
@@ -164,7 +164,7 @@ test("an object in memory keeps the state it was handed, though its start fails 
   expect(await shells.until(third)).toEqual(["one", "three"]);
 });
 
-test("an object may end while it starts, and begins anew", async () => {
+test("an object that ends itself while starting is started again", async () => {
   const { nodes, shells, store } = await startStage("ends at start", "a");
   const [a] = nodes;
   const Cache = defineObject("cache", {
@@ -191,7 +191,7 @@ test("an object may end while it starts, and begins anew", async () => {
   expect(await shells.until(cache.hit())).toBe(1);
 });
 
-test("a call whose object cannot be loaded in time says that it has not begun, and why", async () => {
+test("a call whose object does not load in time fails as not started, with the cause", async () => {
   const { nodes, shells, store } = await startStage("store away", "a", "b");
   const [a, b] = nodes;
   const Counter = defineObject("counter", {
@@ -215,7 +215,7 @@ test("a call whose object cannot be loaded in time says that it has not begun, a
   }
   const [type] = await shells.until(objectTypesOf(b));
   expect(type?.hosts[0]?.failing).toMatchObject([{ key: "x", reason: "The simulated store refuses." }]);
-  // One that can wait for longer does, and the next one need not rest.
+  // A call with a longer timeout waits for the store to recover, and no backoff delays the next call.
   const patient = b.object(Counter, "x", { timeoutMs: 60_000 }).add();
   await shells.run(10_000);
   store.heal();
@@ -229,7 +229,7 @@ test("a call whose object cannot be loaded in time says that it has not begun, a
   expect(await shells.until(b.object(Counter, "y").add())).toBe(1);
 });
 
-test("a key that no store can take is refused at once", async () => {
+test("a key that no store can hold is rejected at once", async () => {
   const { nodes, shells, store } = await startStage("long key", "a");
   const [a] = nodes;
   const Counter = defineObject("counter", { state: () => 0, calls: { get: (self) => self.state } });
@@ -238,7 +238,7 @@ test("a key that no store can take is refused at once", async () => {
   expect(failure).toMatchObject({ outcome: "none", cause: { code: "INVALID_ARGUMENT" } });
 });
 
-test("an onStop that calls another object after it was abandoned leaves no process behind", async () => {
+test("an abandoned onStop that calls another object leaks no process", async () => {
   const { nodes, shells, store } = await startStage("late onStop", "a");
   const [a] = nodes;
   const Log = defineObject("log", { state: () => 0, calls: { add: (self) => ++self.state } });

@@ -36,13 +36,13 @@ test("a PostgreSQL statement has at most 500 saves and 4 MiB, and each object on
   expect(batches).toEqual([["a", "b"], ["a"]]);
 });
 
-test("a save whose time is up is not sent to PostgreSQL", async () => {
+test("a save past its deadline is not sent to PostgreSQL", async () => {
   const { batches, save } = setUpSaves();
   await expect(save("late", 0, 0)).rejects.toThrow("did not answer");
   expect(batches).toEqual([]);
 });
 
-test("saves that failed together are retried alone, and share statements again after a success", async () => {
+test("saves from a failed batch are retried one by one, and batched again after a success", async () => {
   const { database, save, sizes } = setUpSaves();
   const saveAll = (keys = "abcd") => Promise.allSettled([...keys].map((key) => save(key)));
   database.fails = true;
@@ -65,7 +65,7 @@ test("Redis writes share one wait for the replicas, and each keeps its own resul
   expect(commands).toEqual(["WAIT"]);
 });
 
-test("the file store cleans up only what no current or later save needs", () => {
+test("the file store's cleanup deletes only files that no current or later save needs", () => {
   const saves = [
     [9n, 7],
     [10n, 1],

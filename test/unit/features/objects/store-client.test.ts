@@ -61,19 +61,22 @@ function setUp(storeRequests = 100) {
 test.each([
   ["loads", "load"],
   ["saves", "save"],
-] as const)("three failed %s in a row are reported for 10 s", async (queue, request) => {
-  const { check, client, fail, shells } = setUp();
-  await fail(queue, 2);
-  await shells.until(client[queue].submit(jobOf({})));
-  await fail(queue, 3, new DamagedError("one object"));
-  await fail(queue, 2);
-  expect(await check()).toBeUndefined();
-  await fail(queue, 1);
-  await shells.run(9_900);
-  expect(await check()).toEqual({ request, reason: "full" });
-  await shells.run(100);
-  expect(await check()).toBeUndefined();
-});
+] as const)(
+  "three consecutive failed %s are reported as a store problem for 10 s",
+  async (queue, request) => {
+    const { check, client, fail, shells } = setUp();
+    await fail(queue, 2);
+    await shells.until(client[queue].submit(jobOf({})));
+    await fail(queue, 3, new DamagedError("one object"));
+    await fail(queue, 2);
+    expect(await check()).toBeUndefined();
+    await fail(queue, 1);
+    await shells.run(9_900);
+    expect(await check()).toEqual({ request, reason: "full" });
+    await shells.run(100);
+    expect(await check()).toBeUndefined();
+  },
+);
 
 test("failed saves are not reported once the outage that caused them is over", async () => {
   const { check, fail, store } = setUp();
@@ -93,7 +96,7 @@ test("saves that timed out are not reported once the store answers them", async 
   expect(await check()).toBeUndefined();
 });
 
-test("a check that times out is a failure unless the store answers other requests", async () => {
+test("a store health check that times out counts as a failure unless other requests succeed", async () => {
   const { check, client, shells, store } = setUp();
   store.due = never;
   void client.loads.submit(jobOf({ send: () => pause(shells.clock, 1_000) }));
@@ -101,7 +104,7 @@ test("a check that times out is a failure unless the store answers other request
   expect(await check()).toEqual({ request: "check", reason: "The store did not answer within 3000 ms." });
 });
 
-test("requests that are answered, rejected or lost give back their slot and bytes", async () => {
+test("answered, rejected and lost store requests all release their slot and bytes", async () => {
   const { client, shells } = setUp(2);
   const ends = [() => pause(shells.clock, 10), () => Promise.reject(new Error("no")), never];
   const sentAtMs: number[] = [];
@@ -115,7 +118,7 @@ test("requests that are answered, rejected or lost give back their slot and byte
   expect([sentAtMs.length, client.saves.isIdle, shells.clock.pending]).toEqual([6, true, 0]);
 });
 
-test("retries alternate with first attempts, and abandoned requests get every tenth slot", () => {
+test("the store queue alternates retries with first attempts, and gives abandoned requests every tenth slot", () => {
   const backlog = new StoreBacklog(new ByteBudget("storeBytes", 1_000), 10);
   const names = new Map<unknown, string>();
   const dropped: string[] = [];
@@ -140,7 +143,7 @@ test("retries alternate with first attempts, and abandoned requests get every te
   expect([order.join(""), backlog.length, backlog.ahead()]).toEqual(["xRaSbcdefgzhy", 0, 0]);
 });
 
-test("the window grows under demand, shrinks with delays and failures, and keeps its bounds", () => {
+test("the store concurrency limit grows with demand, shrinks on delays and failures, and stays in bounds", () => {
   const window = new StoreWindow(300);
   const load = (requests: number) => ({ own: requests, all: requests });
   const sizeAfter = (change: () => void, times = 1): number => {
@@ -160,7 +163,7 @@ test("the window grows under demand, shrinks with delays and failures, and keeps
   expect(sizeAfter(() => window.idle())).toBe(32);
 });
 
-test("a store is saturated after 200 ms of delays, and recovered after 1 s without", () => {
+test("a store counts as saturated after 200 ms of delays, and as recovered after 1 s without delays", () => {
   const rate = new StoreRate();
   const perMsAfter = (ticks: number, isDelayed: boolean): number | undefined => {
     for (let tick = 0; tick < ticks; tick += 1) {
@@ -175,7 +178,7 @@ test("a store is saturated after 200 ms of delays, and recovered after 1 s witho
   expect(perMsAfter(1, false)).toBeUndefined();
 });
 
-test("deadlines double after each timeout, up to a limit", () => {
+test("store request deadlines double after each timeout, up to a limit", () => {
   expect([0, 1, 9].map(readTimeoutMs)).toEqual([5_000, 10_000, 60_000]);
   expect([0, 1, 9].map((timeouts) => saveTimeoutMs(timeouts, 1_000_000))).toEqual([6_000, 12_000, 52_000]);
 });
@@ -184,7 +187,7 @@ test.each<[string, () => boolean, number]>([
   ["goes on for ever", () => true, 600_000],
   ["has stopped", () => false, 1_000],
   ["cannot be measured", () => JSON.parse(""), 1_000],
-])("a transfer that %s is aborted in the end", (_, isProgressing, afterMs) => {
+])("a store transfer that %s is eventually aborted", (_, isProgressing, afterMs) => {
   const clock = new VirtualClock();
   const errors: Error[] = [];
   const deadline = new StoreDeadline(clock, 1_000, (error) => errors.push(error));
@@ -196,7 +199,7 @@ test.each<[string, () => boolean, number]>([
   expect(errors[0]?.message).toContain(`${afterMs} ms`);
 });
 
-test("a store may give numbers as strings and null for nothing, as SQL drivers do", () => {
+test("a store may return numbers as strings and null for missing values, as SQL drivers do", () => {
   const state = new Uint8Array(1);
   expect(readStored({ version: "2", alarmMs: "1.5", state })).toEqual({ version: 2, alarmMs: 1.5, state });
   expect(readClaim({ turn: 1n, record: { version: 1, alarmMs: null, state } })).toEqual({
@@ -209,7 +212,7 @@ test("a store may give numbers as strings and null for nothing, as SQL drivers d
   });
 });
 
-test("malformed lists from a store are errors", () => {
+test("a malformed list from a store causes an error", () => {
   const pages = [
     {},
     { keys: [1] },
@@ -226,7 +229,7 @@ test("malformed lists from a store are errors", () => {
   expect(readDue([{ key: 1 }, { key: "a" }])).toEqual({ keys: ["a"], error: expect.any(Error) });
 });
 
-test("a request that timed out aborts its signal, and one that was answered does not", async () => {
+test("a store request's signal is aborted on timeout, but not after a reply", async () => {
   const { client, shells } = setUp();
   const signals: AbortSignal[] = [];
   for (const end of [never, () => undefined])

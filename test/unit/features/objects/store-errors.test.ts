@@ -8,19 +8,19 @@ import { DamageCollector, DamagedError, isDamage } from "../../../../src/feature
 import { encodeId, encodePrefixes, hasPrefix } from "../../../../src/features/objects/stores/id.ts";
 import { extendWhileReceiving, withRequest } from "../../../../src/features/objects/stores/request.ts";
 
-test("a key may have 1,024 bytes as JSON, and a type no NUL", () => {
+test("a stored key is limited to 1,024 bytes of JSON, and a type name cannot contain NUL", () => {
   expect(encodeId({ type: "t", key: "é".repeat(511) }).key).toHaveLength(513);
   expect(() => encodeId({ type: "t", key: `${"é".repeat(511)}x` })).toThrow("at most 1024 bytes");
   expect(() => encodeId({ type: "t\0", key: "k" })).toThrow("without NUL");
 });
 
-test("a prefix matches the start of a string key or of an array's first part", () => {
+test("a key prefix matches the start of a string key, or of an array key's first part", () => {
   const keys = ["ab", "ba", ["ab", "x"], ["x", "ab"]];
   expect(keys.map((key) => hasPrefix(key, "a"))).toEqual([true, false, true, false]);
   expect(encodePrefixes('a"')).toEqual(['"a\\"', '["a\\"']);
 });
 
-test("an alarm search reports the first damage only if it has found nothing", async () => {
+test("an alarm search throws for a damaged record only if it found no alarms", async () => {
   const damage = new DamageCollector();
   expect(damage.throwIfEmpty([])).toEqual([]);
   for (const message of ["first", "second"]) await damage.skip(Promise.reject(new DamagedError(message)));
@@ -33,7 +33,7 @@ test("an alarm search reports the first damage only if it has found nothing", as
 test.each([
   [undefined, 1],
   [0, 2],
-])("a check that is valid for %s ms runs %i times, and again after a reset", async (validMs, times) => {
+])("a store check cached for %s ms runs %i times, and again after a reset", async (validMs, times) => {
   const runs: unknown[] = [];
   const check = new CachedCheck(async (request) => void runs.push(request), validMs);
   const ensure = () => check.ensure({ timeoutMs: 60_000 });
@@ -45,11 +45,11 @@ test.each([
   expect(runs).toHaveLength(times + 1);
 });
 
-test("a request without a deadline gets 10 s and time for its upload", async () => {
+test("a store request without a deadline gets 10 s plus time for its upload", async () => {
   expect(await withRequest(undefined, async ({ timeoutMs }) => timeoutMs, 2_000_000)).toBe(12_000);
 });
 
-test("a deadline is extended only while new bytes arrive", () => {
+test("a store request's deadline is extended only while new bytes arrive", () => {
   const received = [5, 5, 9, 9];
   const results: boolean[] = [];
   const extendWhile = (hasMore: () => boolean) => void results.push(hasMore(), hasMore(), hasMore());
@@ -57,7 +57,7 @@ test("a deadline is extended only while new bytes arrive", () => {
   expect(results).toEqual([false, true, false]);
 });
 
-test("a malformed claim or save is an error, and never an empty state", () => {
+test("a malformed reply to claim() or save() is an error, never an empty state", () => {
   const state = new Uint8Array(1);
   const records = [
     null,
@@ -82,7 +82,7 @@ test("a PostgreSQL statement with an unknown outcome does not count as rolled ba
   expect(errors.map(isTableMissing)).toEqual([false, false, false, false, true]);
 });
 
-test("a Redis error has a code and advice only if the server sent it", () => {
+test("a Redis error has a code and advice only if it came from the server", () => {
   const reply = (message: string) => Object.assign(new Error(message), { name: "ReplyError" });
   expect(explain(reply(`ERR no script: ${"a".repeat(40)}, on @user_script:6.`), "r")).toMatchObject({
     code: "ERR",

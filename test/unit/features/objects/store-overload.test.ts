@@ -16,7 +16,7 @@ type Method = "claim" | "save";
 /** Delays or fails one request. */
 type Behaviour = (method: Method) => Promise<unknown> | undefined;
 
-/** One node with `active` objects, and a store that is fast until a test sets `store.behaviour`. */
+/** Starts one node with `active` objects, and a store that is fast until a test sets `store.behaviour`. */
 async function start(active: number, limits: NodeOptions["limits"] = {}) {
   const shells = new Shells("store overload");
   const node = await shells.start("a", { limits });
@@ -61,7 +61,7 @@ async function start(active: number, limits: NodeOptions["limits"] = {}) {
   const counter = (key: number, timeoutMs = 5_000) => node.object(Counter, `${key}`, { timeoutMs });
   const nowMs = (): number => shells.clock.now().monotonicMs;
   const sleep = (ms: number) => pause(shells.clock, ms);
-  /** How often each result came. */
+  /** Counts how often each result occurred. */
   const tally = async (calls: readonly Promise<unknown>[]) => {
     const results: Record<string, number> = {};
     for (const result of await shells.until(Promise.all(calls.map(resultOf))))
@@ -73,7 +73,7 @@ async function start(active: number, limits: NodeOptions["limits"] = {}) {
   for (let key = 0; key < active; key += 100)
     await tally(Array.from({ length: Math.min(100, active - key) }, (_, more) => counter(key + more).add()));
   seen.ran = 0;
-  /** So many connections, each of which serves one request after another. */
+  /** Simulates a pool of `size` connections, each of which serves one request at a time. */
   const pool = (size: number, latencyMs: number): Behaviour => {
     const freeAtMs = new Array<number>(size).fill(0);
     let requests = 0;
@@ -84,7 +84,7 @@ async function start(active: number, limits: NodeOptions["limits"] = {}) {
       return sleep(doneAtMs - nowMs());
     };
   };
-  /** Rejects what exceeds so many requests at once. */
+  /** Rejects requests beyond a concurrency limit. */
   const throttled =
     (size: number, latencyMs: number): Behaviour =>
     () =>
@@ -103,15 +103,18 @@ test.each([
   [100, 700],
   [20, 200],
   [5, 100],
-])("a burst at %i saves a second takes one save per object", async (perSecond, objects) => {
-  const { burst, pool, seen, store, tally } = await start(objects);
-  store.behaviour = pool(1, 1_000 / perSecond);
-  expect(await tally(burst(objects, (objects / perSecond) * 1_100))).toEqual({ answered: objects });
-  expect(seen.save).toBe(objects);
-  expect(seen.mostInFlight).toBeLessThan(200);
-});
+])(
+  "a burst of calls needs one save per object when the store does %i saves a second",
+  async (perSecond, objects) => {
+    const { burst, pool, seen, store, tally } = await start(objects);
+    store.behaviour = pool(1, 1_000 / perSecond);
+    expect(await tally(burst(objects, (objects / perSecond) * 1_100))).toEqual({ answered: objects });
+    expect(seen.save).toBe(objects);
+    expect(seen.mostInFlight).toBeLessThan(200);
+  },
+);
 
-test("a steady stream that the store finishes in time is not refused", async () => {
+test("a steady stream of calls is not refused while the store keeps up", async () => {
   const { counter, pool, shells, store, tally } = await start(200);
   store.behaviour = pool(1, 25);
   const calls = [];
@@ -135,7 +138,7 @@ test("a store that rejects under load is not flooded", async () => {
   expect(seen.save).toBeLessThan(600 * 1.3);
 });
 
-test("a store that hangs for 20 s gets few requests, and is used again at once", async () => {
+test("a store that hangs for 20 s gets few requests, and is used again as soon as it recovers", async () => {
   const { burst, counter, seen, shells, store, tally } = await start(600);
   store.behaviour = () => NEVER;
   await tally(burst(600));
@@ -154,7 +157,7 @@ test("saves are not repeated while the store catches up after a stall", async ()
   expect(seen.save).toBeLessThan(400 * 1.15);
 });
 
-test("one lost save is repeated on time while others are answered", async () => {
+test("a single lost save is retried on time while other saves succeed", async () => {
   const { counter, seen, shells, sleep, store } = await start(2);
   store.behaviour = () => (seen.save === 1 ? NEVER : sleep(100));
   const lost = resultOf(counter(0, 5_500).add());
@@ -162,7 +165,7 @@ test("one lost save is repeated on time while others are answered", async () => 
   expect(await lost).toBe("answered");
 });
 
-test("loads do not wait behind a burst of saves, nor calls that change nothing", async () => {
+test("a burst of saves delays neither loads nor calls that change nothing", async () => {
   const { burst, counter, pool, shells, store, tally } = await start(1_001);
   await shells.until(counter(1_001).leave());
   store.behaviour = pool(1, 10);
@@ -173,7 +176,7 @@ test("loads do not wait behind a burst of saves, nor calls that change nothing",
   expect(await tally(saves)).toEqual({ answered: 1_000 });
 });
 
-test("a saturated store refuses calls only after one has timed out, and none with a longer timeout", async () => {
+test("a host with a saturated store sheds calls only after a timeout, and not calls with longer timeouts", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(500);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
@@ -188,7 +191,7 @@ test("a saturated store refuses calls only after one has timed out, and none wit
   expect(seen.ran).toBe(401);
 });
 
-test("a call behind one that timed out while it was held back still runs", async () => {
+test("a call still runs when the throttled call ahead of it times out", async () => {
   const { burst, counter, pool, shells, store, tally } = await start(450);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
@@ -214,7 +217,7 @@ test("saves do not wait behind a burst of loads, and abandoned loads are not sen
   expect(seen.claim).toBeLessThan(300);
 });
 
-test("saves that nobody waits for let new calls pass, and are made all the same", async () => {
+test("saves without a waiting caller yield to new calls, but are still written", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(200);
   store.behaviour = pool(1, 100);
   await tally(burst(199, 1_000));
@@ -224,7 +227,7 @@ test("saves that nobody waits for let new calls pass, and are made all the same"
   expect(seen.save).toBe(200);
 });
 
-test("types that share a store share its limits", async () => {
+test("object types that share a store share its limits", async () => {
   const { burst, define, node, seen, sleep, store, tally } = await start(0, { storeRequests: 4 });
   const Other = define("other");
   node.host(Other, { store });
@@ -237,7 +240,7 @@ test("types that share a store share its limits", async () => {
   expect(seen.mostInFlight).toBe(4);
 });
 
-test("saves in flight are limited in bytes", async () => {
+test("the total size of saves in flight is limited", async () => {
   const { burst, seen, sleep, store, tally } = await start(20, { storeBytes: 350_000 });
   store.behaviour = () => sleep(100);
   expect(await tally(burst(20, 5_000, 100_000))).toEqual({ answered: 20 });
@@ -259,7 +262,7 @@ test("a save larger than storeBytes is sent while small saves keep coming", asyn
   await shells.until(Promise.all(others));
 });
 
-test("a drain saves what waits in the queue", async () => {
+test("a drain writes the saves that are still queued", async () => {
   const { burst, define, node, pool, shells, store, tally } = await start(0);
   const serve = pool(1, 20);
   store.behaviour = (method) => (method === "save" ? serve(method) : undefined);
@@ -279,7 +282,7 @@ test.each([
   ["10 loads a second", 10, "claim", 1],
   ["20 loads and saves a second", 10, "both", 1],
 ] as const)(
-  "at ten times the capacity of %s, calls are answered or refused",
+  "at ten times a store capacity of %s, every call is answered or refused",
   async (_, perSecond, slow, size) => {
     const { counter, pool, seen, shells, store, tally, throttled } = await start(0);
     const latencyMs = (size * 1_000) / perSecond / (slow === "both" ? 2 : 1);

@@ -20,7 +20,7 @@ const jobOf = (parts: Partial<StoreJob<unknown>> = {}): StoreJob<unknown> => ({
   ...parts,
 });
 
-/** A store that keeps each request until the test ends it. */
+/** Sets up a store that holds each request until the test settles it. */
 function setUp(storeRequests: number, loadBytes?: number) {
   const clock = new VirtualClock();
   const limits = { storeRequests, storeBytes: 100_000 };
@@ -45,7 +45,7 @@ function saturate(rate: StoreRate): void {
   }
 }
 
-test("a silent store gets a wider window after 250 ms, then one request a second up to the limit", async () => {
+test("concurrency for an unresponsive store rises after 250 ms, then by one a second up to the limit", async () => {
   const { run, sent, submit } = setUp(258);
   submit(300);
   const counts: number[] = [];
@@ -56,7 +56,7 @@ test("a silent store gets a wider window after 250 ms, then one request a second
 test.each([
   ["an answer", "resolve", 34],
   ["a rejection", "reject", 32],
-] as const)("the window stays narrow if a burst begins with %s", async (_, end, count) => {
+] as const)("store concurrency stays low if a burst begins with %s", async (_, end, count) => {
   const { run, sent, submit } = setUp(300);
   submit(300);
   sent[0]?.[end](new Error("no"));
@@ -64,7 +64,7 @@ test.each([
   expect(sent).toHaveLength(count);
 });
 
-test("a request with a long deadline loses its slot when a first attempt would", async () => {
+test("a store request with a long deadline frees its slot after the normal timeout", async () => {
   const { run, sent, submit } = setUp(1);
   submit(2, { bytes: () => 100_000 });
   await run(5_099);
@@ -73,7 +73,7 @@ test("a request with a long deadline loses its slot when a first attempt would",
   expect(sent).toHaveLength(2);
 });
 
-test("a request keeps its slot while the store answers earlier ones", async () => {
+test("a store request keeps its slot while the store is answering earlier requests", async () => {
   const { run, sent, submit } = setUp(2);
   submit(4);
   await run(4_000);
@@ -87,19 +87,22 @@ test("a request keeps its slot while the store answers earlier ones", async () =
 test.each([
   [false, 2],
   [true, 3],
-])("only a rejected retry frees its slot at once (retry: %s)", async (isRetry, count) => {
-  const { run, sent, submit } = setUp(1);
-  submit(3, { isRetry });
-  sent[0]?.resolve();
-  await run(0);
-  sent[1]?.reject(new Error("no"));
-  await run(0);
-  expect(sent).toHaveLength(count);
-  await run(50);
-  expect(sent).toHaveLength(3);
-});
+])(
+  "a rejected store request frees its slot at once only if it is a retry (retry: %s)",
+  async (isRetry, count) => {
+    const { run, sent, submit } = setUp(1);
+    submit(3, { isRetry });
+    sent[0]?.resolve();
+    await run(0);
+    sent[1]?.reject(new Error("no"));
+    await run(0);
+    expect(sent).toHaveLength(count);
+    await run(50);
+    expect(sent).toHaveLength(3);
+  },
+);
 
-test("retries wait for a second after a late reply, and first attempts do not", async () => {
+test("after a late store reply, retries wait for a second but first attempts do not", async () => {
   const { run, sent, submit } = setUp(10);
   submit(1, { timeoutMs: () => 100 });
   await run(100);
@@ -113,7 +116,7 @@ test("retries wait for a second after a late reply, and first attempts do not", 
   expect(sent).toHaveLength(4);
 });
 
-test("loads have their own byte limit, and small requests are exempt from it", () => {
+test("object loads have their own byte limit, and small requests are exempt from it", () => {
   const { client, sent, submit } = setUp(10, 1_000);
   submit(3, { bytes: () => 500 }, client.loads);
   expect(sent).toHaveLength(2);
@@ -123,7 +126,7 @@ test("loads have their own byte limit, and small requests are exempt from it", (
   expect([10, 11].map((bytes) => backlog.chargedBytes(bytes))).toEqual([0, 11]);
 });
 
-test("a call is in time if the queue takes 95 % of its time, or 70 % under overload", () => {
+test("a call is admitted if the store queue needs at most 95 % of its timeout, or 70 % under overload", () => {
   const { client, submit } = setUp(2);
   const needs = { load: false, save: true, savePlace: undefined, hasWaited: false };
   submit(9);
@@ -158,13 +161,13 @@ test.each(["idle", "silent"])("a store that is %s no longer counts as saturated"
   expect(client.isSaturated).toBe(false);
 });
 
-test("retry pauses are spread between half and all of the backoff", () => {
+test("store retry delays are jittered between half and all of the backoff", () => {
   const { client } = setUp(1);
   const pauses = Array.from({ length: 200 }, () => client.backoffMs({ first: 100, last: 1_000 }, 2));
   expect([Math.min(...pauses), Math.max(...pauses)].map((ms) => Math.round(ms / 20))).toEqual([10, 20]);
 });
 
-test("an abandoned request is dropped once it is no longer wanted", () => {
+test("an abandoned store request is dropped once its result is no longer needed", () => {
   const backlog = new StoreBacklog(new ByteBudget("storeBytes", 1_000), 10);
   const results: unknown[] = [];
   let isWanted = true;
@@ -177,7 +180,7 @@ test("an abandoned request is dropped once it is no longer wanted", () => {
   expect([backlog.length, results]).toEqual([0, [undefined]]);
 });
 
-test("a store with a high latency grows its window faster, and keeps more of it when idle", () => {
+test("concurrency for a high-latency store grows faster, and decays less when idle", () => {
   const window = new StoreWindow(1_000);
   const load = { own: 1, all: 1 };
   const sizes = [500, 5_000].map((ms) => {
@@ -195,7 +198,7 @@ test("a store with a high latency grows its window faster, and keeps more of it 
   expect(window.baseMs).toBe(10);
 });
 
-test("only replies to earlier requests count as progress", () => {
+test("only replies to earlier store requests count as progress for a waiting request", () => {
   const progress = new StoreProgress();
   progress.answered(2, 1_000);
   progress.answered(5, 2_000);
@@ -206,7 +209,7 @@ test("only replies to earlier requests count as progress", () => {
   expect([2, 11].map((order) => progress.lastBeforeMs(order))).toEqual([-Infinity, 10_000]);
 });
 
-test("the first valid late reply ends the wait, and skips the next pause", async () => {
+test("the first valid late store reply ends the wait, and skips the next retry delay", async () => {
   const clock = new VirtualClock();
   const late = new LateReply<string>();
   const lateResult = (answer: string) => ({ failure: "timeout", late: Promise.resolve({ answer }) });

@@ -20,7 +20,7 @@ const Counter = defineObject("counter", {
 const NEVER = new Promise<never>(() => undefined);
 const PATIENT = { timeoutMs: 120_000 };
 
-/** One node, and a store in memory of which `change` replaces some methods. */
+/** Starts one node with an in-memory store. `change` overrides some of the store's methods. */
 async function start(change: (inner: ObjectStore, sleep: (ms: number) => Promise<void>) => object) {
   const { nodes, shells } = await startStage("store requests", "a");
   const inner = memoryObjects();
@@ -37,19 +37,22 @@ async function start(change: (inner: ObjectStore, sleep: (ms: number) => Promise
 test.each([
   ["claim", [5_000, 10_000, 20_000, 40_000]],
   ["save", [5_000, 10_000, 20_000, 20_000]],
-] as const)("a hanging %s is aborted, and retried with a longer deadline", async (method, timeouts) => {
-  const requests: StoreRequest[] = [];
-  const { counter, shells } = await start((inner) => ({
-    [method]: (...given: unknown[]) =>
-      requests.push(given.at(-1) as StoreRequest) < 4 ? NEVER : Reflect.apply(inner[method], inner, given),
-  }));
-  expect(await shells.until(counter.add())).toBe(1);
-  await shells.run(45_000);
-  expect(requests.map(({ timeoutMs }) => timeoutMs)).toEqual(timeouts);
-  expect(requests.map(({ signal }) => signal.aborted)).toEqual([true, true, true, false]);
-});
+] as const)(
+  "a hanging %s request to the store is aborted, and retried with a longer deadline",
+  async (method, timeouts) => {
+    const requests: StoreRequest[] = [];
+    const { counter, shells } = await start((inner) => ({
+      [method]: (...given: unknown[]) =>
+        requests.push(given.at(-1) as StoreRequest) < 4 ? NEVER : Reflect.apply(inner[method], inner, given),
+    }));
+    expect(await shells.until(counter.add())).toBe(1);
+    await shells.run(45_000);
+    expect(requests.map(({ timeoutMs }) => timeoutMs)).toEqual(timeouts);
+    expect(requests.map(({ signal }) => signal.aborted)).toEqual([true, true, true, false]);
+  },
+);
 
-test("a large save gets more time on its first try", async () => {
+test("a large save gets a longer deadline on its first attempt", async () => {
   const timeouts: unknown[] = [];
   const { counter, shells } = await start(
     (inner): Partial<ObjectStore> => ({
@@ -63,7 +66,7 @@ test("a large save gets more time on its first try", async () => {
   expect(timeouts).toEqual([7_000]);
 });
 
-test("a late reply to a save counts, though its retry hangs", async () => {
+test("a late reply to a save is accepted even if the retry hangs", async () => {
   let saves = 0;
   const { counter, shells } = await start(
     (inner, sleep): Partial<ObjectStore> => ({
@@ -75,7 +78,7 @@ test("a late reply to a save counts, though its retry hangs", async () => {
   expect(saves).toBe(2);
 });
 
-test("a slow object starts, though each caller gives up before it has loaded", async () => {
+test("a slow-loading object still starts when every caller times out first", async () => {
   const { node, shells } = await start(
     (inner, sleep): Partial<ObjectStore> => ({
       claim: (...given) => sleep(7_000).then(() => inner.claim(...given)),
@@ -89,7 +92,7 @@ test("a slow object starts, though each caller gives up before it has loaded", a
   expect(await shells.until(count())).toBe(0);
 });
 
-test("a late reply to a load counts if no retry has been sent", async () => {
+test("a late reply to a load is accepted if no retry has been sent", async () => {
   let claims = 0;
   const { counter, shells } = await start(
     (inner, sleep): Partial<ObjectStore> => ({
@@ -100,7 +103,7 @@ test("a late reply to a load counts if no retry has been sent", async () => {
   expect(claims).toBe(1);
 });
 
-test("a load whose reply keeps arriving is not given up", async () => {
+test("a load is not aborted while its reply is still arriving", async () => {
   let claims = 0;
   const { counter, shells } = await start(
     (inner, sleep): Partial<ObjectStore> => ({
@@ -125,7 +128,7 @@ test.each([
   [{ turn: 1n, record: { version: 1, state: "\\x01" } }, "a state that is a string"],
   [{ turn: 1n, record: { state } }, "the version undefined"],
   [{ turn: 1n, record: { version: 1, alarmMs: Number.NaN, state } }, "the alarmMs NaN"],
-])("malformed claim %# fails the call, and nothing is saved", async (reply, message) => {
+])("a malformed reply to claim() fails the call, and nothing is saved (%#)", async (reply, message) => {
   let saves = 0;
   const { counter, shells } = await start(() => ({ claim: async () => reply, save: async () => saves++ }));
   const failure = await shells.until(failureOf(counter.count()));
@@ -133,14 +136,14 @@ test.each([
   expect(saves).toBe(0);
 });
 
-test("a save with a malformed reply is repeated", async () => {
+test("a save with a malformed reply is retried", async () => {
   const replies: unknown[] = [undefined, false, 1, "saved"];
   const { counter, shells } = await start(() => ({ save: async () => replies.shift() }));
   expect(await shells.until(counter.add())).toBe(1);
   expect(replies).toEqual([]);
 });
 
-test("a shared check caches neither a hang nor a failure", async () => {
+test("a shared store check does not cache a hang or a failure", async () => {
   const results = [() => NEVER, () => Promise.reject(new Error("refused")), () => Promise.resolve()];
   const check = new CachedCheck(() => results.shift()?.() ?? NEVER);
   const request = { timeoutMs: 10 };

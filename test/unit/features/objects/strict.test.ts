@@ -19,7 +19,7 @@ const Session = defineObject("session", {
   onStart: (self) => void running.set(self.pid, 1),
 });
 
-test("a strict object has one owner, whose token rises, also while a node is cut off", async () => {
+test("a strict object has one owner with an increasing fencing token, even during a partition", async () => {
   const { shells, start, store: leases } = setUp("strict objects");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const store = new SimulatedObjects(shells.clock, new SeededRandom("strict objects"));
@@ -34,7 +34,7 @@ test("a strict object has one owner, whose token rises, also while a node is cut
   shells.network.partition([["a"], ["b", "c"]]);
   for (const server of leases.servers.keys()) leases.cut(server, a.id);
   const calls = keys.map((key) => c.object(Session, key, { timeoutMs: 60_000, id: "tablet" }).open("tablet"));
-  // On its side nobody is told anything that would not last.
+  // The isolated node must not acknowledge a change that could be lost.
   const cutOff = await shells.until(
     Promise.all(keys.map((key) => failureOf(a.object(Session, key, { timeoutMs: 3 * TTL_MS }).open("lost")))),
   );
@@ -57,7 +57,7 @@ test("a strict object has one owner, whose token rises, also while a node is cut
   }
 });
 
-test("an owner that has leases and no bus gives them back, and others answer for its objects", async () => {
+test("an owner that loses the bus releases its leases, and other nodes take over its objects", async () => {
   const { shells, start } = setUp("strict without a bus");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const store = new SimulatedObjects(shells.clock, new SeededRandom("strict without a bus"));
@@ -74,7 +74,7 @@ test("an owner that has leases and no bus gives them back, and others answer for
   for (const key of keys) expect(await shells.until(a.object(Session, key).devices())).toHaveLength(2);
 });
 
-test("a call whose node loses its lease is told so before another node runs the object", async () => {
+test("a call is notified of its node's lost lease before another node runs the object", async () => {
   const { shells, start, store: leases } = setUp("strict aborts");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const seen: string[] = [];

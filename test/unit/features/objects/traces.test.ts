@@ -33,7 +33,7 @@ async function setUp() {
   return { cart, spans, store, traced };
 }
 
-test("onStart, effects and reads run in the trace of their call", async () => {
+test("onStart, after-save callbacks and reads run in the trace of their call", async () => {
   const { cart, spans, traced } = await setUp();
   await traced("first", () => cart.add());
   await traced("second", () => cart.count());
@@ -66,7 +66,7 @@ async function setUpWarnings() {
   return { node, shells, spans };
 }
 
-test("the warning about a dropped answer is logged in the trace of its call", async () => {
+test("the warning about a dropped call result is logged in the trace of its call", async () => {
   const { node, shells, spans } = await setUpWarnings();
   const caller = await shells.start("caller", { telemetry: openTelemetry() });
   const full = vi.spyOn(Outbox.prototype, "sendCallNotice").mockReturnValue(false);

@@ -3,7 +3,7 @@ import { defineObject, objectNamed } from "../../../../src/features/objects/defi
 import { pause } from "../../../../src/kernel/clock.ts";
 import { failureOf, startStage } from "./stage.ts";
 
-test("thousands of calls that waited behind a slow one all run", async () => {
+test("thousands of calls queued behind a slow call all run", async () => {
   const { nodes, shells } = await startStage("deep line", "a");
   const [a] = nodes;
   const Counter = defineObject("counter", {
@@ -24,7 +24,7 @@ test("thousands of calls that waited behind a slow one all run", async () => {
   expect(await shells.until(Promise.all(calls))).toEqual(calls.map((_, index) => index + 1));
 });
 
-test("an answer shows the state as the call left it, though others follow at once", async () => {
+test("a reply shows the state as its call left it, even if other calls follow at once", async () => {
   const { nodes, shells } = await startStage("answers", "a", "b");
   const [a, b] = nodes;
   const List = defineObject("list", {
@@ -47,7 +47,7 @@ test("an answer shows the state as the call left it, though others follow at onc
   }
 });
 
-test("a call whose answer cannot be sent changes nothing", async () => {
+test("a call whose result cannot be serialized leaves the state unchanged", async () => {
   const { nodes, shells, store } = await startStage("large answers", "a", "b");
   const [a, b] = nodes;
   const define = (name: string) =>
@@ -73,7 +73,7 @@ test("a call whose answer cannot be sent changes nothing", async () => {
     }
 });
 
-test("arguments are those of the moment of the call", async () => {
+test("call arguments are copied when the call is made", async () => {
   const { nodes, shells, store } = await startStage("arguments", "a", "b");
   const [a, b] = nodes;
   const List = defineObject("list", {
@@ -104,7 +104,7 @@ test("arguments are those of the moment of the call", async () => {
   expect(await shells.until(b.object(List, "other").titles())).toEqual(["nested"]);
 });
 
-test("a call that has saved by hand and then throws does not claim that nothing has changed", async () => {
+test("a call that throws after self.save() does not report the state as unchanged", async () => {
   const { nodes, shells, store } = await startStage("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
@@ -125,7 +125,7 @@ test("a call that has saved by hand and then throws does not claim that nothing 
   expect(await shells.until(b.object(Account, "x").sum())).toBe(1);
 });
 
-test("an error leaves when the changes that it may tell of are saved", async () => {
+test("an error reply waits until the changes that it could expose are saved", async () => {
   const { nodes, shells, store } = await startStage("errors wait", "a", "b");
   const [a, b] = nodes;
   const Seat = defineObject("seat", {
@@ -154,7 +154,7 @@ test("an error leaves when the changes that it may tell of are saved", async () 
   expect(refused).toMatchObject({ outcome: "unsaved", cause: { message: "taken by ann" } });
 });
 
-test("one name for two different calls does not give one the answer of the other", async () => {
+test("two different methods called with the same id do not share a result", async () => {
   const { nodes, shells, store } = await startStage("named calls", "a");
   const [a] = nodes;
   const Account = defineObject("account", {

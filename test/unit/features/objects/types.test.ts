@@ -10,7 +10,7 @@ interface List {
   todos: string[];
 }
 
-test("the functions of a definition return the state's type", () => {
+test("the functions of an object definition are typed to return the state's type", () => {
   const { definition } = defineObject("list", {
     state: (key) => ({ todos: [String(key)] }),
     upgrade: (old) => ({ todos: old as string[] }),
@@ -22,7 +22,7 @@ test("the functions of a definition return the state's type", () => {
   expect(definition.upgrade?.(["milk"], 1).todos).toEqual(["milk"]);
 });
 
-test("an async definition is an object type of the awaited state", async () => {
+test("a definition with an async state() infers the awaited state type", async () => {
   const type = defineObject("list", { state: async (key) => ({ todos: [String(key)] }), calls: {} });
   expectTypeOf<
     typeof type extends ObjectType<infer S, infer _C, infer _R> ? S : never
@@ -30,7 +30,7 @@ test("an async definition is an object type of the awaited state", async () => {
   expect((await type.definition.state("home")).todos).toEqual(["home"]);
 });
 
-test("an object type can be put together from any definition of its state", () => {
+test("an object type can be built from any definition with the same state type", () => {
   type None = Record<never, never>;
   const definition: ObjectDefinition<List, None, None> = { state: () => ({ todos: [] }), calls: {} };
   const defined = defineObject("list", definition);
@@ -46,7 +46,7 @@ test("an object type can be put together from any definition of its state", () =
   expect([copy, types[0]].map((type) => type?.definition.state("home").todos)).toEqual([[], []]);
 });
 
-test("TLS options can be read without a check for false", () => {
+test("the type of TLS options allows reading fields without a check for false", () => {
   const options: readonly NatsBusOptions[] = [{ tls: false }, { tls: { caFile: "ca.pem" } }];
   expect(options.map(({ tls }) => tls?.caFile)).toEqual([undefined, "ca.pem"]);
 });

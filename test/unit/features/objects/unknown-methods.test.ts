@@ -25,7 +25,7 @@ async function start() {
   ];
   host.host(Cart);
   await shells.run(100);
-  /** Returns the spans of a call, each as its node, name, service and method, and the method that was asked for. */
+  /** Returns the spans of a call, each as its node, name, service, method and originally requested method. */
   const spansOf = async (call: Promise<unknown>): Promise<readonly string[]> => {
     const before = spans.all.length;
     await shells.until(call.catch(() => undefined));
@@ -41,7 +41,7 @@ async function start() {
   return { shells, host, caller, spansOf, call };
 }
 
-test("an unknown method is _OTHER in both spans and in the host's metrics", async () => {
+test("an unknown method is recorded as _OTHER in both spans and in the host's metrics", async () => {
   const { call, caller, host, shells } = await start();
   expect(await call("order-17")).toEqual([
     "host cart/_OTHER cart _OTHER order-17",
@@ -54,7 +54,7 @@ test("an unknown method is _OTHER in both spans and in the host's metrics", asyn
   });
 });
 
-test("a caller without the definition names a method once the host has confirmed it", async () => {
+test("a caller without the definition records a method's name only after the host confirms it exists", async () => {
   const { call } = await start();
   expect(await call("add")).toContain("caller cart/add cart add");
   expect(await call("fail")).toContain("caller cart/fail cart fail");
@@ -64,14 +64,14 @@ test("a caller without the definition names a method once the host has confirmed
   expect(await call("hang", "cart", "two")).toEqual(["caller cart/hang cart hang"]);
 });
 
-test("an error of together() confirms no method", async () => {
+test("telemetry does not treat a method as known after an error from together()", async () => {
   const { call, host, shells } = await start();
   host.host(defineObject("line", { state: () => ({}), calls: {}, together: () => JSON.parse("{") }));
   await shells.run(100);
   expect(await call("order-17", "line")).toEqual(["caller line/_OTHER line _OTHER order-17"]);
 });
 
-test("a definition on the caller's node names a method that times out", async () => {
+test("telemetry names a method that times out if the caller's node has the definition", async () => {
   const { caller, host, spansOf } = await start();
   expect(await spansOf(caller.object(Cart, "one").hang())).toEqual(["caller cart/hang cart hang"]);
   expect(await spansOf(host.call({ object: "cart", key: "two" }, { call: "hang" }))).toEqual([
@@ -79,7 +79,7 @@ test("a definition on the caller's node names a method that times out", async ()
   ]);
 });
 
-test("a type that no node hosts is _OTHER, unless the caller has its definition", async () => {
+test("an unhosted object type is recorded as _OTHER, unless the caller has its definition", async () => {
   const { call, caller, spansOf } = await start();
   expect(await call("add", "user-17")).toEqual(["caller _OTHER/_OTHER _OTHER _OTHER add"]);
   expect(await spansOf(caller.object(objectNamed<typeof Cart>("user-18"), "ann").add())).toEqual([

@@ -28,7 +28,7 @@ const watched = (turn: bigint, seq: number, value: string): HostReply => [
   encode(value),
 ];
 
-/** A watch that has the value "one" of version 5.1, and whose next request is waiting for a change. */
+/** Starts a watch that has the value "one" at version 5.1, and whose next request is waiting for a change. */
 async function startLive(seed: string) {
   const stage = await startScripted(seed);
   const watch = stage.caller.watch(Thing, "x", "look");
@@ -45,7 +45,7 @@ async function startLive(seed: string) {
 test.each([
   [4n, 9],
   [5n, 0],
-])("a watch does not go back to version %s.%s", async (turn, seq) => {
+])("an object watch ignores the older version %s.%s", async (turn, seq) => {
   const { reply, watch } = await startLive("older");
   for (let times = 0; times < 3; times += 1) await reply(watched(turn, seq, "old"));
   expect([watch.current, watch.version]).toEqual([{ status: "stale", value: "one" }, "5.1"]);
@@ -53,7 +53,7 @@ test.each([
   expect(watch.current).toEqual({ status: "live", value: "new" });
 });
 
-test("a refresh does not accept an owner from before this node's last call", async () => {
+test("a watch refresh rejects a value from an owner older than the one that served this node's last call", async () => {
   const { caller, reply, shells, watch } = await startLive("saved call");
   const call = caller.object(Thing, "x", { id: "1" }).run();
   await reply([RETURNED, encode(1), 6n]);
@@ -63,7 +63,7 @@ test("a refresh does not accept an owner from before this node's last call", asy
   expect(await shells.until(refreshed)).toEqual({ status: "stale", value: "one" });
 });
 
-test("a refresh is not answered by a request from before it", async () => {
+test("a watch refresh ignores replies to requests sent before the refresh", async () => {
   const { lastWaitMs, reply, shells, watch } = await startLive("two refreshes");
   const first = watch.refresh();
   await shells.run(20);
@@ -74,7 +74,7 @@ test("a refresh is not answered by a request from before it", async () => {
   expect([(await first).value, (await second).value]).toEqual(["two", "three"]);
 });
 
-test("a refresh without a reply is stale after 2 s", async () => {
+test("a watch refresh without a reply reports stale after 2 s", async () => {
   const { shells, watch } = await startLive("silent");
   const refreshed = watch.refresh();
   await shells.run(1_900);
@@ -82,7 +82,7 @@ test("a refresh without a reply is stale after 2 s", async () => {
   expect(await shells.until(refreshed, 200)).toEqual({ status: "stale", value: "one" });
 });
 
-test("a second watcher does not start with the value of the first", async () => {
+test("a second watcher does not start with the first watcher's cached value", async () => {
   const { caller, reply, watch } = await startLive("second");
   const second = caller.watch(Thing, "x", "look");
   const next = second.next();
@@ -95,7 +95,7 @@ test("a second watcher does not start with the value of the first", async () => 
   expect(await second.next()).toEqual({ done: true, value: undefined });
 });
 
-test("a watch asks again after its node has reconnected", async () => {
+test("an object watch resends its request after its node reconnects", async () => {
   const { lastWaitMs, shells } = await startLive("reconnect");
   shells.network.disconnect("caller");
   shells.network.reconnect("caller");
@@ -103,7 +103,7 @@ test("a watch asks again after its node has reconnected", async () => {
   expect(lastWaitMs()).toBe(0);
 });
 
-test("a watch that ends releases its waiting request", async () => {
+test("closing an object watch cancels its pending request", async () => {
   const { host, shells, watch } = await startLive("unwatch");
   const id = (host.requests[0] as CallRequest)[9]?.[0];
   await watch.return?.();
@@ -134,7 +134,7 @@ test("a watch turns stale and warns when the last host has left", async () => {
   expect(shells.log.at(-1)?.message).toContain("no reachable node has called node.host()");
 });
 
-test("a host of an earlier release is polled once a second", async () => {
+test("an object watch polls a host of an older release once a second", async () => {
   const { caller, host, reply, shells } = await startScripted("polled");
   const watch = caller.watch(Thing, "x", "look");
   await reply([VALUE, "one"], 900);
@@ -198,7 +198,7 @@ test("a watch leaves no listener on its signal, and an aborted signal opens none
   expect([(await aborted.next()).done, await aborted.refresh()]).toEqual([true, { status: "stale" }]);
 });
 
-test("a watch that has seen a later owner makes the former one load the object again", async () => {
+test("a host deactivates its stale copy of an object when a watcher has seen a newer owner", async () => {
   const { nodes, shells, store } = await startStage("former owner", "a");
   const [a] = nodes;
   a.host(Scale, { store });
@@ -211,7 +211,7 @@ test("a watch that has seen a later owner makes the former one load the object a
   expect(a.stats().objects).toMatchObject({ active: 0, ends: 1 });
 });
 
-test("the time that a watch waits for a change is not latency", async () => {
+test("the time that a watch waits for a change is not recorded as latency", async () => {
   const { a, shells } = await startScale("latency", {});
   await shells.until(a.object(Scale, "x").set(3));
   a.watch(Scale, "x", "times", { args: [2] });

@@ -47,7 +47,7 @@ async function start(seed: string, isStored = true) {
   return { a, b, c, doc, host, options, shells, store };
 }
 
-test("a watch yields the value, then each different one", async () => {
+test("an object watch yields the current value, then each changed value", async () => {
   const { c, doc, shells } = await start("values");
   const seen = collect(c.watch(Doc, "x", "text"));
   for (const call of [() => doc.touch(), () => doc.touch(), () => doc.write("two")]) {
@@ -58,7 +58,7 @@ test("a watch yields the value, then each different one", async () => {
   expect(seen).toEqual(["live one", "live two"]);
 });
 
-test("a watch shows a change only when it is saved", async () => {
+test("an object watch shows a change only after it is saved", async () => {
   const { c, doc, shells, store } = await start("saved");
   const seen = collect(c.watch(Doc, "x", "text"));
   await shells.run(100);
@@ -72,18 +72,21 @@ test("a watch shows a change only when it is saved", async () => {
   expect(seen).toEqual(["live one", "live two"]);
 });
 
-test.each([true, false])("a watch follows a move without turning stale (store: %s)", async (isStored) => {
-  const { b, c, doc, host, options, shells } = await start("move", isStored);
-  const seen = collect(c.watch(Doc, "x", "text"));
-  await shells.run(100);
-  b.host(Doc, options);
-  await shells.until(host.close());
-  await shells.until(doc.write("two"));
-  await shells.run(600);
-  expect(seen).toEqual(["live one", "live two"]);
-});
+test.each([true, false])(
+  "a watch stays live when its object moves to another node (store: %s)",
+  async (isStored) => {
+    const { b, c, doc, host, options, shells } = await start("move", isStored);
+    const seen = collect(c.watch(Doc, "x", "text"));
+    await shells.run(100);
+    b.host(Doc, options);
+    await shells.until(host.close());
+    await shells.until(doc.write("two"));
+    await shells.run(600);
+    expect(seen).toEqual(["live one", "live two"]);
+  },
+);
 
-test("watches of one read share its requests, and leave nothing behind", async () => {
+test("watches of the same read share requests, and leak nothing when closed", async () => {
   const { a, c, doc, shells } = await start("shared");
   const controller = new AbortController();
   const all = Array.from({ length: 5 }, () =>
@@ -100,7 +103,7 @@ test("watches of one read share its requests, and leave nothing behind", async (
   expect([c.stats().objects.watches, c.stats().pendingCalls, a.stats().objects.active]).toEqual([0, 0, 0]);
 });
 
-test("a read that throws makes the watch stale, and one that refuses ends it", async () => {
+test("a watch turns stale if its read throws, and ends if the read is refused", async () => {
   const { c, doc, shells } = await start("errors");
   const seen = collect(c.watch(Doc, "x", "text", { args: ["bob"] }));
   for (const call of [
@@ -116,7 +119,7 @@ test("a read that throws makes the watch stale, and one that refuses ends it", a
   expect(c.stats().objects.watches).toBe(0);
 });
 
-test("refresh includes a call that has returned", async () => {
+test("a watch refresh reflects every call that has already returned", async () => {
   const { b, c, shells } = await start("refresh");
   const watch = c.watch(Doc, "x", "text");
   await shells.until(watch.refresh());
@@ -138,7 +141,7 @@ test("a watch starts over when the store has lost its data", async () => {
   expect(seen).toEqual(["live old", "stale old", "live "]);
 });
 
-test("a watch never runs a call, and ends with its node", async () => {
+test("an object watch never runs a mutating method, and ends when its node stops", async () => {
   const { c, doc, shells } = await start("calls");
   expect(() => c.watch(Doc, "x", "touch" as never)).toThrow(/one of the type's reads \(text\)/);
   const seen = collect(c.watch(objectNamed<typeof Doc>("doc"), "x", "touch" as never));
@@ -149,12 +152,12 @@ test("a watch never runs a call, and ends with its node", async () => {
   expect(seen).toEqual(["stale undefined", "end"]);
 });
 
-test("checked passes on the schema's output and further arguments", async () => {
+test("checked() passes the schema's output and any further arguments to the method", async () => {
   const { doc, shells } = await start("checked");
   expect(await shells.until(doc.sign("input" as never, "ann"))).toEqual([null, "ann"]);
 });
 
-test("a call with an id runs once, even after 64 or 1,024 others", async () => {
+test("a call with an id runs once, even when retried after 64 or 1,024 other calls", async () => {
   const { c, shells } = await start("repeats");
   const touch = (id: string, ageMs?: number) => c.object(Doc, "x", { id, ageMs }).touch();
   const others = (name: string, length: number) =>

@@ -3,7 +3,7 @@ import { partsOf } from "../../../../src/api/running-node.ts";
 import { type ClusterNode, createPresence, createPubSub, type Process } from "../../../../src/index.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** What is kept for a process until it ends, and not let go of before. */
+/** Counts the exit callbacks that are still registered on a process. */
 function keptFor(node: ClusterNode, { pid }: Process): () => number {
   const process = partsOf(node).core.processes.find(pid);
   if (process === undefined) throw new Error("a process of this node");
@@ -15,7 +15,7 @@ function keptFor(node: ClusterNode, { pid }: Process): () => number {
   };
 }
 
-/** The listeners that a signal has. */
+/** Counts the listeners that are still registered on a signal. */
 function listenersOf(signal: AbortSignal): () => number {
   const [on, off] = [vi.spyOn(signal, "addEventListener"), vi.spyOn(signal, "removeEventListener")];
   return () => {
@@ -32,8 +32,8 @@ async function setUp(seed: string) {
   return { shells, a, topics, presence: createPresence(topics) };
 }
 
-describe("a process that lives long", () => {
-  test("a process that lives long is kept no more for what it is not subscribed to any more", async () => {
+describe("a long-lived process", () => {
+  test("unsubscribing removes the subscription's exit callback from its process", async () => {
     const { a, topics } = await setUp("subscriptions");
     const process = a.spawn();
     const kept = keptFor(a, process);
@@ -43,7 +43,7 @@ describe("a process that lives long", () => {
     expect(kept()).toBe(0);
   });
 
-  test("a process that lives long is kept no more for what it is not present in any more", async () => {
+  test("untracking a process's last presence removes its exit callback", async () => {
     const { a, presence } = await setUp("presences");
     const process = a.spawn();
     const kept = keptFor(a, process);
@@ -61,8 +61,8 @@ describe("a process that lives long", () => {
   });
 });
 
-describe("a process that ends", () => {
-  test("a process that ends was subscribed to nothing and present nowhere, as far as its node still knows", async () => {
+describe("a process that exits", () => {
+  test("a process that exits leaves no subscriptions or presences on its node", async () => {
     const { shells, a, topics, presence } = await setUp("ends");
     const process = a.spawn();
     const controller = new AbortController();
@@ -77,7 +77,7 @@ describe("a process that ends", () => {
     await shells.run(20);
     const { pump } = partsOf(a).core;
     const { steps } = pump;
-    // Whatever it still knew would be taken back here.
+    // These calls would cause work if the node had kept any state for the process.
     presence.untrack(process);
     presence.untrack(process, "x");
     presence.untrack(process, "y", "ann");
@@ -86,8 +86,8 @@ describe("a process that ends", () => {
   });
 });
 
-describe("a signal that outlives what it was given to", () => {
-  test("a signal that outlives what it was given to has no listener left, however the subscription ended", async () => {
+describe("a long-lived abort signal", () => {
+  test("a subscription removes its abort listener however it ends", async () => {
     const { a, topics } = await setUp("signals");
     const { signal } = new AbortController();
     const listeners = listenersOf(signal);
@@ -106,7 +106,7 @@ describe("a signal that outlives what it was given to", () => {
     expect(a.stats().subscriptions).toBe(0);
   });
 
-  test("a signal that outlives what it was given to has none left of a watch either", async () => {
+  test("a closed presence watch removes its abort listener", async () => {
     const { a, presence } = await setUp("watch signals");
     const { signal } = new AbortController();
     const listeners = listenersOf(signal);

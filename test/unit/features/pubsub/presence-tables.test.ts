@@ -20,12 +20,12 @@ async function setUp(seed: string) {
   return { shells, a, b, onA: createPresence(createPubSub(a)), onB: createPresence(createPubSub(b)) };
 }
 
-/** Whether this node keeps a table of that topic. */
+/** Whether the node caches a presence table for the topic. */
 function isKept(node: ClusterNode, topic: string): boolean | undefined {
   return partsOf(node).scopes.get("default")?.groups.streams.isWatched(`presence:default:${topic}`);
 }
 
-/** What the members of the topic's group say, as it stands on this node: key, reference, and who says it. */
+/** The expected presences as sorted "key reference" strings, read directly from the topic's group on this node. */
 function truth(node: ClusterNode, topic: string): string[] {
   const members = [...node.groups.members(`presence:default:${topic}`)];
   return members
@@ -40,8 +40,8 @@ function listed(presences: Presences): string[] {
     .sort();
 }
 
-describe("a key", () => {
-  test("a key costs what it has, however many others are there", async () => {
+describe("presence keys", () => {
+  test("the cost of getByKey() does not depend on the number of other keys", async () => {
     const { shells, a, b, onA, onB } = await setUp("cost of a key");
     const work: number[] = [];
     let count = 0;
@@ -55,7 +55,7 @@ describe("a key", () => {
     expect(work[1]).toBe(work[0]);
   });
 
-  test("a key that has changed costs no more", async () => {
+  test("getByKey() costs no more after the key was updated", async () => {
     const { a, onA } = await setUp("cost of a change");
     const processes = Array.from({ length: 2_000 }, () => a.spawn());
     for (const [index, process] of processes.entries()) onA.track(process, "room", `k${index}`);
@@ -67,7 +67,7 @@ describe("a key", () => {
     expect(onA.getByKey("room", "k1")).toMatchObject([{ later: true }]);
   });
 
-  test("a key costs nothing for those who have left it", async () => {
+  test("the cost of getByKey() does not grow with presences that have left", async () => {
     const { a, onA } = await setUp("cost of the past");
     onA.track(a.spawn(), "room", "bob");
     onA.list("room");
@@ -83,7 +83,7 @@ describe("a key", () => {
     );
   });
 
-  test("a key lists its metas by process, the same everywhere, in whatever order they came", async () => {
+  test("a presence key lists its metadata in pid order on every node", async () => {
     const { shells, a, b, onA, onB } = await setUp("in order");
     const processes = Array.from({ length: 12 }, () => a.spawn());
     const inOrder: PresenceMeta[] = [];
@@ -106,7 +106,7 @@ describe("a key", () => {
 });
 
 describe("untrack", () => {
-  test("untrack of a process costs what that process has, however many topics there are", async () => {
+  test("the cost of untrack() does not depend on the number of other topics", async () => {
     const { a, onA } = await setUp("cost of untrack");
     const [one, other, stranger] = [a.spawn(), a.spawn(), a.spawn()];
     for (let topic = 0; topic < 2_000; topic += 1) onA.track(other, `t${topic}`, "other");
@@ -117,8 +117,8 @@ describe("untrack", () => {
   });
 });
 
-describe("what is listed", () => {
-  test("what is listed is what the members of the group say, whatever happens", async () => {
+describe("presence lists", () => {
+  test("the presence list matches the group's members through random changes and a partition", async () => {
     const { shells, a, b, onA, onB } = await setUp("truth");
     const random = new SeededRandom("truth");
     const draw = (below: number): number => random.u32() % below;
@@ -166,7 +166,7 @@ describe("what is listed", () => {
     expect(Object.keys(onA.list("t0")).length).toBeGreaterThan(0);
   });
 
-  test("what is listed is the reader's own: no later change and no other reader shows in it", async () => {
+  test("a presence list is a snapshot that later changes and other readers cannot affect", async () => {
     const { shells, a, onA, onB } = await setUp("own");
     const process = a.spawn();
     const given = onA.track(process, "room", "ann", { at: new Date(7), list: [1] });
@@ -189,8 +189,8 @@ describe("what is listed", () => {
   });
 });
 
-describe("a watch", () => {
-  test("a watch that opens while a change is on its way has it in its state, and is not told again", async () => {
+describe("presence watches", () => {
+  test("a presence watch opened during a change has it in its initial state, and gets no duplicate diff", async () => {
     const { shells, a, b, onA } = await setUp("in between");
     const [loser, winner] = [a.spawn(), b.spawn()];
     onA.track(loser, "room", "ann");
@@ -202,7 +202,7 @@ describe("a watch", () => {
       })();
     };
     open("before");
-    // Its signal aborts when the tables know of its end, and before those are told who watch them.
+    // The process's signal aborts after the presence tables are updated, but before their watchers are notified.
     loser.signal.addEventListener("abort", () => open("in between"));
     shells.network.partition([["a"], ["b"]]);
     await shells.eventually(() => a.nodes().length === 1 && b.nodes().length === 1);
@@ -221,8 +221,11 @@ describe("a watch", () => {
   });
 });
 
-describe("in the middle of a step", () => {
-  /** Does that where a logger stands, in the middle of a step: what is done there is the machine's next input. */
+describe("during a state machine step", () => {
+  /**
+   * Calls `run` in the middle of a state machine step, as a logger would be called. Its changes are queued as the next
+   * input.
+   */
   async function inTheMiddle(shells: Shells, node: ClusterNode, run: () => void): Promise<void> {
     let hasRun = false;
     const streams = partsOf(node).scopes.get("default")?.names.streams;
@@ -247,7 +250,7 @@ describe("in the middle of a step", () => {
     return events;
   }
 
-  test("in the middle of a step, a watch that begins tells of what ends there, and shows no ghost", async () => {
+  test("a presence watch opened during a state machine step reports exits from that step, and keeps no stale entry", async () => {
     const { shells, a, onA } = await setUp("watched in the middle");
     const [ann, bob, cid] = [a.spawn(), a.spawn(), a.spawn()];
     onA.track(ann, "room", "ann");
@@ -273,7 +276,7 @@ describe("in the middle of a step", () => {
     expect(onA.getByKey("room", "bob")).toMatchObject([{ later: true }]);
   });
 
-  test("in the middle of a step, a watch that begins and ends keeps no table that shows a ghost", async () => {
+  test("a presence watch opened and closed during a state machine step leaves no stale entry", async () => {
     const { shells, a, onA } = await setUp("in and out");
     const [ann, bob] = [a.spawn(), a.spawn()];
     for (const topic of ["room", "hall"]) onA.track(ann, topic, "ann");
@@ -289,14 +292,14 @@ describe("in the middle of a step", () => {
     ]);
   });
 
-  test("in the middle of a step, a watch that begins, and has its node stopped, ends with it", async () => {
+  test("a presence watch ends if its node is stopped in the step that opened it", async () => {
     const { shells, a, b, onA, onB } = await setUp("stopped in the middle");
-    // Who stays: a table of which all have gone is dropped with its node's processes.
+    // A remote presence keeps the table alive. With only local presences, stopping the node would drop the table.
     onB.track(b.spawn(), "room", "bob");
     await shells.run(20);
     const events: PresenceEvent[] = [];
     let stopped: Promise<void> | undefined;
-    // Whatever else was put off: a failure would lose it.
+    // Stands for other deferred work, which an exception would discard.
     let areOthersDone = false;
     await inTheMiddle(shells, a, () => {
       void (async () => {
@@ -312,7 +315,7 @@ describe("in the middle of a step", () => {
     expect(areOthersDone).toBe(true);
   });
 
-  test("in the middle of a step, a resync is followed by what came after it, and by nothing that it has already", async () => {
+  test("a presence resync during a state machine step is followed only by later changes", async () => {
     const shells = new Shells("resync");
     const a = await shells.start("a", { limits: { watchQueue: 2 } });
     const onA = createPresence(createPubSub(a));
@@ -321,7 +324,7 @@ describe("in the middle of a step", () => {
     await watch.next();
     for (let count = 0; count < 6; count += 1) onA.track(ann, "room", `k${count}`);
     let resync: Promise<IteratorResult<PresenceEvent, undefined>> | undefined;
-    // It is told after the table is, and before the step is over.
+    // This watcher runs after the table has received the change, but before the step ends.
     partsOf(a)
       .scopes.get("default")
       ?.groups.streams.add("presence:default:room", () => ({
@@ -338,8 +341,8 @@ describe("in the middle of a step", () => {
   });
 });
 
-describe("a table", () => {
-  test("a table is kept for a topic that was read, until nobody is there", async () => {
+describe("cached presence tables", () => {
+  test("a topic's presence table is cached from the first read until the topic is empty", async () => {
     const { shells, a, b, onA, onB } = await setUp("kept");
     const process = a.spawn();
     onA.track(process, "room", "ann");
@@ -356,12 +359,12 @@ describe("a table", () => {
     expect(Object.keys(onB.list("room"))).toEqual(["bob"]);
   });
 
-  test("a table that is read in the middle of a step shows no ghost later", async () => {
+  test("a presence table read during a state machine step keeps no stale entry", async () => {
     const { shells, a, onA } = await setUp("in the middle");
     const [process, holder] = [a.spawn(), a.spawn()];
     onA.track(process, "room", "ann");
     const read: Presences[] = [];
-    // Where a logger stands: what is done here is the machine's next input.
+    // Runs in the middle of a state machine step, as a logger would. Its changes are queued as the next input.
     const streams = partsOf(a).scopes.get("default")?.names.streams;
     const watcher = streams?.add(undefined, () => ({
       push: () => {
@@ -377,7 +380,7 @@ describe("a table", () => {
     expect([onA.list("room"), onA.getByKey("room", "ann"), isKept(a, "room")]).toEqual([{}, [], false]);
   });
 
-  test("a table outlasts those who watch, and they it", async () => {
+  test("a presence table stays cached while it has watchers or presences", async () => {
     const { shells, a, onA } = await setUp("watched");
     const watch = onA.watch("room");
     await watch.next();
@@ -400,7 +403,7 @@ describe("a table", () => {
     expect(isKept(a, "room")).toBe(false);
   });
 
-  test("a table of the topic that was read longest ago goes when there are too many", async () => {
+  test("the least recently read presence table is evicted when too many are cached", async () => {
     const { a, onA } = await setUp("too many");
     const process = a.spawn();
     const topics = Array.from({ length: MAX_CACHED_TABLES + 1 }, (_, index) => `t${index}`);
@@ -414,7 +417,7 @@ describe("a table", () => {
     expect(topics.filter((topic) => isKept(a, topic) !== true)).toEqual(["t2"]);
   });
 
-  test("a table that is watched never goes, also when it was read before", async () => {
+  test("a watched presence table is never evicted, even if it was first cached by a read", async () => {
     const { shells, a, onA } = await setUp("watched and read");
     const process = a.spawn();
     onA.track(process, "room", "ann");

@@ -22,7 +22,7 @@ async function setUp(seed: string) {
   return { shells, a, b, c, onA, onB, onC };
 }
 
-/** Everything that a watch gives, as it comes. */
+/** Collects the events of a watch as they arrive. */
 function read(watch: AsyncIterable<PresenceEvent>): PresenceEvent[] {
   const events: PresenceEvent[] = [];
   void (async () => {
@@ -31,14 +31,14 @@ function read(watch: AsyncIterable<PresenceEvent>): PresenceEvent[] {
   return events;
 }
 
-/** Who is there by the metas' field `as`, key by key. */
+/** Maps each presence key to the `as` field of its metadata entries. */
 function shown(presences: Presences): Record<string, unknown[]> {
   return Object.fromEntries(
     Object.entries(presences).map(([key, { metas }]) => [key, metas.map((meta) => meta["as"])]),
   );
 }
 
-/** As the client of Phoenix does it: joins before leaves, and nothing but the reference tells metas from each other. */
+/** Applies events as the Phoenix client does: joins before leaves, with entries identified only by their reference. */
 function replay(events: readonly PresenceEvent[]): Record<string, string[]> {
   const refs = new Map<string, Set<string>>();
   const of = (key: string): Set<string> => {
@@ -72,7 +72,7 @@ function sorted(entries: readonly (readonly [string, string[]])[]): Record<strin
 }
 
 describe("a presence", () => {
-  test("a presence shows on its own node at once, and on all others soon", async () => {
+  test("a presence appears on its own node at once, and on other nodes soon after", async () => {
     const { shells, a, onA, onB } = await setUp("track");
     const meta = onA.track(a.spawn(), "room", "ann", { as: "ann" });
     expect(meta).toMatchObject({ as: "ann", phx_ref: expect.stringMatching(/./) });
@@ -88,7 +88,7 @@ describe("a presence", () => {
     ]);
   });
 
-  test("a presence is known by topic, process and key together", async () => {
+  test("a presence is identified by its topic, process and key", async () => {
     const { shells, a, b, onA, onB, onC } = await setUp("identity");
     const [first, second] = [a.spawn(), a.spawn()];
     onA.track(first, "room", "ann", { as: 1 });
@@ -108,14 +108,14 @@ describe("a presence", () => {
     expect(new Set(refs.map(({ phx_ref }) => phx_ref)).size).toBe(5);
   });
 
-  test("a presence has a reference that none of another name on the same node has", async () => {
+  test("presence references are unique across differently named instances on one node", async () => {
     const { a } = await setUp("references");
     const [one, other] = ["one", "other"].map((name) => createPresence(createPubSub(a, { name })));
     const metas = [one, other, one].map((presence) => presence?.track(a.spawn(), "room", "ann"));
     expect(new Set(metas.map((meta) => meta?.phx_ref)).size).toBe(3);
   });
 
-  test("a presence that is updated has another reference, and leaves and joins in one diff", async () => {
+  test("updating a presence changes its reference, and emits one diff with a leave and a join", async () => {
     const { shells, a, onA, onB } = await setUp("update");
     const process = a.spawn();
     const first = onA.track(process, "room", "ann", { as: "ann", here: true });
@@ -140,7 +140,7 @@ describe("a presence", () => {
     expect(() => onA.update(a.spawn(), "room", "ann", {})).toThrow(NotTrackedError);
   });
 
-  test("a presence ends by untrack: one key, one topic, or all", async () => {
+  test("untrack() removes a process's presence for one key, one topic, or all topics", async () => {
     const { shells, a, onA, onB } = await setUp("untrack");
     const process = a.spawn();
     for (const topic of ["room", "hall"]) for (const key of ["ann", "bob"]) onA.track(process, topic, key);
@@ -163,7 +163,7 @@ describe("a presence", () => {
     expect(Object.keys(onA.list("room"))).toEqual(["ann"]);
   });
 
-  test("a presence ends with its process, and tells its last metadata", async () => {
+  test("a presence leaves with its latest metadata when its process exits", async () => {
     const { shells, a, onA, onB } = await setUp("exit");
     const process = a.spawn();
     const meta = onA.track(process, "room", "ann", { as: "ann" });
@@ -178,14 +178,14 @@ describe("a presence", () => {
     onA.untrack(process);
   });
 
-  test("a presence is of a process of this node", async () => {
+  test("only a local process can be tracked as a presence", async () => {
     const { b, onA } = await setUp("not local");
     const elsewhere = b.spawn();
     expect(() => onA.track(elsewhere, "room", "ann")).toThrow(NotLocalError);
     expect(() => onA.update(elsewhere, "room", "ann", {})).toThrow(NotLocalError);
   });
 
-  test("a presence is hidden by its node being down, and there again if that was not dead", async () => {
+  test("a presence disappears while its node is down, and returns if the node was still alive", async () => {
     const { shells, a, b, onA, onB, onC } = await setUp("down and up");
     const meta = onB.track(b.spawn(), "room", "bob", { as: "bob" });
     onA.track(a.spawn(), "room", "ann", { as: "ann" });
@@ -205,7 +205,7 @@ describe("a presence", () => {
     ]);
   });
 
-  test("a presence of a node that has started again is gone at once", async () => {
+  test("a node's old presences are removed as soon as the node restarts", async () => {
     const { shells, b, onB, onC } = await setUp("restart");
     onB.track(b.spawn(), "room", "bob", { as: "old" });
     await shells.run(20);
@@ -219,7 +219,7 @@ describe("a presence", () => {
 });
 
 describe("watching", () => {
-  test("watching presences gives the state first; whoever replays the diffs has what the list shows", async () => {
+  test("a presence watch emits the state first, and replaying its diffs reproduces the list", async () => {
     const { shells, a, b, c, onA, onB, onC } = await setUp("replay");
     onA.track(a.spawn(), "room", "early");
     await shells.run(20);
@@ -251,7 +251,7 @@ describe("watching", () => {
     }
   });
 
-  test("watching presences tells of the end of a node in one diff", async () => {
+  test("a presence watch reports the loss of a node in one diff", async () => {
     const { shells, a, b, onA, onB, onC } = await setUp("one diff");
     const keys = Array.from({ length: 300 }, (_, index) => `u${index}`);
     for (const key of keys) onB.track(b.spawn(), "room", key);
@@ -267,7 +267,7 @@ describe("watching", () => {
     expect(diff?.kind === "diff" && Object.keys(diff.leaves).sort()).toEqual([...keys].sort());
   });
 
-  test("watching presences tells only what has changed of a process with several keys, and nothing that was over at once", async () => {
+  test("a presence watch reports only the changed keys of a process, and skips a join that is undone at once", async () => {
     const { shells, a, onA, onB } = await setUp("several keys");
     const process = a.spawn();
     const ann = onA.track(process, "room", "ann");
@@ -279,7 +279,7 @@ describe("watching", () => {
     const joins = { kind: "diff", joins: { bob: { metas: [bob] } }, leaves: {} };
     const update = { kind: "diff", joins: { bob: { metas: [later] } }, leaves: { bob: { metas: [bob] } } };
     expect(near.slice(1)).toEqual([joins, update]);
-    // Both came in one frame: nobody there has ever seen the first.
+    // Both changes arrived in one frame, so the remote node never saw the first.
     expect(far.slice(1)).toEqual([{ kind: "diff", joins: { bob: { metas: [later] } }, leaves: {} }]);
     onA.track(process, "room", "cid");
     onA.untrack(process, "room", "cid");
@@ -290,7 +290,7 @@ describe("watching", () => {
     expect(far.at(-1)).toEqual({ kind: "diff", joins: {}, leaves: { ann: { metas: [ann] } } });
   });
 
-  test("watching presences leaves nothing behind, neither watches nor processes that have ended", async () => {
+  test("presence watches leak neither watches nor exited processes", async () => {
     const { a, onA } = await setUp("nothing behind");
     const { core, scopes } = partsOf(a);
     const watch = onA.watch("room");
@@ -306,7 +306,7 @@ describe("watching", () => {
     expect(core.pump.steps).toBe(steps);
   });
 
-  test("watching presences that is refused leaves nothing behind", async () => {
+  test("a refused presence watch leaks nothing", async () => {
     const shells = new Shells("refused watches");
     const a = await shells.start("a", { limits: { watches: 1 } });
     const presence = createPresence(createPubSub(a));
@@ -318,7 +318,7 @@ describe("watching", () => {
     expect(streams?.isWatched("presence:default:room")).toBe(true);
   });
 
-  test("watching presences that falls behind is given the state again", async () => {
+  test("a presence watch that falls behind receives the full state again", async () => {
     const shells = new Shells("behind");
     const a = await shells.start("a", { limits: { watchQueue: 3 } });
     const presence = createPresence(createPubSub(a));
@@ -332,7 +332,7 @@ describe("watching", () => {
     await watch.return?.();
   });
 
-  test("watching presences ends by its signal and with the node, and leaves nothing behind", async () => {
+  test("a presence watch ends cleanly when its signal aborts or its node stops", async () => {
     const { shells, a, onA } = await setUp("watch ends");
     const controller = new AbortController();
     const watches = [onA.watch("room", { signal: controller.signal }), onA.watch("room")];
@@ -347,8 +347,8 @@ describe("watching", () => {
   });
 });
 
-describe("hostile", () => {
-  test("keys are keys like all others", async () => {
+describe("unusual input", () => {
+  test("presence keys such as __proto__ work like any other key", async () => {
     const { shells, a, onA, onB } = await setUp("hostile keys");
     const keys = ["__proto__", "constructor", "toString", "a.b", "\r\n"];
     const process = a.spawn();
@@ -362,7 +362,7 @@ describe("hostile", () => {
       expect(() => onA.track(process, "room", wrong as string)).toThrow(InvalidArgumentError);
   });
 
-  test("metadata is checked, bounded, and cannot set the references", async () => {
+  test("presence metadata is validated, limited in size, and cannot override the reference fields", async () => {
     const { a, onA } = await setUp("hostile meta");
     const process = a.spawn();
     for (const wrong of [null, 7, "x", [1]])
@@ -390,7 +390,7 @@ describe("hostile", () => {
     ["bytes", new Uint8Array(2)],
     ["a regular expression", /as/],
     ["a class", new (class Person {})()],
-  ])("metadata is a plain object, and not %s", async (_what, wrong) => {
+  ])("presence metadata must be a plain object, not %s", async (_what, wrong) => {
     const { a, onA } = await setUp("no fields");
     const process = a.spawn();
     expect(() => onA.track(process, "room", "ann", wrong)).toThrow(InvalidArgumentError);
@@ -407,13 +407,13 @@ describe("hostile", () => {
     expect(meta).toMatchObject({ as: wrong.constructor.name });
   });
 
-  test("metadata may be a plain object of another realm", async () => {
+  test("presence metadata may be a plain object from another VM context", async () => {
     const { a, onA } = await setUp("another realm");
     const foreign = runInNewContext("({ as: 1 })") as object;
     expect(onA.track(a.spawn(), "room", "ann", foreign)).toMatchObject({ as: 1 });
   });
 
-  test("members of its group that are no presences show nowhere", async () => {
+  test("presence lists ignore group members that are not presences", async () => {
     const { shells, a, b, onB } = await setUp("hostile members");
     const metas = [
       undefined,
@@ -433,7 +433,7 @@ describe("hostile", () => {
     expect(b.stats().bugs).toBe(0);
   });
 
-  test("getters in metadata may end the process, or track another key", async () => {
+  test("a getter in presence metadata may exit the process, or track another key", async () => {
     const { shells, a, onA, onB } = await setUp("hostile getters");
     const [first, second] = [a.spawn(), a.spawn()];
     const ending = {
@@ -456,7 +456,7 @@ describe("hostile", () => {
     expect(Object.keys(onB.list("room")).sort()).toEqual(["bob", "other"]);
   });
 
-  test("function of an update may end the process, or untrack it", async () => {
+  test("the callback of a presence update may exit or untrack the process", async () => {
     const { a, onA } = await setUp("hostile update");
     const [first, second] = [a.spawn(), a.spawn()];
     onA.track(first, "room", "ann");

@@ -4,13 +4,13 @@ import { createPubSub, type StandardSchema } from "../../../../src/index.ts";
 import { InvalidArgumentError, LimitExceededError } from "../../../../src/kernel/errors.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** A schema by hand: whatever its `validate` does and gives. */
+/** Builds a Standard Schema from an arbitrary `validate` function. */
 function schemaBy(validate: (value: never) => unknown): StandardSchema {
   const given = validate as StandardSchema["~standard"]["validate"];
   return { "~standard": { version: 1, vendor: "test", validate: given } };
 }
 
-/** What a broadcast throws. */
+/** Returns the error that `broadcast` throws, if any. */
 function thrownBy(broadcast: () => void): unknown {
   try {
     broadcast();
@@ -33,7 +33,7 @@ describe("a schema that changes the message in place", () => {
     return { value };
   });
 
-  test("a schema that changes the message in place changes a copy: neither the sender's, nor what others are given, and receivers get what it made", async () => {
+  test("a schema that mutates a message works on a copy, which only its own subscribers receive", async () => {
     const shells = new Shells("in place");
     const [a, b] = await shells.startAll("a", "b");
     const got: [string, unknown][] = [];
@@ -55,7 +55,7 @@ describe("a schema that changes the message in place", () => {
     expect([a, b].map((node) => node.stats().messages.misfits)).toEqual([0, 0]);
   });
 
-  test("a schema that changes the message in place is told of what it does not take as it was given", async () => {
+  test("a validation error reports the original value even if the schema mutated it", async () => {
     const a = await new Shells("changed and refused").start("a");
     const messages = schemaBy((value: { n: unknown }) => {
       value.n = "changed";
@@ -67,18 +67,18 @@ describe("a schema that changes the message in place", () => {
   });
 });
 
-describe("a schema that does what no schema should", () => {
+describe("a faulty schema", () => {
   class Point {
     readonly x = 1;
   }
   const failure = new Error("looked up in vain");
 
   test.each<[string, (value: never) => unknown, string]>([
-    ["gives nothing", () => undefined, "validate(message)"],
-    ["gives a text", () => "fine", "validate(message)"],
-    ["gives issues that are none", () => ({ issues: 7 }), "validate(message)"],
-    ["makes an instance of a class", () => ({ value: new Point() }), "validate(message).value"],
-    ["makes a function", () => ({ value: { deep: [() => 1] } }), "validate(message).value.deep[0]"],
+    ["returns nothing", () => undefined, "validate(message)"],
+    ["returns a string", () => "fine", "validate(message)"],
+    ["returns malformed issues", () => ({ issues: 7 }), "validate(message)"],
+    ["outputs a class instance", () => ({ value: new Point() }), "validate(message).value"],
+    ["outputs a function", () => ({ value: { deep: [() => 1] } }), "validate(message).value.deep[0]"],
     [
       "throws",
       () => {
@@ -86,7 +86,7 @@ describe("a schema that does what no schema should", () => {
       },
       "validate(message)",
     ],
-  ])("%s: the sender is told, by its path", async (_what, validate, path) => {
+  ])("broadcast() throws an error with the schema's path if the schema %s", async (_what, validate, path) => {
     const a = await new Shells("misbehaving").start("a");
     const schema = schemaBy(validate);
     const forms = [
@@ -101,7 +101,7 @@ describe("a schema that does what no schema should", () => {
     }
   });
 
-  test("throws: the sender is told what", async () => {
+  test("broadcast() reports an exception from the schema as its error's cause", async () => {
     const a = await new Shells("throwing").start("a");
     const messages = schemaBy(() => {
       throw failure;
@@ -110,7 +110,7 @@ describe("a schema that does what no schema should", () => {
     expect(thrown).toMatchObject({ cause: failure, value: failure });
   });
 
-  test("a schema that does what no schema should makes more than a message may be: the sender is told", async () => {
+  test("broadcast() throws if the schema's output exceeds the message size limit", async () => {
     const a = await new Shells("too much").start("a");
     const messages = schemaBy(() => ({ value: "x".repeat(600 * 1024) }));
     expect(() => createPubSub(a, { messages }).broadcast("x", 1)).toThrow(LimitExceededError);
@@ -119,8 +119,8 @@ describe("a schema that does what no schema should", () => {
   test.each<[string, unknown]>([
     ["null", [null]],
     ["an object without a key", [{}]],
-    ["no list", 7],
-  ])("names the part by a path of %s: the message is refused all the same", async (_what, path) => {
+    ["not an array", 7],
+  ])("broadcast() rejects an invalid message even if the schema's issue path is %s", async (_what, path) => {
     const a = await new Shells("strange paths").start("a");
     const messages = schemaBy(() => ({ issues: [{ message: "another", path }] }));
     const thrown = thrownBy(() => createPubSub(a, { messages }).broadcast("x", { any: 1 }));
@@ -128,7 +128,7 @@ describe("a schema that does what no schema should", () => {
     expect(thrown).toMatchObject({ path: "message", value: { any: 1 } });
   });
 
-  test("a schema that does what no schema should costs receivers that message, and them alone", async () => {
+  test("a faulty schema drops the message only for its own subscribers", async () => {
     const shells = new Shells("misbehaving receivers");
     const a = await shells.start("a");
     const onA = createPubSub(a);
@@ -147,7 +147,7 @@ describe("a schema that does what no schema should", () => {
   });
 });
 
-test("what a schema is given has all that messages have", async () => {
+test("a schema receives the message with all value types intact", async () => {
   const shells = new Shells("all values");
   const a = await shells.start("a");
   const seen: unknown[] = [];
@@ -174,7 +174,7 @@ test("what a schema is given has all that messages have", async () => {
   for (const each of seen) expect(each).toStrictEqual(sent);
 });
 
-test("a topic without a schema takes no copy, and anything", async () => {
+test("a topic without a schema accepts any message, and makes no extra copy", async () => {
   const shells = new Shells("no schema");
   const a = await shells.start("a");
   const got: unknown[] = [];

@@ -4,7 +4,7 @@ import { createPubSub, type Listener } from "../../../../src/index.ts";
 import { InvalidArgumentError, LimitExceededError } from "../../../../src/kernel/errors.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** Two nodes, a pub-sub on each, and what has come where. */
+/** Starts two nodes with a pub-sub each, and records which listener received what. */
 async function setUp(seed: string) {
   const shells = new Shells(seed);
   const [a, b] = await shells.startAll("a", "b");
@@ -19,7 +19,7 @@ async function setUp(seed: string) {
 describe("messages", () => {
   const Move = z.object({ x: z.number(), y: z.number().default(0) });
 
-  test("messages that do not fit their schema are refused where they are sent", async () => {
+  test("broadcast() rejects a message that fails its schema", async () => {
     const { a } = await setUp("typed");
     const typed = createPubSub(a, { messages: Move });
     typed.broadcast("x", { x: 1 });
@@ -30,7 +30,7 @@ describe("messages", () => {
     );
   });
 
-  test("messages are looked at again where they arrive, and are what the schema makes of them", async () => {
+  test("receivers validate a message again, and deliver the schema's output", async () => {
     const { shells, a, b, onA, onB, got, note } = await setUp("typed at both ends");
     const typed = createPubSub(b, { messages: Move });
     typed.subscribe("x", note("typed"));
@@ -48,7 +48,7 @@ describe("messages", () => {
     expect([a, b].map((node) => node.stats().messages.misfits)).toEqual([0, 1]);
   });
 
-  test("messages may have a schema for some topics only, or by a function", async () => {
+  test("message schemas can be set per topic, or chosen by a function", async () => {
     const { a } = await setUp("by topic");
     const byTopic = createPubSub(a, { messages: { moves: Move } });
     expect(() => byTopic.broadcast("moves", 1 as never)).toThrow(InvalidArgumentError);
@@ -60,7 +60,7 @@ describe("messages", () => {
     byFunction.broadcast("other", 1);
   });
 
-  test("messages are refused by a schema that is not synchronous, or is none", async () => {
+  test("a pub-sub rejects asynchronous and invalid schemas", async () => {
     const { a } = await setUp("not a schema");
     const late = createPubSub(a, { messages: z.string().refine(async () => true) });
     expect(() => late.broadcast("x", "y")).toThrow();
@@ -71,7 +71,7 @@ describe("messages", () => {
     expect(() => strange.broadcast("x", 1)).toThrow(InvalidArgumentError);
   });
 
-  test("messages are values: nobody sees what the sender or another subscriber does to one", async () => {
+  test("subscribers do not see mutations of a message by the sender or by other subscribers", async () => {
     const { shells, onA, onB } = await setUp("values");
     const got: unknown[] = [];
     for (const pubsub of [onA, onB]) {
@@ -93,12 +93,12 @@ describe("messages", () => {
   });
 });
 
-describe("what a schema makes of a message", () => {
-  /** Gives everybody the same, as a schema that looks things up does. */
+describe("schema output", () => {
+  /** Every call returns this same object, as a schema that looks up values would. */
   const known = { set: new Set([1]), list: [1] };
   const Lookup = z.string().transform(() => known);
 
-  test("what a schema makes of a message is a value too: no subscriber sees what another does to it, nor does the schema", async () => {
+  test("each subscriber gets its own copy of a schema's output", async () => {
     const { shells, a, b } = await setUp("values of a schema");
     const got: unknown[] = [];
     for (const node of [a, b]) {
@@ -119,7 +119,7 @@ describe("what a schema makes of a message", () => {
     expect(a.stats().messages.handlerErrors + b.stats().messages.handlerErrors).toBe(0);
   });
 
-  test("what a schema makes of a message is nothing that could not have been sent", async () => {
+  test("a message is rejected if the schema's output cannot be serialized", async () => {
     const { shells, a, onA, got, note } = await setUp("no values of a schema");
     const typed = createPubSub(a, { messages: z.string().transform(() => () => 1) });
     typed.subscribe("x", note("typed"));

@@ -8,7 +8,7 @@ import {
 } from "../../../../src/kernel/errors.ts";
 import { Shells } from "../../../support/shells.ts";
 
-/** Two nodes, a pub-sub on each, and what has come where. */
+/** Starts two nodes with a pub-sub each, and records which listener received what. */
 async function setUp(seed: string) {
   const shells = new Shells(seed);
   const [a, b] = await shells.startAll("a", "b");
@@ -22,7 +22,7 @@ async function setUp(seed: string) {
 }
 
 describe("a topic", () => {
-  test("a topic brings what is broadcast to all its subscribers on all nodes, and to nobody else", async () => {
+  test("a broadcast reaches the topic's subscribers on all nodes, and no others", async () => {
     const { shells, a, onA, onB, note, take } = await setUp("broadcast");
     onA.subscribe("x", note("a"));
     onB.subscribe("x", note("b"));
@@ -40,7 +40,7 @@ describe("a topic", () => {
     expect(take()).toEqual([]);
   });
 
-  test("a topic costs one bus message for each node that has subscribers, and its group one member there", async () => {
+  test("a topic needs one bus message and one group member per node with subscribers", async () => {
     const { shells, a, b, onA, onB, note } = await setUp("one each");
     for (let index = 0; index < 20; index += 1) onB.subscribe("x", note("b"));
     await shells.run(20);
@@ -54,7 +54,7 @@ describe("a topic", () => {
     expect(a.stats().frames.sent - frames).toBeLessThanOrEqual(2);
   });
 
-  test("a topic delivers twice to who subscribes twice, also a process", async () => {
+  test("a process that subscribes twice receives each message twice", async () => {
     const { shells, a, onA, onB, note, take } = await setUp("twice");
     const process = a.spawn((message) => note("process")(message, { topic: "", missed: 0 }));
     const first = onA.subscribe("x", process);
@@ -73,7 +73,7 @@ describe("a topic", () => {
     expect(take()).toEqual([["process", 2]]);
   });
 
-  test("a topic keeps the order of what one sender says, by a topic or to a process directly", async () => {
+  test("broadcasts and direct messages from one sender arrive in order", async () => {
     const { shells, a, b, onA, onB } = await setUp("order");
     const got: unknown[] = [];
     const process = b.spawn((message) => void got.push(message));
@@ -87,7 +87,7 @@ describe("a topic", () => {
     expect(got).toEqual(Array.from({ length: 30 }, (_, n) => n));
   });
 
-  test("a topic reaches a new subscriber from everywhere once its node has settled", async () => {
+  test("a new subscriber receives broadcasts from other nodes once settled() resolves", async () => {
     const { shells, a, b, onA, onB, note, take } = await setUp("settled");
     for (let round = 0; round < 20; round += 1) {
       const [here, there, node] = round % 2 ? ([onA, onB, a] as const) : ([onB, onA, b] as const);
@@ -99,7 +99,7 @@ describe("a topic", () => {
     }
   });
 
-  test("a topic is local or goes to one node when asked to; to nobody, if that is not known", async () => {
+  test("localBroadcast() and directBroadcast() reach one node only, and an unknown node gets nothing", async () => {
     const { shells, b, onA, onB, note, take } = await setUp("local");
     onA.subscribe("x", note("a"));
     onB.subscribe("x", note("b"));
@@ -115,7 +115,7 @@ describe("a topic", () => {
     expect(() => onA.directBroadcast("nonsense" as NodeId, "x", 1)).toThrow(InvalidArgumentError);
   });
 
-  test("a topic of another name is another one, and two pub-subs of one name on one node both get everything", async () => {
+  test("pub-subs with different names are isolated, and those with the same name share messages", async () => {
     const { shells, a, b, onA, note, take } = await setUp("names");
     const other = createPubSub(b, { name: "other" });
     const again = createPubSub(a);
@@ -131,7 +131,7 @@ describe("a topic", () => {
     ]);
   });
 
-  test("a topic of any Unicode text up to its length will do", async () => {
+  test("a topic name may be any Unicode string up to the length limit", async () => {
     const { shells, onA, onB, note, take } = await setUp("hostile");
     const topics = ["__proto__", "a.b", ">", "*", "x\r\ny", "pubsub:default:x", "\u{1f600}".repeat(100)];
     for (const topic of topics) onB.subscribe(topic, note(topic));
@@ -144,8 +144,8 @@ describe("a topic", () => {
   });
 });
 
-describe("who says it", () => {
-  test("who says something to a topic does not get it itself: a process with none of its subscriptions, or one subscription", async () => {
+describe("broadcastFrom", () => {
+  test("broadcastFrom() skips the sending process or subscription", async () => {
     const { shells, a, onA, onB, note, take } = await setUp("from");
     const process = a.spawn((message) => note("process")(message, { topic: "", missed: 0 }));
     onA.subscribe("x", process);
@@ -165,7 +165,7 @@ describe("who says it", () => {
     expect(senders).toEqual([process.pid, undefined]);
   });
 
-  test("who says something to a topic is a process of this node", async () => {
+  test("broadcastFrom() and subscribe() accept only local processes", async () => {
     const { a, b, onA } = await setUp("from elsewhere");
     expect(() => onA.broadcastFrom(b.spawn(), "x", 1)).toThrow(NotLocalError);
     expect(() => onA.subscribe("x", b.spawn())).toThrow(NotLocalError);
@@ -191,15 +191,15 @@ describe("a subscription ends", () => {
     expect(a.stats().bugs).toBe(0);
   }
 
-  test("a subscription ends by hand", () =>
+  test("unsubscribe() ends a subscription", () =>
     goesOnAlone("by hand", (onA, _shells, listener) => onA.subscribe("x", listener).unsubscribe()));
 
-  test("a subscription ends by disposal", () =>
+  test("disposing a subscription ends it", () =>
     goesOnAlone("by disposal", (onA, _shells, listener) => {
       using _subscription = onA.subscribe("x", listener);
     }));
 
-  test("by its signal, also one that was aborted before", () =>
+  test("aborting a subscription's signal ends it, even if the signal was already aborted", () =>
     goesOnAlone("by signal", async (onA, shells, listener) => {
       const controller = new AbortController();
       onA.subscribe("x", listener, { signal: controller.signal });
@@ -208,7 +208,7 @@ describe("a subscription ends", () => {
       onA.subscribe("x", listener, { signal: controller.signal });
     }));
 
-  test("with its process, in the same turn", async () => {
+  test("a subscription ends synchronously when its process exits", async () => {
     const { shells, a, b, onA, onB } = await setUp("with its process");
     const process = a.spawn();
     onA.subscribe("x", process);
@@ -226,7 +226,7 @@ describe("a subscription ends", () => {
     expect(a.stats().messages.undelivered).toBe(undelivered);
   });
 
-  test("for a process, which still handles what has come into its mailbox", async () => {
+  test("an unsubscribed process still handles the messages already in its mailbox", async () => {
     const { shells, a, onA } = await setUp("what has come");
     const got: unknown[] = [];
     const process = a.spawn((message) => void got.push(message));
@@ -238,7 +238,7 @@ describe("a subscription ends", () => {
     expect(got).toEqual([1]);
   });
 
-  test("in the middle of a message: nothing that waits is handled", async () => {
+  test("a listener that unsubscribes while handling a message gets no further queued messages", async () => {
     const { shells, onA } = await setUp("in the middle");
     const got: unknown[] = [];
     const subscription = onA.subscribe("x", (message) => {
@@ -252,7 +252,7 @@ describe("a subscription ends", () => {
 });
 
 describe("a slow listener", () => {
-  test("a slow listener has a bound, is told how many it missed, and holds nobody up", async () => {
+  test("a slow listener has a bounded queue, learns how many messages it missed, and delays no other listener", async () => {
     const { shells, a, onA, onB, got, note } = await setUp("slow");
     let goOn: () => void = () => undefined;
     const seen: unknown[] = [];
@@ -286,7 +286,7 @@ describe("a slow listener", () => {
     expect(seen).toEqual([...inTime, ["later", missed]]);
   });
 
-  test("a slow listener that fails is counted, logged with its topic, and goes on", async () => {
+  test("a listener's error is counted and logged with its topic, and delivery continues", async () => {
     const { shells, a, onA } = await setUp("fails");
     const got: unknown[] = [];
     const error = new Error("no");
@@ -304,7 +304,7 @@ describe("a slow listener", () => {
     ]);
   });
 
-  test("a slow listener that fails when its subscription has ended concerns nobody", async () => {
+  test("a listener's error is ignored after its subscription has ended", async () => {
     const { shells, a, onA } = await setUp("fails late");
     const failing: ((error: Error) => void)[] = [];
     const late = onA.subscribe("x", () => new Promise((_resolve, reject) => failing.push(reject)));
@@ -323,7 +323,7 @@ describe("a slow listener", () => {
   });
 });
 
-test("there are bounds: subscriptions, and the processes that listeners are", async () => {
+test("subscribe() enforces the limits on subscriptions and processes", async () => {
   const shells = new Shells("bounds");
   const a = await shells.start("a", { limits: { subscriptions: 3, processes: 3 } });
   const onA = createPubSub(a);
@@ -340,7 +340,7 @@ test("there are bounds: subscriptions, and the processes that listeners are", as
   expect(a.stats().subscriptions).toBe(0);
 });
 
-test("who finds no room leaves nothing behind, and is served when there is some", async () => {
+test("a subscribe() that hits a limit leaks nothing, and succeeds once there is room", async () => {
   const shells = new Shells("no room");
   const a = await shells.start("a", { limits: { processes: 2 } });
   const [first, second] = [a.spawn(), a.spawn()];
@@ -355,7 +355,7 @@ test("who finds no room leaves nothing behind, and is served when there is some"
   expect(a.stats().subscriptions).toBe(1);
 });
 
-test("pub-subs that come and go take nothing for good", async () => {
+test("short-lived pub-subs leak no processes or subscriptions", async () => {
   const { a } = await setUp("come and go");
   for (let round = 0; round < 100; round += 1) {
     const pubsub = createPubSub(a, { name: `n${round % 3}` });
@@ -365,7 +365,7 @@ test("pub-subs that come and go take nothing for good", async () => {
   expect(a.stats()).toMatchObject({ processes: 0, subscriptions: 0, bugs: 0 });
 });
 
-test("options and nodes that are none are refused, and everything after the stop", async () => {
+test("a pub-sub rejects invalid arguments, and any use after its node stops", async () => {
   const { shells, a, onA } = await setUp("refused");
   expect(() => createPubSub({} as never)).toThrow(InvalidArgumentError);
   for (const options of [{ name: "" }, { name: "a:b" }, { nam: "x" }, 7])

@@ -13,7 +13,7 @@ const Move = z.object({ x: z.number(), y: z.number().default(0) });
 const Chat = z.string().transform((text) => ({ text }));
 
 describe("with schemas by topic", () => {
-  test("with schemas by topic, each topic takes what its schema takes, and gives what that makes of it", async () => {
+  test("each topic's message types are inferred from its schema's input and output", async () => {
     const shells = new Shells("types by topic");
     const a = await shells.start("a");
     const topics = createPubSub(a, { messages: { moves: Move, chat: Chat } });
@@ -49,7 +49,7 @@ describe("with schemas by topic", () => {
       .toBeUnknown();
   });
 
-  test("with schemas by topic, a topic that is found out while the program runs takes anything, until it is looked at", async () => {
+  test("a topic typed as string accepts any message at compile time, and is validated at run time", async () => {
     const a = await new Shells("types at run time").start("a");
     const topics = createPubSub(a, { messages: { moves: Move } });
     const found = "moves" as string;
@@ -59,7 +59,7 @@ describe("with schemas by topic", () => {
     expect(() => topics.broadcast(found, "nonsense")).toThrow(InvalidArgumentError);
   });
 
-  test("with schemas by topic, one of several topics takes what all of them take, and gives what any gives", async () => {
+  test("a union of topics accepts the intersection of their inputs, and delivers the union of their outputs", async () => {
     const a = await new Shells("types of several").start("a");
     const Colour = z.object({ colour: z.string() });
     const topics = createPubSub(a, { messages: { moves: Move, colours: Colour, chat: Chat } });
@@ -69,11 +69,11 @@ describe("with schemas by topic", () => {
     expectTypeOf(topics.localBroadcast<"moves" | "chat">)
       .parameter(1)
       .toExtend<string>();
-    // What the others take says nothing against what this one takes.
+    // A topic without a schema does not widen the accepted type.
     expectTypeOf(topics.broadcast<"chat" | "other">)
       .parameter(1)
       .toEqualTypeOf<string>();
-    // A text is no move.
+    // A string does not match the schema of "moves".
     expectTypeOf("hello").not.toExtend<Parameters<typeof topics.broadcast<"moves" | "chat">>[1]>();
     const some = ["moves", "chat"] as const;
     for (const topic of some) {
@@ -83,7 +83,7 @@ describe("with schemas by topic", () => {
     }
   });
 
-  test("with schemas by topic, a schema of several types takes each of them", async () => {
+  test("a topic with a union schema accepts each member type", async () => {
     const a = await new Shells("types of a union").start("a");
     const topics = createPubSub(a, { messages: { either: z.union([z.string(), z.boolean()]) } });
     expectTypeOf(topics.broadcast<"either">)
@@ -91,7 +91,7 @@ describe("with schemas by topic", () => {
       .toEqualTypeOf<string | boolean>();
   });
 
-  test("with schemas by topic, it is a pub-sub like any other", async () => {
+  test("a pub-sub with per-topic schemas is assignable to PubSub", async () => {
     const a = await new Shells("types of any").start("a");
     const topics = createPubSub(a, { name: "moves", messages: { moves: Move } });
     expectTypeOf(topics).toExtend<PubSub>();
@@ -99,8 +99,8 @@ describe("with schemas by topic", () => {
   });
 });
 
-describe("otherwise", () => {
-  test("one schema is for all topics; a function, and schemas that are not written out, say nothing", async () => {
+describe("with other schema options", () => {
+  test("a single schema types all topics, and a schema function or untyped record leaves messages unknown", async () => {
     const a = await new Shells("types of the others").start("a");
     const one = createPubSub(a, { messages: Move });
     expectTypeOf(one).toEqualTypeOf<

@@ -2,7 +2,10 @@ import { expect, test } from "vitest";
 import type { Simulation } from "../../../../src/testing.ts";
 import { type Nodes, run } from "../../../support/distant-nodes.ts";
 
-/** Starts a singleton that hands over `state`, and whose handler never returns. Records the length of what each run got. */
+/**
+ * Starts a singleton that hands over `state` and whose handler never returns. Records the length of the state that each
+ * instance received.
+ */
 async function startJob(sim: Simulation, nodes: Nodes, state = "x") {
   const handedOver: (number | undefined)[] = [];
   const candidates = nodes.map((node) => ({
@@ -18,7 +21,7 @@ async function startJob(sim: Simulation, nodes: Nodes, state = "x") {
   return { handedOver, ...holder };
 }
 
-test("a drain hands a singleton's state to a distant node", () =>
+test("a drain hands over a singleton's state on a high-latency link", () =>
   run(
     async (sim, nodes) => {
       const { handedOver, node } = await startJob(sim, nodes);
@@ -29,7 +32,7 @@ test("a drain hands a singleton's state to a distant node", () =>
     { seeds: 4, delayMs: [950, 1_020] },
   ));
 
-test("a large state is handed over on a slow link", () =>
+test("a large singleton state is handed over on a slow link", () =>
   run(
     async (sim, nodes) => {
       const { handedOver, node } = await startJob(sim, nodes, "x".repeat(200_000));
@@ -40,7 +43,7 @@ test("a large state is handed over on a slow link", () =>
     { delayMs: [1, 2], bytesPerSecond: 64_000 },
   ));
 
-test("a handler that hangs leaves time for the handover to a distant node", () =>
+test("a hanging singleton handler leaves time for the handover on a high-latency link", () =>
   run(
     async (sim, nodes) => {
       const { handedOver, node } = await startJob(sim, nodes);

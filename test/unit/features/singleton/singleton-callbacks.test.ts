@@ -14,7 +14,7 @@ async function twoNodes(seed: string) {
 }
 
 test.each(["leave", "stop", "lose the name"])(
-  "a function that start returns is called when the node has to %s",
+  "a singleton's cleanup function is called when its node has to %s",
   async (how) => {
     const { a, b, shells } = await twoNodes(how);
     let stops = 0;
@@ -38,7 +38,7 @@ test.each(["leave", "stop", "lose the name"])(
 );
 
 test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
-  "a start that returns %o runs, with a warning",
+  "a singleton whose start() returns %o runs, with a warning",
   async (result) => {
     const { a, shells } = await twoNodes("nonsense");
     const job = a.singleton("job", () => result as never);
@@ -49,7 +49,7 @@ test.each([[42], [{ close() {} }], [{ stop: true }], [new Map()]])(
   },
 );
 
-test("a cleanup function may return what cannot be handed over, and handle may have a typed message", async () => {
+test("a singleton's cleanup function may return an unserializable value, and handle() may type its message", async () => {
   const { a, shells } = await twoNodes("cleanup");
   const cleanup = a.singleton("server", () => () => new (class Server {})());
   a.singleton("adder", () => ({ handle: (message: { count: number }) => message.count + 1 }));
@@ -58,7 +58,7 @@ test("a cleanup function may return what cannot be handed over, and handle may h
   expect([await shells.until(a.call({ name: "adder" }, { count: 1 })), shells.log]).toEqual([2, []]);
 });
 
-test("each start gets its own mutable copy of what was handed over", async () => {
+test("each singleton start gets its own mutable copy of the handed-over state", async () => {
   const { a, b, shells } = await twoNodes("handed");
   const first = a.singleton("job", () => ({ stop: () => ({ done: [1] }) }));
   await shells.run(500);
@@ -78,7 +78,7 @@ test("each start gets its own mutable copy of what was handed over", async () =>
 });
 
 test.each(["start", "stop"])(
-  "another node takes over after limits.singletonMs when %s hangs",
+  "another node takes over after limits.singletonMs when a singleton's %s hangs",
   async (callback) => {
     const { a, b, shells } = await twoNodes(callback);
     let role: Role<unknown> | undefined;
@@ -98,7 +98,7 @@ test.each(["start", "stop"])(
   },
 );
 
-test("a start that is slow on every node succeeds on the last, and the late one is stopped", async () => {
+test("a singleton that starts slowly on every node runs on the last one, and the late instance is stopped", async () => {
   const { a, b, shells } = await twoNodes("slow everywhere");
   const running = new Set<string>();
   let starts = 0;
@@ -115,7 +115,7 @@ test("a start that is slow on every node succeeds on the last, and the late one 
   expect([starts, jobs.filter(({ runsHere }) => runsHere).length, running.size]).toEqual([3, 1, 1]);
 });
 
-/** Starts a job on one node, and then makes a second node a candidate. */
+/** Starts a singleton on one node, then adds a second node as a standby. */
 async function withStandby(start: (shells: Shells) => Started<number>, limits = {}) {
   const shells = new Shells("standby");
   const [a, b] = [await shells.start("a", { limits }), await shells.start("b", { limits })];
@@ -129,14 +129,14 @@ async function withStandby(start: (shells: Shells) => Started<number>, limits = 
   return { a, b, first, shells, starts };
 }
 
-test("an endless start keeps the name and warns once", async () => {
+test("a singleton whose start() hangs keeps its name and warns once", async () => {
   const { shells, starts } = await withStandby(never);
   await shells.run(130_000);
   expect(starts).toEqual(["a"]);
   expect(shells.log).toMatchObject([{ details: { callback: "start", singleton: "job" } }]);
 });
 
-test("an endless start is abandoned 30 s after leave()", async () => {
+test("a singleton's hanging start() is abandoned 30 s after leave()", async () => {
   const { first, shells, starts } = await withStandby(never);
   await shells.run(20_000);
   const left = first.leave();
@@ -149,20 +149,20 @@ test("an endless start is abandoned 30 s after leave()", async () => {
   });
 });
 
-test("an endless start is abandoned before a drain ends", async () => {
+test("a singleton's hanging start() is abandoned before a drain ends", async () => {
   const { a, shells, starts } = await withStandby(never);
   await shells.until(a.drain({ deadlineMs: 5_000 }), 4_900);
   await shells.eventually(() => starts.length === 2, 1_000);
 });
 
-test("with singletonMs: Infinity, leave() waits for an endless start", async () => {
+test("with singletonMs: Infinity, leave() waits for a hanging start()", async () => {
   const { first, shells, starts } = await withStandby(never, { singletonMs: Number.POSITIVE_INFINITY });
   void first.leave();
   await shells.run(65_000);
   expect(starts).toEqual(["a"]);
 });
 
-test("a start and a stop of 45 s each hand the state over", async () => {
+test("a singleton hands over its state even if start() and stop() take 45 s each", async () => {
   const { first, shells, starts } = await withStandby(async ({ clock }) => {
     await pause(clock, 45_000);
     return { stop: () => pause(clock, 45_000).then(() => 7) };
@@ -173,7 +173,7 @@ test("a start and a stop of 45 s each hand the state over", async () => {
   expect(starts).toEqual(["a", ["b", 7]]);
 });
 
-test("a node that lost the name does not run a second endless start", async () => {
+test("a node that lost a singleton's name does not call start() again while the first call hangs", async () => {
   const { a, b, shells } = await withStandby(never);
   let starts = 0;
   a.singleton("other job", () => {
@@ -188,7 +188,7 @@ test("a node that lost the name does not run a second endless start", async () =
   expect(starts).toBe(1);
 });
 
-test("a caller behind a hanging stop is told of stop", async () => {
+test("the timeout error of a call to a singleton names its hanging stop()", async () => {
   const { a, b, shells } = await twoNodes("behind stop");
   const job = a.singleton("job", () => ({ handle: () => 1, stop: never }));
   await shells.run(500);
@@ -198,7 +198,7 @@ test("a caller behind a hanging stop is told of stop", async () => {
   );
 });
 
-test("a drain stops waiting for a hanging handle in time to hand the state over", async () => {
+test("a drain stops waiting for a singleton's hanging handler in time to hand over the state", async () => {
   const { a, b, shells } = await twoNodes("deadline");
   a.singleton("job", () => ({ handle: never, stop: () => 7 }));
   await shells.run(500);
@@ -210,7 +210,7 @@ test("a drain stops waiting for a hanging handle in time to hand the state over"
   expect(handed).toEqual([7]);
 });
 
-test("a strict singleton keeps its name while stop hangs, and says so", async () => {
+test("a strict singleton keeps its name while stop() hangs, and reports the hang", async () => {
   const { shells, start } = setUp("strict stop");
   const [a, b] = [await start("a"), await start("b")];
   const first = a.singleton("job", () => ({ stop: never }), { strict: true });

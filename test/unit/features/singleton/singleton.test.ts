@@ -11,7 +11,7 @@ interface Seen {
   readonly token: bigint | undefined;
 }
 
-/** A counter that goes on where the one before it has stopped. */
+/** Runs a singleton counter that continues from the previous instance's value. */
 function count(node: ClusterNode, name: string, seen: Seen[], options?: { readonly strict: boolean }) {
   return node.singleton<number>(
     name,
@@ -24,7 +24,7 @@ function count(node: ClusterNode, name: string, seen: Seen[], options?: { readon
   );
 }
 
-test("one runs, is reached by its name, and hands what it has done to the next when its node drains", async () => {
+test("a singleton runs once, is reachable by name, and hands over its state when its node drains", async () => {
   const shells = new Shells("singleton");
   const nodes = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -43,7 +43,7 @@ test("one runs, is reached by its name, and hands what it has done to the next w
   expect(await shells.until(other.call({ name: "counter" }, "go on"))).toBe(3);
 });
 
-test("after a crash another begins, with nothing handed on", async () => {
+test("a singleton restarts on another node without a handed-over state after a crash", async () => {
   const shells = new Shells("singleton crash");
   const nodes = await shells.startAll("a", "b");
   const seen: Seen[] = [];
@@ -56,7 +56,7 @@ test("after a crash another begins, with nothing handed on", async () => {
   expect(seen[1]?.handed).toBeUndefined();
 });
 
-test("where start throws the node stays out for longer and longer, and another runs it", async () => {
+test("a node whose singleton start() throws backs off, and another node runs the singleton", async () => {
   const shells = new Shells("singleton throws");
   const [a, b] = await shells.startAll("a", "b");
   const tries: number[] = [];
@@ -78,7 +78,7 @@ test("where start throws the node stays out for longer and longer, and another r
   expect(a.groups.list()).toEqual([]);
 });
 
-test("whatever start throws, the program lives on, and what was handed on goes to the one that can begin", async () => {
+test("a singleton's handed-over state passes from a node whose start() throws to one that can start", async () => {
   const shells = new Shells("singleton hands on");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -95,7 +95,7 @@ test("whatever start throws, the program lives on, and what was handed on goes t
   expect(seen.slice(1)).toMatchObject([{ at: "c", handed: 1 }]);
 });
 
-test("who could not begin with what was handed on offers it once, and begins with it if nobody else does", async () => {
+test("a node whose singleton start() failed passes the state on once, and reuses it if no other node is left", async () => {
   const shells = new Shells("singleton offers once");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -109,7 +109,7 @@ test("who could not begin with what was handed on offers it once, and begins wit
     return { stop: () => handed ?? 0 };
   });
   await shells.run(1_000);
-  // Nobody else is there to take it: the one that failed has it still when it can begin.
+  // No other candidate can take the state yet, so the node that failed to start keeps it.
   await shells.until(first.leave());
   const second = count(c, "counter", seen);
   await shells.run(10_000);
@@ -122,14 +122,14 @@ test("who could not begin with what was handed on offers it once, and begins wit
     { at: "c", handed: 1 },
     { at: "a", handed: 2 },
   ]);
-  // Alone again, and mended.
+  // Node b becomes the only candidate again, and its start() now works.
   isBroken = false;
   await shells.until(third.leave());
   await shells.run(70_000);
   expect(seen.at(-1)).toMatchObject({ at: "b", handed: 2 });
 });
 
-test("what is answered while it stops is in what it hands on", async () => {
+test("a singleton's handed-over state includes calls that finish while it stops", async () => {
   const shells = new Shells("singleton stops");
   const [a, b] = await shells.startAll("a", "b");
   let atWork = (): void => undefined;
@@ -154,13 +154,13 @@ test("what is answered while it stops is in what it hands on", async () => {
   atWork();
   expect(await shells.until(slow)).toBe(10);
   await shells.until(left);
-  // It was not begun: whoever asked is told so, and can ask the next one.
+  // The queued call never started. The caller gets an error and can retry on the next instance.
   expect(await shells.until(late)).toBeInstanceOf(NoSuchProcessError);
   await shells.run(1_000);
   expect(await shells.until(b.call({ name: "sum" }, 1))).toBe(11);
 });
 
-test("one whose name somebody frees, or whose node stops, has to stop, and one runs on", async () => {
+test("a singleton restarts as one instance after its name is unregistered or its node stops", async () => {
   const shells = new Shells("singleton freed");
   const nodes = await shells.startAll("a", "b", "c");
   const running = new Set<string>();
@@ -181,7 +181,7 @@ test("one whose name somebody frees, or whose node stops, has to stop, and one r
   expect([running.size, running.has(second)]).toEqual([1, false]);
 });
 
-test("many singletons of nodes that start together do not all run on one", async () => {
+test("singletons spread across nodes that start together", async () => {
   const shells = new Shells("singletons");
   const nodes = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -191,7 +191,7 @@ test("many singletons of nodes that start together do not all run on one", async
   for (const { name } of nodes) expect(seen.filter(({ at }) => at === name).length).toBeGreaterThan(3);
 });
 
-test("a strict one has a token that rises, and hands on as well", async () => {
+test("a strict singleton gets an increasing fencing token, and hands over its state", async () => {
   const { shells, start } = setUp("strict singleton");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];
@@ -206,7 +206,7 @@ test("a strict one has a token that rises, and hands on as well", async () => {
   expect(seen[1]?.token).toBeGreaterThan(seen[0]?.token ?? 0n);
 });
 
-test("nodes with and without strict do not run one each: who comes later is refused", async () => {
+test("a node cannot join a singleton that runs with a different strict option", async () => {
   const { shells, start } = setUp("mixed singletons");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];
@@ -223,7 +223,7 @@ test("nodes with and without strict do not run one each: who comes later is refu
   expect([seen.map(({ at }) => at), second.runsHere]).toEqual([["a", "b"], true]);
 });
 
-test("what was handed on is found though somebody is still thought to have it who has given it away", async () => {
+test("a singleton's handover survives a stale view of the previous holder", async () => {
   const { shells, start } = setUp("singleton given away");
   const [a, b, c, d] = [await start("a"), await start("b"), await start("c"), await start("d")];
   const seen: Seen[] = [];
@@ -242,13 +242,13 @@ test("what was handed on is found though somebody is still thought to have it wh
   void first.leave();
   const others = () => c.groups.members<{ readonly hands: boolean }>("singleton:counter");
   while (!others().some(({ node, meta }) => node === a.id && meta?.hands)) await shells.run(0.1);
-  // From here on c hears late what a says.
+  // From now on, messages from a to c are delayed.
   shells.network.clog("a", "c", 3_000);
   await shells.run(30_000);
   expect(seen.slice(1)).toMatchObject([{ at: "c", handed: 1 }]);
 });
 
-test("a strict one never runs twice while the node that runs it is cut off, and one runs after that", async () => {
+test("a strict singleton fails over from a partitioned node without ever running twice", async () => {
   const { shells, store, start } = setUp("strict singleton cut off");
   const nodes = [await start("a"), await start("b"), await start("c")];
   const running = new Set<string>();
@@ -280,20 +280,20 @@ test("a strict one never runs twice while the node that runs it is cut off, and 
   expect(most).toBe(1);
 });
 
-test("a start that returns nothing runs, once", async () => {
+test("a singleton whose start() returns nothing is started once", async () => {
   const shells = new Shells("singleton returns nothing");
   const [a] = await shells.startAll("a");
   let starts = 0;
   const singleton = a.singleton("job", () => {
     starts += 1;
-    // Ends what would else keep the event loop for ever.
+    // Breaks a restart loop that would otherwise block the event loop forever.
     if (starts > 1) void singleton.leave();
   });
   await shells.run(1_000);
   expect([starts, singleton.runsHere]).toEqual([1, true]);
 });
 
-test("of nodes that begin at once and differ in strict, only the strict one goes on, and the other when that has left", async () => {
+test("a strict singleton wins over a non-strict one started at the same time, which runs after it leaves", async () => {
   const { shells, start } = setUp("singleton differs at once");
   const [a, b] = [await start("a"), await start("b")];
   const strict = count(a, "counter", [], { strict: true });
@@ -308,7 +308,7 @@ test("of nodes that begin at once and differ in strict, only the strict one goes
   expect(available.runsHere).toBe(true);
 });
 
-test("a singleton that begins again and again leaves no listeners behind", async () => {
+test("a singleton that restarts many times leaks no listeners", async () => {
   const warn = vi.spyOn(process, "emitWarning");
   onTestFinished(() => warn.mockRestore());
   const shells = new Shells("singleton again");
@@ -323,12 +323,12 @@ test("a singleton that begins again and again leaves no listeners behind", async
   expect(warn).not.toHaveBeenCalled();
 });
 
-test("a singleton that has no room for its watches says so, and stays out for a while", async () => {
+test("a singleton that hits the watch limit reports the failure and backs off", async () => {
   const shells = new Shells("singleton without watches");
   const a = await shells.start("a", { limits: { watches: 1 } });
   const register = a.names.register.bind(a.names);
   const tries = vi.spyOn(a.names, "register").mockImplementation((...given) => {
-    // Ends what would else keep the event loop for ever.
+    // Breaks a retry loop that would otherwise block the event loop forever.
     if (tries.mock.calls.length > 5) void singleton.leave();
     return register(...given);
   });
@@ -340,7 +340,7 @@ test("a singleton that has no room for its watches says so, and stays out for a 
   ]);
 });
 
-test("a strict one that has stood still past its lease can find that out before any timer has fired", async () => {
+test("a strict singleton's isHeld() is false after a stall past its lease, before any timer fires", async () => {
   const { shells, start } = setUp("stood still");
   const roles: Role<unknown>[] = [];
   (await start("a")).singleton("job", (role) => void roles.push(role), { strict: true });

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { readOptions } from "../../../bench/options.ts";
 import { replaceWritten } from "../../../bench/report.ts";
 
-test("`--docs` writes to the contributors' page, which has a place for the table", () => {
+test("the page that the benchmark's `--docs` flag updates has markers for the table", () => {
   expect(readOptions([])?.docs).toBeUndefined();
   const page = readOptions(["--docs"])?.docs ?? "";
   expect(page).toBe("docs/internals/benchmarks.md");

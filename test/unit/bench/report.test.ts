@@ -43,8 +43,8 @@ function reportOf(rows: readonly Row[], quick = false): string {
   return writeReport(bench(rows, quick));
 }
 
-describe("the report of a bench", () => {
-  test("the report of a bench is a Markdown table, with a line for each reference and each further figure", () => {
+describe("the benchmark report", () => {
+  test("the benchmark report is a Markdown table with a row for each baseline and extra figure", () => {
     const lines = reportOf([row]).split("\n");
     const table = lines.filter((line) => line.startsWith("|"));
     expect(new Set(table.map((line) => line.length)).size).toBe(1);
@@ -54,20 +54,20 @@ describe("the report of a bench", () => {
     );
   });
 
-  test("the report of a bench says for everything that is wanted whether it was reached", () => {
+  test("the benchmark report marks each target as reached or missed", () => {
     expect(reportOf([row])).toMatch(/plain publish .* ≥ 2,000 missed; ≥ 0\.30 × reached/);
     expect(reportOf([row])).toMatch(/longest wait, ms .* ≤ 7 reached/);
     const less = reportOf([{ ...row, better: "less" }]);
     expect(less).toMatch(/≤ 2,000 reached; ≤ 0\.30 × missed/);
   });
 
-  test("the report of a bench judges nothing after a quick run, and says so", () => {
+  test("the benchmark report does not check targets after a quick run, and says so", () => {
     const report = reportOf([row], true);
     expect(report).not.toMatch(/reached|missed/);
     expect(report).toContain("it shows that the bench works, and judges nothing");
   });
 
-  test("the report of a bench names the release of Erlang, or says that it was left out", () => {
+  test("the benchmark report names the Erlang release, or says that Erlang was skipped", () => {
     const without = bench([row], false);
     expect(writeReport(without)).toContain("Erlang was left out");
     const report = writeReport({ ...without, machine: { ...without.machine, erlang: "25" } });
@@ -75,7 +75,7 @@ describe("the report of a bench", () => {
     expect(report).not.toContain("left out");
   });
 
-  test("the figures of a bench take the place of earlier ones in a page, and of nothing else", () => {
+  test("new benchmark figures replace only the marked section of a docs page", () => {
     const begin = "<!-- Written by `npm run bench -- --docs`. -->";
     const end = "<!-- End of what it writes. -->";
     const page = `above\n\n${begin}\n\nold\n\n${end}\n\nbelow\n`;

@@ -6,7 +6,7 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
 import { partitionableBus } from "../../../tools/demo/partitionable-bus.ts";
 
-test("a node that is cut off from others takes nothing from them, all from the rest, and all again once it is healed", async () => {
+test("a cut-off node drops messages only from the other side, until the cut is healed", async () => {
   const { bus, wire, messages } = await connected();
   const [friend, foe] = [subjectsOf("web.1"), subjectsOf("web.2")];
   const subjects = [
@@ -28,7 +28,7 @@ test("a node that is cut off from others takes nothing from them, all from the r
   expect(arriving()).toStrictEqual(subjects);
 });
 
-test("what the bus itself says comes through a cut, and so does what the node says to it", async () => {
+test("a simulated network cut does not block bus status events or the node's own sends", async () => {
   const { bus, wire, heard, connection, inner } = await connected();
   bus.blockNodes(["web.2"]);
   wire.onNoResponders("rc.x.node.web=2E2");

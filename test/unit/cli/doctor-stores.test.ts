@@ -8,7 +8,7 @@ import { failureOf, startStage } from "../features/objects/stage.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
 
-/** Two hosts, and a third node that calls them and runs the doctor's check. */
+/** Starts two hosts, and a third node that calls them and runs the doctor's check. */
 async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
   const { nodes, shells, store } = await startStage(seed, "a", "b", "doctor");
   const [a, b, doctor] = nodes;
@@ -31,7 +31,7 @@ async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
   };
 }
 
-test("an unreachable store is reported once, until it is back", async () => {
+test("the doctor reports an unreachable store once, until it recovers", async () => {
   const { call, findings, shells, store } = await start("unreachable");
   expect(await findings()).toEqual([]);
   store.refuse();
@@ -48,7 +48,7 @@ test("an unreachable store is reported once, until it is back", async () => {
   expect(await findings()).toEqual([]);
 });
 
-test("a store that hangs is reported without any call", async () => {
+test("the doctor reports a hanging store even if no object was called", async () => {
   const { findings, store } = await start("hanging");
   store.stall();
   expect(await findings()).toEqual([
@@ -60,7 +60,7 @@ test.each([
   ["save", "save of [ab]"],
   // The first host has never loaded an object, so it passes the call on to the second.
   ["claim", "load of a, b"],
-])("a store that fails only at %s is reported", async (method, request) => {
+])("the doctor reports a store that fails only at %s", async (method, request) => {
   const { call, findings } = await start("partly", {
     [method]: () => Promise.reject(new Error("read-only")),
   });
@@ -70,7 +70,7 @@ test.each([
   ]);
 });
 
-test("damaged data is not blamed on the store", async () => {
+test("the doctor does not report damaged data as a store failure", async () => {
   const fail = () => Promise.reject(damaged("The folder x", "it is empty"));
   const { call, findings } = await start("damaged", { claim: fail, due: fail });
   await call();

@@ -22,7 +22,7 @@ const badIn = (seen: readonly RedisProbe[]): readonly string[] =>
     .map(({ level, what }) => `${level}: ${what}`);
 
 describe("the doctor", () => {
-  test("the doctor finds nothing wrong with three servers as they should be", () => {
+  test("the doctor finds no problem with three healthy lease servers", () => {
     const report = evaluateProbes(["a", "b", "c"].map((address) => well(address)));
     expect(report.isUsed).toBe(true);
     expect(report.findings.map(({ level }) => level)).toStrictEqual(Array(6).fill("ok"));
@@ -30,54 +30,54 @@ describe("the doctor", () => {
 
   test.each<[string, readonly RedisProbe[], RegExp]>([
     [
-      "a majority that is silent",
+      "an unresponsive majority of lease servers",
       [well("a"), silent("b"), silent("c")],
       /^fail: Redis b does not answer: refused/,
     ],
-    ["one that is silent", [well("a"), well("b"), silent("c")], /^warn: Redis c does not answer/],
+    ["one unresponsive lease server", [well("a"), well("b"), silent("c")], /^warn: Redis c does not answer/],
     [
-      "what the library refuses",
+      "a server that the library would refuse",
       [well("a"), well("b"), well("c", { refusal: "The server is a replica. Use its primary" })],
       /^fail: Redis c: The server is a replica\.$/,
     ],
     [
-      "one process at two addresses",
+      "one server listed under two addresses",
       [well("a"), well("b"), well("c", { info: "run_id:a\r\n" })],
       /^fail: Redis c is the same server as a/,
     ],
     [
-      "replicas",
+      "a Redis server with replicas",
       [well("a"), well("b"), well("c", { info: "run_id:c\r\nconnected_slaves:2\r\n" })],
       /^warn: Redis c has replicas \(2\)/,
     ],
     [
-      "a disk that cannot be written",
+      "a server that cannot write to its disk",
       [well("a"), well("b"), well("c", { info: "run_id:c\r\nrdb_last_bgsave_status:err\r\n" })],
       /^warn: Redis c cannot save/,
     ],
     [
-      "a majority that has lost its data",
+      "a majority of servers that lost their data",
       [well("a"), well("b", { state: "lost" }), well("c", { state: "none" })],
       /^fail: These Redis servers lost their leases, or are new: b, c\. Too few/,
     ],
     [
-      "a minority that has lost its data",
+      "a minority of servers that lost their data",
       [well("a"), well("b"), well("c", { state: "lost" })],
       /^warn: These Redis servers lost their leases, or are new: c/,
     ],
     [
-      "servers that nobody has used",
+      "servers that have never been used",
       [well("a", { state: "none" })],
       /^skipped: The lease servers were not tested/,
     ],
-    ["a single server", [well("a")], /^warn: Only one Redis server is configured/],
+    ["a setup with only one server", [well("a")], /^warn: Only one Redis server is configured/],
     [
-      "a calendar that is off",
+      "a skewed server clock",
       [well("a", { clock: { aheadMs: -1_200, withinMs: 10 } })],
       /^warn: The clock of Redis a is 1200 ms behind/,
     ],
     [
-      "a calendar that nodes would refuse",
+      "a server clock so skewed that nodes would refuse it",
       [well("a", { clock: { aheadMs: 61_000, withinMs: 10 } })],
       /^fail: The clock of Redis a is 61000 ms ahead/,
     ],
@@ -86,17 +86,17 @@ describe("the doctor", () => {
     expect(all.filter((line) => finding.test(line))).toHaveLength(1);
   });
 
-  test("the doctor does not blame a calendar for what the way to it may have taken", () => {
+  test("the doctor does not report clock skew that network delay could explain", () => {
     expect(badIn([well("a", { clock: { aheadMs: 1_200, withinMs: 300 } })]).join()).not.toContain("clock");
   });
 
-  test("the doctor takes part with lease servers only where a majority has been used", () => {
+  test("the doctor treats lease servers as in use only if a majority has been used", () => {
     const none = (address: string) => well(address, { state: "none" });
     expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
     expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);
   });
 
-  test("the doctor has a remedy for whatever is not well", () => {
+  test("the doctor suggests a fix for every problem that it reports", () => {
     const findings = [
       checkNodeVersion("v18.0.0"),
       ...checkRedisEncryption({ redis: ["redis://10.0.0.1"] }),
@@ -110,7 +110,7 @@ describe("the doctor", () => {
     for (const { level, remedy } of findings) expect([level === "ok", remedy ?? ""]).not.toContainEqual("");
   });
 
-  test("the doctor sees by its greeting what a NATS server is like", () => {
+  test("the doctor reads a NATS server's properties from its greeting", () => {
     const address = { host: "a", text: "a:4222", tls: false };
     const greeting = { version: "2.10.1", max_payload: 1_048_576 };
     const levels = (more: object, tls = false): string =>
@@ -133,7 +133,7 @@ describe("the doctor", () => {
     ["128.0.0.1", false],
     ["127.0.0.1.example.com", false],
     ["redis", false],
-  ])("the doctor takes %s for this machine: %s", (host, is) => {
+  ])("the doctor treats %s as a local address: %s", (host, is) => {
     expect(isLoopback(host)).toBe(is);
   });
 });

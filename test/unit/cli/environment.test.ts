@@ -13,15 +13,15 @@ function failureOf(variables: Record<string, string>, flags = {}): CommandError 
   throw new Error("nothing was wrong with it");
 }
 
-describe("the environment", () => {
-  test("the environment has defaults for everything, and takes an empty variable for one that is not set", () => {
+describe("environment variables", () => {
+  test("every environment variable has a default, and an empty variable counts as unset", () => {
     const nothing = readEnvironment({});
     expect(nothing).toMatchObject({ cluster: "default", secrets: [], nats: undefined, redis: undefined });
     const empty = { ROLLCALL_CLUSTER: "", NATS_URL: "", REDIS_URLS: "", LOG_LEVEL: "", ROLLCALL_SECRET: "" };
     expect(readEnvironment(empty)).toStrictEqual(nothing);
   });
 
-  test("the environment leaves out the end of a line, which comes from a file, but not where released nodes have it in the name of a cluster", () => {
+  test("trailing newlines are stripped from environment variables, except the cluster name for compatibility", () => {
     const variables = {
       ROLLCALL_CLUSTER: "shop\n",
       ROLLCALL_NODE: "web-1\n",
@@ -41,7 +41,7 @@ describe("the environment", () => {
     expect(failureOf({ ROLLCALL_SECRET: "\n" }).message).toMatch(/^ROLLCALL_SECRET is ""\. It must be/);
   });
 
-  test("the environment is taken apart", () => {
+  test("all environment variables are parsed into settings", () => {
     const variables = {
       ROLLCALL_CLUSTER: "shop",
       ROLLCALL_NODE: "web-1",
@@ -80,7 +80,7 @@ describe("the environment", () => {
     });
   });
 
-  test("the environment gives way to flags, and names the flag that is wrong", () => {
+  test("flags override environment variables, and an error names the invalid flag", () => {
     const variables = { ROLLCALL_CLUSTER: "shop", NATS_URL: "nats://a" };
     expect(readEnvironment(variables, { cluster: "other", nats: "b,c" })).toMatchObject({
       cluster: "other",
@@ -113,7 +113,7 @@ describe("the environment", () => {
     ["ROLLCALL_LEASE_REPLICAS", "2", "1, 3 or 5"],
     ["ROLLCALL_LEASE_MAX_BYTES", "65535", "from 65536"],
     ["LOG_LEVEL", "loud", "debug, info, warn, error, silent"],
-  ])("the environment says in one line that %s is wrong as %j, and what it takes", (name, value, takes) => {
+  ])("an invalid %s of %j gives a one-line error that says what is expected", (name, value, takes) => {
     const { exitCode, message } = failureOf({ [name]: value });
     expect(exitCode).toBe(2);
     expect(message).toMatch(new RegExp(`^${name} is ("|a string of)`));
@@ -128,7 +128,7 @@ describe("the environment", () => {
     ["NATS_URL", "nats://me:hunter2@ho st"],
     ["REDIS_URLS", "redis://:hunter2@a,redis://b"],
     ["REDIS_URLS", "redis://a?password=hunter2"],
-  ])("the environment does not show what is secret in a wrong %s", (name, value) => {
+  ])("the error for an invalid %s does not reveal secrets", (name, value) => {
     const { message } = failureOf({ [name]: value });
     expect(message).toContain(`${name} is a string of ${value.length} characters. It must be`);
     expect(message).not.toContain("hunter2");
@@ -145,23 +145,23 @@ describe("leases", () => {
     [nats, "jetstream"],
     [{ ...redis, ...nats }, "redis"],
     [{ ...redis, ...nats, ROLLCALL_LEASES: "jetstream" }, "jetstream"],
-  ])("with %j are kept on %s where strict names are asked for", async (variables, kind) => {
+  ])("with the environment %j, leases for strict names are stored in %s", async (variables, kind) => {
     const environment = readEnvironment(variables);
     expect(leaseKindOf(environment)).toBe(kind);
-    // On the embedded bus its host keeps them, and nobody has to open anything.
+    // The host of the embedded bus keeps the leases, so no store has to be opened.
     if (kind === undefined) expect(await openLeases(environment, true)).toBeUndefined();
     else expect(await openLeases(environment, true)).toMatchObject({ kind });
     expect(await openLeases(environment, false)).toBeUndefined();
   });
 
-  test("leases are not kept on JetStream unasked", async () => {
+  test("JetStream is not used for leases unless they are requested", async () => {
     expect(await openLeases(readEnvironment(nats), undefined)).toBeUndefined();
     expect(await openLeases(readEnvironment(redis), undefined)).toMatchObject({ kind: "redis" });
     const asked = readEnvironment({ ...nats, ROLLCALL_LEASES: "jetstream" });
     expect(await openLeases(asked, undefined)).toMatchObject({ kind: "jetstream" });
   });
 
-  test("last as long as the stores say, or as the environment does", async () => {
+  test("the lease TTL comes from the environment, or else from the store's default", async () => {
     for (const variables of [redis, nats, { ...redis, ROLLCALL_LEASE_TTL_MS: "3000" }]) {
       const environment = readEnvironment(variables);
       const store = await openLeases(environment, true);
@@ -169,7 +169,7 @@ describe("leases", () => {
     }
   });
 
-  test("leases that the library refuses are told by the variable", async () => {
+  test("an error about invalid lease settings names the environment variable", async () => {
     const short = readEnvironment({ ...redis, ROLLCALL_LEASE_TTL_MS: "300" });
     await expect(openLeases(short, true)).rejects.toThrow(/^ROLLCALL_LEASE_TTL_MS is 300\. It must be/);
     const dotted = readEnvironment({ ...nats, ROLLCALL_LEASE_NAMESPACE: "a.b" });

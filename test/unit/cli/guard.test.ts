@@ -8,7 +8,7 @@ const WALL_MS = 1_700_000_000_000;
 const at = (monotonicMs: number, wallMs = WALL_MS + monotonicMs): Now => ({ monotonicMs, wallMs });
 const signal = (name: NodeJS.Signals): GuardEffect => ({ kind: "signal", signal: name });
 
-/** A guard whose command has begun, with a deadline 10 s from its beginning, and everything it decided. */
+/** Returns a watchdog state machine whose command has started, with a deadline in 10 s, and a function that steps it. */
 function begun(times = TIMES): {
   step(input: GuardInput | GuardInput["kind"], now: Now): readonly GuardEffect[];
   guard: Guard;
@@ -20,14 +20,14 @@ function begun(times = TIMES): {
   return { step, guard };
 }
 
-describe("a guard", () => {
-  test("a guard leaves a command alone whose deadline is far", () => {
+describe("the command watchdog", () => {
+  test("the watchdog leaves a command running while its lease deadline is far away", () => {
     const { step, guard } = begun();
     expect(step("tick", at(7_999))).toStrictEqual([]);
     expect(guard.nextTickMs(at(7_999))).toBe(1);
   });
 
-  test("a guard asks it to end before the deadline, and kills it a margin before: once each", () => {
+  test("the watchdog sends one SIGTERM ahead of the lease deadline, and one SIGKILL just before it", () => {
     const { step } = begun();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     expect(step("tick", at(9_899))).toStrictEqual([]);
@@ -35,14 +35,14 @@ describe("a guard", () => {
     expect(step("tick", at(9_901))).toStrictEqual([]);
   });
 
-  test("a guard goes by the deadline told last, however late it was read", () => {
+  test("the watchdog follows the latest deadline, however late it arrives", () => {
     const { step } = begun();
     expect(step({ kind: "deadline", deadline: at(15_000) }, at(12_000))).toStrictEqual([]);
     expect(step("tick", at(12_000))).toStrictEqual([]);
     expect(step("tick", at(14_900))).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
-  test("a guard does not let it go on once it was asked to end, whatever is told then, but gives it its grace", () => {
+  test("a new deadline does not cancel the watchdog's SIGTERM, but the command gets its grace period", () => {
     const { step } = begun();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     step({ kind: "deadline", deadline: at(60_000) }, at(8_001));
@@ -50,7 +50,7 @@ describe("a guard", () => {
     expect(step("tick", at(13_000))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("a guard asks when the name was lost, and kills after the grace, or before the deadline if that is sooner", () => {
+  test("the watchdog sends SIGTERM when the name is lost, and SIGKILL by the grace period or the deadline", () => {
     const early = begun();
     expect(early.step("lost", at(1_000))).toStrictEqual([signal("SIGTERM")]);
     expect(early.step("tick", at(5_999))).toStrictEqual([]);
@@ -60,13 +60,13 @@ describe("a guard", () => {
     expect(late.step("tick", at(9_900))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("a guard kills at the deadline by the calendar too: the monotonic clock stands still while a machine sleeps", () => {
+  test("the watchdog also kills by the wall clock, because the monotonic clock stops during suspend", () => {
     const { step } = begun();
     const woken = at(1_000, WALL_MS + 3_600_000);
     expect(step("tick", woken)).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
-  test("a calendar that was set back does not prolong it", () => {
+  test("setting the wall clock back does not extend the watchdog's deadline", () => {
     const { step } = begun();
     expect(step("tick", at(9_900, WALL_MS - 3_600_000))).toStrictEqual([
       signal("SIGTERM"),
@@ -74,19 +74,19 @@ describe("a guard", () => {
     ]);
   });
 
-  test("a guard looks at the calendar every quarter of a second, with nothing due", () => {
+  test("an idle watchdog checks the wall clock every 250 ms", () => {
     expect(begun().guard.nextTickMs(at(0))).toBe(250);
   });
 
-  test("a guard kills at once when the runner is gone", () => {
+  test("the watchdog kills the command at once when the runner process is gone", () => {
     expect(begun().step("runnerGone", at(1))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("a guard passes signals on", () => {
+  test("the watchdog forwards signals to the command", () => {
     expect(begun().step({ kind: "pass", signal: "SIGINT" }, at(1))).toStrictEqual([signal("SIGINT")]);
   });
 
-  test("a guard ends the rest of the group when the command has ended by itself, and reports that nothing was lost", () => {
+  test("the watchdog ends the rest of the process group when the command exits, and reports no lost lease", () => {
     const { step, guard } = begun();
     expect(step({ kind: "ended", code: 3, signal: null }, at(1))).toStrictEqual([
       signal("SIGKILL"),
@@ -98,8 +98,8 @@ describe("a guard", () => {
 
   test.each<[string, GuardInput["kind"], number]>([
     ["the deadline", "tick", 8_000],
-    ["a loss", "lost", 1],
-  ])("a guard reports that %s made it end, whatever its exit code", (_what, input, ms) => {
+    ["a lost name", "lost", 1],
+  ])("the watchdog reports that %s ended the command, whatever its exit code", (_what, input, ms) => {
     const { step } = begun();
     step(input, at(ms));
     expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
@@ -108,7 +108,7 @@ describe("a guard", () => {
     });
   });
 
-  test("a guard does not begin a command whose name is about to be lost, or was", () => {
+  test("the watchdog does not start a command whose name is lost or about to be lost", () => {
     const late = new Guard(TIMES, at(10_000));
     expect(late.step({ kind: "go" }, at(8_000))).toStrictEqual([]);
     expect(late.step({ kind: "tick" }, at(8_000))).toStrictEqual([signal("SIGTERM")]);
@@ -117,7 +117,7 @@ describe("a guard", () => {
     expect(lost.step({ kind: "go" }, at(2))).toStrictEqual([]);
   });
 
-  test("a guard takes its time to begin: what it was told first may be out of date by then", () => {
+  test("the watchdog ignores an expired initial deadline until it is asked to start the command", () => {
     const guard = new Guard(TIMES, at(10_000));
     expect(guard.step({ kind: "tick" }, at(11_000))).toStrictEqual([]);
     guard.step({ kind: "deadline", deadline: at(20_000) }, at(11_000));

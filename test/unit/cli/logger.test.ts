@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { readEnvironment } from "../../../src/cli/environment.ts";
 import { loggerOf } from "../../../src/cli/open-node.ts";
 
-test("an error that the library tells of is in the log with its stack, and what caused it", () => {
+test("the CLI logs a library error with its stack and its cause", () => {
   const lines: string[] = [];
   const logger = loggerOf(readEnvironment({}, {}), "warn", { write: (line) => void lines.push(line) });
   const error = new TypeError("the request failed", { cause: new Error("the socket is gone") });

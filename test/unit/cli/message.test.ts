@@ -22,7 +22,7 @@ test.each([
   'Order\n{"add":5}\nThanks',
   '{"add":5}\n{"add":6}',
   `// ${"long ".repeat(9)}\n{"text":"${"x".repeat(100_000)}"}`,
-])("broken JSON is recognised (%#)", (text) => {
+])("a CLI message that is broken JSON is detected (%#)", (text) => {
   expect(looksLikeJson(text)).toBe(true);
 });
 
@@ -39,7 +39,7 @@ test.each([
   "007",
   'order {"id":5} failed',
   "/*".repeat(1_000_000),
-])("plain text is not taken for broken JSON (%#)", (text) => {
+])("a plain-text CLI message is not mistaken for broken JSON (%#)", (text) => {
   expect(looksLikeJson(text)).toBe(false);
 });
 

@@ -2,8 +2,8 @@ import { describe, expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { DemoPrinter, outputFor } from "../../../tools/demo/printer.ts";
 
-describe("the story", () => {
-  test("the story has a time on each line, and none of a terminal's codes where there is no terminal", () => {
+describe("the demo's output", () => {
+  test("demo output has a timestamp on each line, and no escape codes outside a terminal", () => {
     const { printer, clock, written } = onPage(false);
     printer.section("A beginning.");
     clock.advanceBy(1_500);
@@ -24,7 +24,7 @@ describe("the story", () => {
     expect(printer.passedChecks).toBe(1);
   });
 
-  test("the story shows what was seen at the time when it was", () => {
+  test("demo output shows each event with the time at which it was observed", () => {
     const { printer, clock, written } = onPage(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_000);
@@ -32,7 +32,7 @@ describe("the story", () => {
     expect(written.join("")).toBe("   0.12 s · n1: n2 down\n");
   });
 
-  test("the story never goes back in time: what was seen before the line above has that line's time", () => {
+  test("demo output timestamps never go backwards", () => {
     const { printer, clock, written } = onPage(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_010);
@@ -52,20 +52,20 @@ describe("the story", () => {
     );
   });
 
-  test("the story explains each of its signs", () => {
+  test("demo output has a legend for each of its symbols", () => {
     const { printer, written } = onPage(false);
     printer.title("A story", "Over a bus.");
     const title = written.join("");
     for (const sign of ["!", "·", "✓", "✗"]) expect(title).toMatch(new RegExp(`^  ${sign} `, "m"));
   });
 
-  test("the story is coloured on a terminal", () => {
+  test("demo output is coloured on a terminal", () => {
     const { printer, written } = onPage(true);
     printer.passed("so it is");
     expect(written.join("")).toContain("\u001b[32mso it is\u001b[39m");
   });
 
-  test("the story falls silent when the reader has had enough", () => {
+  test("demo output stops when its reader closes the pipe", () => {
     const { printer, written } = onPage(false);
     printer.mute();
     printer.info("more");
@@ -76,12 +76,12 @@ describe("the story", () => {
 
 describe("colour", () => {
   test.each([
-    ["on a terminal", true, {}, true],
-    ["not into a file or pipe", undefined, {}, false],
-    ["not for who set NO_COLOR", true, { NO_COLOR: "1" }, false],
-    ["with NO_COLOR empty, which does not count", true, { NO_COLOR: "" }, true],
-    ["not on a terminal that knows none", true, { TERM: "dumb" }, false],
-  ])("the story is coloured or not: %s", (_title, isTTY, environment, colour) => {
+    ["yes on a terminal", true, {}, true],
+    ["not for a file or pipe", undefined, {}, false],
+    ["not if NO_COLOR is set", true, { NO_COLOR: "1" }, false],
+    ["yes if NO_COLOR is empty", true, { NO_COLOR: "" }, true],
+    ["not on a terminal without colour support", true, { TERM: "dumb" }, false],
+  ])("demo output chooses whether to use colour: %s", (_title, isTTY, environment, colour) => {
     expect(outputFor({ isTTY } as NodeJS.WriteStream, environment).colour).toBe(colour);
   });
 });

@@ -22,7 +22,7 @@ const snapshot: Snapshot = {
 const textOf = (size: { columns: number; rows: number }, of = snapshot): readonly string[] =>
   renderSnapshot(of, size).map(({ text }) => text);
 
-test("a picture has nodes, counts, rates and events", () => {
+test("the `top` screen shows nodes, counts, rates and events", () => {
   expect(textOf({ columns: 120, rows: 40 })).toStrictEqual([
     'cluster "shop"  12:34:56 UTC  2 nodes besides this one, 1 suspect',
     "names 4  groups 1  members 3  changes 0.5/s  frames in 12/s  out 0.0/s",
@@ -39,7 +39,7 @@ test("a picture has nodes, counts, rates and events", () => {
   expect(styles.filter((style) => style === "warning")).toHaveLength(1);
 });
 
-test("a picture never has more lines, or longer ones, than there is room for", () => {
+test("the `top` screen never exceeds the terminal's height or width", () => {
   const nodes = Array.from({ length: 100 }, (_, index) => node(`a-node-with-a-long-name-${index}`));
   const events = Array.from({ length: 50 }, (_, index) => ({ atMs: index, text: "x".repeat(200) }));
   for (const rows of [1, 5, 10, 24, 50]) {

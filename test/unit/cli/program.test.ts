@@ -8,7 +8,7 @@ import { BusClosedError, InvalidArgumentError, LeaseLostError, NoSuchNameError }
 
 const REFERENCE = readFileSync("docs/cli.md", "utf8");
 const program = makeProgram(() => undefined);
-/** They have arguments of their own, and help for them. */
+/** These commands parse their own arguments and print their own help. */
 const OTHERS = new Set(["sim", "demo"]);
 const commands = program.commands.filter((command) => !OTHERS.has(command.name()));
 
@@ -19,20 +19,20 @@ function helpOf(command: Command): string {
   return text;
 }
 
-test("there are the commands that the reference tells of, and no others", () => {
+test("the CLI has exactly the commands that its reference documents", () => {
   const told = [...REFERENCE.matchAll(/^(?:- )?`rollcall (\w+)[^`]*` /gm)].map(([, name]) => name);
   expect(told.toSorted()).toStrictEqual(program.commands.map((command) => command.name()).toSorted());
   expect(told.length).toBeGreaterThan(12);
 });
 
 describe.each(commands.map((command) => [command.name(), command] as const))("%s", (name, command) => {
-  test("has a description, and examples of itself in its help", () => {
+  test("the command has a description, and examples in its help", () => {
     const help = helpOf(command);
     expect(command.description()).not.toBe("");
     expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
   });
 
-  test("has every option of its own in the reference", () => {
+  test("every option of the command is in the CLI reference", () => {
     // An entry ends at the next command or heading.
     const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
     const [, section = ""] = entry.exec(REFERENCE) ?? [];
@@ -49,27 +49,30 @@ test.each<[unknown, number]>([
   [new NoSuchNameError("x"), 3],
   [new BusClosedError(), 4],
   [new LeaseLostError("x", 1n), 5],
-])("%s ends a command with %i", (error, code) => {
+])("the error %s gives the exit code %i", (error, code) => {
   expect(exitCodeOf(error)).toBe(code);
 });
 
-test("signals end a command as shells have it", () => {
+test("a signal gives the conventional shell exit code", () => {
   expect([exitCodeOfSignal("SIGINT"), exitCodeOfSignal("SIGTERM")]).toStrictEqual([130, 143]);
 });
 
-test.each<Shell>(["bash", "zsh", "fish"])("the script for %s has every command and option", (shell) => {
-  const words = program.commands.map((command) => ({
-    name: command.name(),
-    description: command.description(),
-    options: command.options.map(({ description, long, required }) => ({
-      flag: long ?? "",
-      description,
-      takesValue: required,
-    })),
-  }));
-  const script = scriptFor(shell, words);
-  for (const { name, options } of words) {
-    expect(script).toContain(name);
-    for (const { flag } of options) expect(script).toContain(flag.slice("--".length));
-  }
-});
+test.each<Shell>(["bash", "zsh", "fish"])(
+  "the %s completion script has every command and option",
+  (shell) => {
+    const words = program.commands.map((command) => ({
+      name: command.name(),
+      description: command.description(),
+      options: command.options.map(({ description, long, required }) => ({
+        flag: long ?? "",
+        description,
+        takesValue: required,
+      })),
+    }));
+    const script = scriptFor(shell, words);
+    for (const { name, options } of words) {
+      expect(script).toContain(name);
+      for (const { flag } of options) expect(script).toContain(flag.slice("--".length));
+    }
+  },
+);

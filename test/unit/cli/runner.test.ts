@@ -25,7 +25,7 @@ class Play {
     return this.runner.step(input, at(ms));
   }
 
-  /** With a command that runs. */
+  /** Advances to the state in which the command is running. */
   running(): this {
     expect(this.at(0, { kind: "granted", deadline })).toStrictEqual([{ kind: "launch", deadline }]);
     expect(this.at(1, { kind: "started", group: GROUP })).toStrictEqual([
@@ -40,20 +40,20 @@ class Play {
   }
 }
 
-describe("a runner", () => {
-  test("a runner exits as its command did, when the name has been given back", () => {
+describe("the singleton runner", () => {
+  test("the singleton runner exits with its command's exit code after releasing the name", () => {
     const play = new Play().running();
     expect(play.ended(5, 7)).toStrictEqual([{ kind: "release" }]);
     expect(play.at(6, { kind: "released" })).toStrictEqual([exit(7)]);
   });
 
-  test("a runner exits with 128 and the signal that ended its command", () => {
+  test("the singleton runner exits with 128 plus the number of the signal that ended its command", () => {
     const play = new Play().running();
     play.ended(5, null, "SIGTERM");
     expect(play.at(6, { kind: "released" })).toStrictEqual([exit(143)]);
   });
 
-  test("a runner passes a signal on, and gives the name back only when the command has ended", () => {
+  test("the singleton runner forwards a signal, and releases the name only after the command exits", () => {
     const play = new Play().running();
     expect(play.at(5, { kind: "signal", signal: "SIGINT" })).toStrictEqual([
       tell({ kind: "pass", signal: "SIGINT" }),
@@ -62,24 +62,24 @@ describe("a runner", () => {
     expect(play.at(4_001, { kind: "released" })).toStrictEqual([exit(0)]);
   });
 
-  test("a runner leaves the line when it is signalled there", () => {
+  test("the singleton runner stops waiting for the name when it receives a signal", () => {
     const play = new Play();
     expect(play.at(5, { kind: "signal", signal: "SIGTERM" })).toStrictEqual([{ kind: "withdraw" }]);
     expect(play.at(6, { kind: "withdrawn" })).toStrictEqual([exit(143)]);
   });
 
-  test("a runner gives back what it was granted while it left the line, and starts nothing", () => {
+  test("the singleton runner releases a name granted during cancellation, and starts nothing", () => {
     const play = new Play();
     play.at(5, { kind: "signal", signal: "SIGINT" });
     expect(play.at(6, { kind: "granted", deadline })).toStrictEqual([{ kind: "release" }]);
     expect(play.at(7, { kind: "released" })).toStrictEqual([exit(130)]);
   });
 
-  test("a runner exits with what a refusal says", () => {
+  test("the singleton runner exits with the exit code of a refused registration", () => {
     expect(new Play().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
   });
 
-  test("a runner tells of a loss once, and exits with 5 when the command has ended", () => {
+  test("the singleton runner reports a lost name once, and exits with 5 after the command ends", () => {
     const play = new Play().running();
     expect(play.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
     expect(play.at(6, { kind: "lost" })).toStrictEqual([]);
@@ -87,13 +87,13 @@ describe("a runner", () => {
     expect(play.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("a runner says so when the watchdog was the one who found that the name was lost", () => {
+  test("the singleton runner reports a lost name that the watchdog detected first", () => {
     const play = new Play().running();
     expect(play.ended(7, null, "SIGKILL", true)).toStrictEqual([{ kind: "sayLost" }, { kind: "release" }]);
     expect(play.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("a runner goes back in line after a loss if it was told to, but not after a signal", () => {
+  test("the singleton runner waits for a lost name again if configured to, but not after a signal", () => {
     const goesBack = new Play(true).running();
     goesBack.at(5, { kind: "lost" });
     goesBack.ended(6, 0);
@@ -113,14 +113,14 @@ describe("a runner", () => {
     expect(askedLate.at(9, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("a runner hands each deadline on", () => {
+  test("the singleton runner forwards each new lease deadline to the watchdog", () => {
     const play = new Play().running();
     const next = { kind: "deadline", deadline: at(13_000) } as const;
     expect(play.at(3_000, next)).toStrictEqual([tell(next)]);
     expect(play.at(9_999, { kind: "tick" })).toStrictEqual([]);
   });
 
-  test("a runner kills the group itself when the watchdog has not by the deadline, then the watchdog, and ends with 5", () => {
+  test("the singleton runner kills the process group and the watchdog if the watchdog misses the deadline", () => {
     const play = new Play().running();
     expect(play.at(9_949, { kind: "tick" })).toStrictEqual([]);
     expect(play.runner.nextTickMs(at(9_949))).toBe(1);
@@ -138,14 +138,14 @@ describe("a runner", () => {
     expect(play.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("a runner kills the group itself when the watchdog has not within the grace after a loss", () => {
+  test("the singleton runner kills the process group if the watchdog misses the grace period after a lost name", () => {
     const play = new Play().running();
     play.at(1_000, { kind: "lost" });
     expect(play.at(6_499, { kind: "tick" })).toStrictEqual([]);
     expect(play.at(6_500, { kind: "tick" })).toStrictEqual([{ kind: "killGroup", group: GROUP }]);
   });
 
-  test("a runner kills the group at once when the watchdog is gone, and gives the name back when nobody of it runs", () => {
+  test("the singleton runner kills the process group if the watchdog dies, and releases the name once it is gone", () => {
     const play = new Play().running();
     expect(play.at(5, { kind: "watchdogGone" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
@@ -155,20 +155,20 @@ describe("a runner", () => {
     expect(play.at(7, { kind: "released" })).toStrictEqual([exit(137)]);
   });
 
-  test("a runner keeps the name from others when somebody of the group may still run", () => {
+  test("the singleton runner does not release the name while a process of the group may still be running", () => {
     const play = new Play().running();
     play.at(5, { kind: "watchdogGone" });
     expect(play.at(6, { kind: "groupLookedFor", isGone: false })).toStrictEqual([exit(137, true)]);
   });
 
-  test("a watchdog that ends before the command has begun ends the run, with nothing to kill", () => {
+  test("the singleton runner exits without killing anything if the watchdog dies before the command starts", () => {
     const play = new Play();
     play.at(0, { kind: "granted", deadline });
     expect(play.at(1, { kind: "watchdogGone" })).toStrictEqual([{ kind: "release" }]);
     expect(play.at(2, { kind: "released" })).toStrictEqual([exit(1)]);
   });
 
-  test("the end of the pipe after a report is nothing", () => {
+  test("the singleton runner ignores the watchdog's exit after its final report", () => {
     const play = new Play().running();
     play.ended(5, 0);
     expect(play.at(6, { kind: "watchdogGone" })).toStrictEqual([]);

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { escapeText, formatJson, formatValue, jsonDocument } from "../../../src/cli/format-values.ts";
 
-describe("what reaches a terminal", () => {
+describe("terminal output", () => {
   test.each<[string, string]>([
     ["plain, ünïcode 👍", "plain, ünïcode 👍"],
     ["a\u001b[2Jb", "a\\u001b[2Jb"],
@@ -9,18 +9,18 @@ describe("what reaches a terminal", () => {
     ["\u009b31m", "\\u009b31m"],
     ["a\u202eb", "a\\u202eb"],
     ["a\u2028b", "a\\u2028b"],
-  ])("what reaches a terminal of %j is %j", (text, shown) => {
+  ])("terminal output prints %j as %j", (text, shown) => {
     expect(escapeText(text)).toBe(shown);
     expect(JSON.parse(formatJson(text))).toBe(text);
   });
 
-  test("what reaches a terminal is one line for each value, texts as they are", () => {
+  test("terminal output has one line per value, and prints strings without quotes", () => {
     expect(formatValue("hello")).toBe("hello");
     expect(formatValue({ a: "x\ny" })).toBe('{"a":"x\\ny"}');
     expect(formatValue(undefined)).toBe("null");
   });
 
-  test("what reaches a terminal has everything that a message can hold, as JSON has it", () => {
+  test("terminal output formats every message value type as JSON", () => {
     const circle: unknown[] = [];
     circle.push(circle);
     const value = {
@@ -46,7 +46,7 @@ describe("what reaches a terminal", () => {
     });
   });
 
-  test("what reaches a terminal does not repeat without end what a value shares", () => {
+  test("terminal output stays bounded for a value with many shared parts", () => {
     let value: unknown = ["x"];
     for (let count = 0; count < 18; count += 1) value = [value, value];
     const shown = formatJson(value);

@@ -21,19 +21,22 @@ const FAILED: Summary = {
   violations: [{ seed: "s17", invariant: "no ghosts", seen: "x is held by the dead", atMs: 5 }],
 };
 
-test.each(Object.values(TIERS))("marks are asked of enough seeds of tier $name, and not of fewer", (tier) => {
-  const tame = { ...GOOD, unreached: ["a clash of 3"] };
-  expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
-  expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
-  expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
-  const few = summaryText({ ...tame, seeds: 5 }, tier);
-  expect(few).toContain("marks not reached: a clash of 3");
-  expect(few).toContain(`only asked of ${tier.seedsForFullCoverage} seeds or more`);
-  expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only asked of");
-});
+test.each(Object.values(TIERS))(
+  "simulator tier $name fails for missed coverage points only after enough seeds",
+  (tier) => {
+    const tame = { ...GOOD, unreached: ["a clash of 3"] };
+    expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
+    expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
+    expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
+    const few = summaryText({ ...tame, seeds: 5 }, tier);
+    expect(few).toContain("marks not reached: a clash of 3");
+    expect(few).toContain(`only asked of ${tier.seedsForFullCoverage} seeds or more`);
+    expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only asked of");
+  },
+);
 
 test.each(Object.values(TIERS))(
-  "a broken rule of tier $name is told with the command that runs it again",
+  "a failure in simulator tier $name is reported with the command that reproduces it",
   (tier) => {
     expect(isFailure(FAILED, tier)).toBe(true);
     const text = summaryText(FAILED, tier);
@@ -43,6 +46,6 @@ test.each(Object.values(TIERS))(
   },
 );
 
-test("that command chooses the workload, where that is what the plans are for", () => {
+test("the simulator's command for reproducing a failure selects the right workload", () => {
   expect(summaryText(FAILED, TIERS.leases)).toContain("npm run sim -- --workload leases --seed s17");
 });

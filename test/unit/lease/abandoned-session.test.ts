@@ -6,7 +6,7 @@ import { Script } from "./script.ts";
 const TOKEN = 7;
 const STORED: LeaseReply = { kind: "confirmed", items: [{ kind: "stored" }] };
 
-/** The next renewal is under way at each server. */
+/** Returns a scripted node with a renewal in flight at each server. */
 function renewing(): Script {
   const script = new Script();
   script.advance(3_400);
@@ -20,21 +20,24 @@ function abandon(script: Script, server: number): void {
   script.keep(server);
 }
 
-/** Server 1 loses the session. The name survives only if servers 0 and 2 both count. */
+/** Makes server 1 lose the session. The name survives only if the votes of servers 0 and 2 both count. */
 function isLostWithoutServer1(script: Script): boolean {
   script.reply(1, "renew", { kind: "noSession" });
   return script.told("lost").length > 0;
 }
 
-test.each(["before", "after"])("a vote that arrives %s its session is abandoned grants nothing", (when) => {
-  const script = renewing();
-  script.acquire("x");
-  if (when === "before") script.grant(0, TOKEN);
-  abandon(script, 0);
-  if (when === "after") script.grant(0, TOKEN);
-  script.grant(1, TOKEN);
-  expect(script.told("granted")).toEqual([]);
-});
+test.each(["before", "after"])(
+  "a vote that arrives %s its session is abandoned does not grant the name",
+  (when) => {
+    const script = renewing();
+    script.acquire("x");
+    if (when === "before") script.grant(0, TOKEN);
+    abandon(script, 0);
+    if (when === "after") script.grant(0, TOKEN);
+    script.grant(1, TOKEN);
+    expect(script.told("granted")).toEqual([]);
+  },
+);
 
 test.each([
   ["an abandoned session does not keep", true],
@@ -63,7 +66,7 @@ test.each([
   expect(isLostWithoutServer1(script)).toBe(isAbandoned);
 });
 
-test("a renewal of an abandoned session does not open the next one", () => {
+test("a renewal reply for an abandoned session does not mark the next session as open", () => {
   const script = renewing();
   script.advance(1_700);
   expect(script.open(0, "renew")).toHaveLength(2);
@@ -78,20 +81,23 @@ test.each<[LeaseReply, boolean]>([
   [{ kind: "closed" }, true],
   [{ kind: "noSession" }, true],
   [{ kind: "failed", message: "busy" }, false],
-])("a release in an abandoned session follows the reply %j to its close", (reply, confirmed) => {
-  const script = renewing();
-  script.acquire("x");
-  for (const server of [0, 1, 2]) script.grant(server, TOKEN);
-  script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
-  script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
-  abandon(script, 0);
-  expect(script.told("released")).toEqual([]);
-  script.reply(0, "close", reply);
-  script.advance(1_700);
-  expect(script.told("released")).toMatchObject([{ confirmed }]);
-});
+])(
+  "a release in an abandoned session is confirmed only if the close succeeded (reply: %j)",
+  (reply, confirmed) => {
+    const script = renewing();
+    script.acquire("x");
+    for (const server of [0, 1, 2]) script.grant(server, TOKEN);
+    script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
+    script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
+    abandon(script, 0);
+    expect(script.told("released")).toEqual([]);
+    script.reply(0, "close", reply);
+    script.advance(1_700);
+    expect(script.told("released")).toMatchObject([{ confirmed }]);
+  },
+);
 
-test("overdue releases do not end a session that a held name needs", () => {
+test("overdue releases do not end a session that a held name depends on", () => {
   const script = new Script(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

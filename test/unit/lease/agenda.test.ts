@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { expect, test } from "vitest";
 import { TaskSchedule } from "../../../src/lease/quorum/task-schedule.ts";
 
-test("what is withdrawn long before it is due does not pile up", () => {
+test("cancelled tasks do not accumulate in the task schedule", () => {
   const agenda = new TaskSchedule();
   let ran = 0;
   for (let index = 0; index < 100; index += 1) agenda.at(2_000_000 + index, () => (ran += 1));
@@ -14,7 +14,7 @@ test("what is withdrawn long before it is due does not pile up", () => {
   expect([ran, agenda.size]).toEqual([100, 0]);
 });
 
-test("the rest is done in order, however much is withdrawn in between, and whatever is withdrawn twice or too late", () => {
+test("scheduled tasks run in order despite cancellations, including repeated and late ones", () => {
   const item = fc.record({ atMs: fc.nat(1_000), isWithdrawn: fc.boolean() });
   fc.assert(
     fc.property(fc.array(item, { maxLength: 400 }), fc.nat(1_000), (items, untilMs) => {

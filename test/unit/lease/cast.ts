@@ -15,7 +15,7 @@ type Outcome =
   | { readonly kind: "found"; readonly holder: Vote | undefined }
   | { readonly kind: "released"; readonly confirmed: boolean };
 
-/** A command of one node, and what came of it. */
+/** A command issued to one node, and its outcome once it has finished. */
 export class Asked {
   outcome: Outcome | undefined;
   endedMs = 0;
@@ -26,7 +26,7 @@ export class Asked {
   }
 }
 
-/** A world with a memory, for tests that tell a story. */
+/** A simulated lease cluster that records all effects, for tests that follow one scenario. */
 export class Cast extends LeaseWorld {
   readonly told: { readonly atMs: number; readonly node: SimLeaseNode; readonly effect: LeaseEffect }[] = [];
   readonly #asked = new Map<string, Asked>();
@@ -74,14 +74,14 @@ export class Cast extends LeaseWorld {
     return asked;
   }
 
-  /** Runs until it has ended. */
+  /** Runs the simulation until the command has finished. */
   outcome(asked: Asked, withinMs = 30_000): Outcome {
     this.run(withinMs, () => asked.outcome !== undefined);
     if (asked.outcome === undefined) throw new Error(`no outcome within ${withinMs} ms`);
     return asked.outcome;
   }
 
-  /** Acquires, and must succeed. */
+  /** Acquires the name, and throws if it is not granted. */
   take(node: SimLeaseNode, name: string, options: { wait?: boolean; timeoutMs?: number } = {}): Grant {
     return this.granted(this.acquire(node, name, options));
   }
@@ -98,7 +98,7 @@ export class Cast extends LeaseWorld {
     return outcome.refusal;
   }
 
-  /** The owner that a lookup tells of; undefined: nobody. */
+  /** Looks up the name's holder. Returns undefined if the name is free. */
   holder(node: SimLeaseNode, name: string): string | undefined {
     const outcome = this.outcome(this.lookup(node, name));
     if (outcome.kind !== "found") throw new Error(`not found: ${JSON.stringify(outcome)}`);
@@ -109,7 +109,7 @@ export class Cast extends LeaseWorld {
     return node.isAlive && node.machine.remainingMs(name, claim, node.now()) > 0;
   }
 
-  /** The names that a node was told that it has lost. */
+  /** The names that the node has reported as lost. */
   lost(node: SimLeaseNode): readonly string[] {
     return this.told.flatMap((each) =>
       each.node === node && each.effect.kind === "lost" ? [each.effect.name] : [],
@@ -120,7 +120,7 @@ export class Cast extends LeaseWorld {
     return this.told.flatMap(({ effect }) => (effect.kind === "warning" ? [effect.message] : []));
   }
 
-  /** Requests of this kind that a node has sent so far. */
+  /** Counts the requests of this kind that the node has sent so far. */
   sent(node: SimLeaseNode, kind: string): number {
     return this.told.filter(
       (each) => each.node === node && each.effect.kind === "send" && each.effect.request.kind === kind,

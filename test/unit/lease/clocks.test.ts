@@ -8,7 +8,7 @@ const TTL_MS = 10_000;
 describe("clocks", () => {
   const { lifeMs } = leaseTimes({ ttlMs: TTL_MS, clockRateBound: 0.01, serverStepMs: 250 });
 
-  test("a holder counts from when its request was sent, not from when it was answered", () => {
+  test("a lease is timed from when its request was sent, not from the reply", () => {
     const world = new Cast({ nodes: 1, delayMs: [400, 400] });
     const a = world.node(0);
     world.run(3_000);
@@ -31,20 +31,23 @@ describe("clocks", () => {
     expect(world.lost(a)).toEqual(["x"]);
   });
 
-  test.each([0.99, 1.01])("a holder whose clock runs at %d of the right speed gives up in time", (rate) => {
-    const world = new Cast();
-    const [a, b] = [world.node(0), world.node(1)];
-    a.clock.setRate(rate);
-    a.rearm();
-    const grant = world.take(a, "x");
-    const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
-    world.run(1_000);
-    for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
-    world.granted(asked);
-    expect(world.holds(a, grant)).toBe(false);
-  });
+  test.each([0.99, 1.01])(
+    "a holder whose clock runs at %d times real speed stops using its lease in time",
+    (rate) => {
+      const world = new Cast();
+      const [a, b] = [world.node(0), world.node(1)];
+      a.clock.setRate(rate);
+      a.rearm();
+      const grant = world.take(a, "x");
+      const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
+      world.run(1_000);
+      for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
+      world.granted(asked);
+      expect(world.holds(a, grant)).toBe(false);
+    },
+  );
 
-  test("a machine that was suspended, its monotonic clock with it, holds nothing when it wakes", () => {
+  test("a holder loses its lease after a system suspend that stopped its monotonic clock", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -57,7 +60,7 @@ describe("clocks", () => {
     expect(world.lost(a)).toEqual(["x"]);
   });
 
-  test("nor if its calendar had been stepped back before it fell asleep", () => {
+  test("a holder loses its lease after a suspend even if its wall clock was set back before", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -71,17 +74,17 @@ describe("clocks", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("a calendar that tells whole milliseconds does not make time go faster the more often it is looked at", () => {
+  test("reading a millisecond-resolution wall clock often does not speed up lease time", () => {
     const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
     const look = (ms: number): void =>
       core.updateClock({ monotonicMs: ms, wallMs: Math.floor(1_000_000.7 + ms) });
     for (let ms = 0; ms <= 1_000; ms += 0.05) look(ms);
     expect(core.elapsedMs).toBeGreaterThan(999);
     expect(core.elapsedMs).toBeLessThan(1_003);
-    // Asleep: the calendar alone goes on.
+    // Simulates a suspend: only the wall clock advances.
     core.updateClock({ monotonicMs: 1_000.1, wallMs: 1_006_000 });
     expect(core.elapsedMs).toBeGreaterThan(5_990);
-    // Back, by a bit each time, and then asleep again.
+    // The wall clock steps back in small steps, and then the machine is suspended again.
     for (let step = 1; step <= 100; step += 1)
       core.updateClock({ monotonicMs: 1_000.1 + step, wallMs: 1_006_000 - 9 * step });
     const before = core.elapsedMs;
@@ -89,14 +92,14 @@ describe("clocks", () => {
     expect(core.elapsedMs - before).toBeGreaterThan(995);
   });
 
-  test("an event loop that stood still for a ttl finds the name lost before it does anything else", () => {
+  test("a holder whose event loop stalled for a TTL finds its name lost before doing anything else", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     a.pause();
     world.run(1.2 * TTL_MS);
     const next = world.take(b, "x");
-    // Asked in the very turn in which it wakes, before any timer or socket.
+    // Checked in the same turn in which the node resumes, before any timer or socket event.
     expect(a.machine.remainingMs("x", grant.claim, a.now())).toBe(0);
     const before = world.told.length;
     a.resume();
@@ -104,7 +107,7 @@ describe("clocks", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("a calendar that steps back, again and again, makes no lease last longer", () => {
+  test("repeated backward steps of the wall clock do not extend a lease", () => {
     const world = new Cast();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -118,7 +121,7 @@ describe("clocks", () => {
   });
 
   test.each([TTL_MS, -TTL_MS])(
-    "a server whose clock steps by %d ms keeps out, and no name gets a second holder",
+    "a server whose clock steps by %d ms starts a guard period, and no name gets a second holder",
     (byMs) => {
       const world = new Cast();
       const [a, b] = [world.node(0), world.node(1)];
@@ -137,7 +140,7 @@ describe("clocks", () => {
     },
   );
 
-  test("a server whose clock steps by less than is allowed for changes nothing", () => {
+  test("a server clock step within the tolerance has no effect on leases", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -152,7 +155,7 @@ describe("clocks", () => {
     expect(world.warnings()).toEqual([]);
   });
 
-  test("a server whose clock steps by more, but too little to keep out, is found out: its votes are made anew", () => {
+  test("a server clock step too small for a guard period is still detected, and its votes are renewed", () => {
     const world = new Cast();
     const a = world.node(0);
     const grant = world.take(a, "x");

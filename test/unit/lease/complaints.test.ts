@@ -7,7 +7,7 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 const STEP_MS = 100;
 
-/** Refuses all that is asked, ten times a second, and says when that was told. */
+/** Sets up a stream that refuses a request ten times a second, and records when warnings are logged. */
 function setUp() {
   const clock = new VirtualClock();
   const told: { readonly atMs: number; readonly message: string }[] = [];
@@ -37,9 +37,9 @@ test.each<[string, JetstreamFailure, number, RegExp]>([
     REFUSAL_GRACE_MS.leaderless,
     /nobody leads/,
   ],
-  ["says nothing", NO_ANSWER, REFUSAL_GRACE_MS.leaderless, /does not answer\. .*full disk/],
+  ["does not answer", NO_ANSWER, REFUSAL_GRACE_MS.leaderless, /does not answer\. .*full disk/],
 ])(
-  "a stream that %s is told of when it lasts, and now and then as long as it does",
+  "a JetStream stream that %s causes a warning after a grace period, and periodically after that",
   (_what, refusal, graceMs, words) => {
     const { complaints, refuse, told } = setUp();
     refuse(refusal, graceMs - STEP_MS);
@@ -52,7 +52,7 @@ test.each<[string, JetstreamFailure, number, RegExp]>([
   },
 );
 
-test("other troubles are told once, until the log could be used again", () => {
+test("a lease log warning is logged once until the log is usable again", () => {
   const { complaints, told } = setUp();
   for (let each = 0; each < 3; each += 1) complaints.warn("it hung up");
   expect(told).toHaveLength(1);

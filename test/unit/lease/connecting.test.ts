@@ -19,7 +19,7 @@ function run(script: Script, ms: number): void {
   for (let passedMs = 0; passedMs <= ms; passedMs += STEP_MS) script.advance(STEP_MS);
 }
 
-/** A registration begins while the node has no connections, and is opening these. */
+/** Starts a registration while the node has no connections and is connecting to `servers`. */
 function registerWhileConnecting(servers: number[]): Script {
   const script = new Script(3, false);
   report(script, "disconnected", [0, 1, 2]);
@@ -41,7 +41,7 @@ test.each([0.9, 2])("a registration waits for connections that take %d times the
   expect(script.told("granted")).toMatchObject([{ token: 7 }]);
 });
 
-test("a registration fails as soon as too few attempts remain", () => {
+test("a registration fails as soon as too few connection attempts remain for a majority", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   run(script, 2 * WAIT_MS);
   report(script, "connectFailed", [0]);
@@ -50,7 +50,7 @@ test("a registration fails as soon as too few attempts remain", () => {
   expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
 });
 
-test("a registration does not wait for a minority", () => {
+test("a registration does not wait for connections to a minority of servers", () => {
   const script = registerWhileConnecting([0]);
   run(script, WAIT_MS);
   expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);

@@ -3,9 +3,9 @@ import { Cast, type Grant } from "./cast.ts";
 
 const TTL_MS = 10_000;
 
-describe("many who want one name", () => {
+describe("contention for one name", () => {
   test.each([3, 5])(
-    "16 contenders on %d servers: each gets it in turn, none twice at once, and nobody is overtaken again and again",
+    "16 contenders on %d servers each get the name in turn, without overlap or starvation",
     (servers) => {
       const world = new Cast({ servers, nodes: 16, delayMs: [0.1, 0.6] });
       const holdings: { readonly index: number; readonly askedMs: number; readonly fromMs: number }[] = [];
@@ -47,13 +47,13 @@ describe("many who want one name", () => {
           if (other.index === index || other.askedMs <= askedMs || other.fromMs >= fromMs) continue;
           overtakings.set(other.index, (overtakings.get(other.index) ?? 0) + 1);
         }
-        // Who comes at the same moment may go first once.
+        // A contender that asks at almost the same moment may overtake once.
         expect(Math.max(0, ...overtakings.values())).toBeLessThanOrEqual(1);
       }
     },
   );
 
-  test("who does not wait is told that it is taken, and one gets it, though votes split", () => {
+  test("despite split votes, one non-waiting contender gets the name and the others find it taken", () => {
     for (let seed = 0; seed < 20; seed += 1) {
       const world = new Cast({ servers: 5, nodes: 16, seed: `split ${seed}`, delayMs: [0.1, 5] });
       const asked = world.nodes.map((node) => world.acquire(node, "x"));
@@ -66,7 +66,7 @@ describe("many who want one name", () => {
     }
   });
 
-  test("whoever comes first is served first", () => {
+  test("waiters get a name in the order in which they asked", () => {
     const world = new Cast({ nodes: 6 });
     let grant: Grant = world.take(world.node(0), "x");
     const asked = [4, 2, 5, 1, 3].map((index) => {
@@ -82,7 +82,7 @@ describe("many who want one name", () => {
     }
   });
 
-  test("a waiter that has died does not block those behind it", () => {
+  test("a crashed waiter does not block the waiters behind it", () => {
     const world = new Cast({ nodes: 3 });
     const grant = world.take(world.node(0), "x");
     world.acquire(world.node(1), "x", { wait: true, timeoutMs: 60_000 });
@@ -96,7 +96,7 @@ describe("many who want one name", () => {
     expect(second.endedMs - releasedMs).toBeLessThan(2_000);
   });
 
-  test("the word of a release may be lost: who is next looks by itself", () => {
+  test("the next waiter gets the name by polling if the release notification is lost", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -109,7 +109,7 @@ describe("many who want one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(600);
   });
 
-  test("with it, the next has the name within a few round trips", () => {
+  test("the next waiter gets a released name within a few round trips", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -121,7 +121,7 @@ describe("many who want one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(15);
   });
 
-  test("who stops waiting leaves the line", () => {
+  test("a waiter that gives up is removed from the queue", () => {
     const world = new Cast({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const grant = world.take(a, "x");
@@ -136,7 +136,7 @@ describe("many who want one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(15);
   });
 
-  test("two waiters of one node are two, and each gets it in turn", () => {
+  test("two waiters on the same node each get the name in turn", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -154,7 +154,7 @@ describe("many who want one name", () => {
     }
   });
 
-  test("thousands that one node waits for are had soon after their holder died, and until then cost little", () => {
+  test("waiting for thousands of names costs few requests, and all are acquired soon after their holder crashes", () => {
     const world = new Cast({ nodes: 2 });
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 2_000 }, (_, index) => `x${index}`);
@@ -167,7 +167,7 @@ describe("many who want one name", () => {
       return true;
     };
     world.run(10_000);
-    // Each looks once in two seconds, at three servers.
+    // Each waiter polls the three servers once every two seconds.
     expect(looks).toBeLessThan(3 * names.length * 6);
     expect(looks).toBeGreaterThan(3 * names.length * 3);
     a.crash();
@@ -177,7 +177,7 @@ describe("many who want one name", () => {
     expect(world.nowMs - crashedMs).toBeLessThan(TTL_MS + 1_000);
   });
 
-  test("all names of a node that died can be had after a ttl", () => {
+  test("all names of a crashed node can be acquired after one TTL", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 500 }, (_, index) => `name ${index}`);

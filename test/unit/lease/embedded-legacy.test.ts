@@ -14,11 +14,11 @@ const SESSION = makeSessionId("a@1", 1);
 const IN_SESSION = { session: SESSION, connection: 1 };
 const VALUE = Buffer.from("mine");
 
-/** Of the process that hosts: each has another. */
+/** The clock of the hosting process. Each host has a different one. */
 let nowMs = 0;
 let former: HostService;
 
-/** What the leases of the embedded bus are when another process begins to host. */
+/** Starts the embedded bus's lease service as a new host process would, with an optional handover. */
 function host(legacy: HostHandover | undefined): HostService {
   const clock = { now: () => ({ monotonicMs: nowMs, wallMs: 0 }) } as Clock;
   const bus = embeddedBus();
@@ -58,7 +58,7 @@ beforeEach(() => {
   nowMs += 1_000;
 });
 
-test("the next host knows who holds what, for as long as that had lasted, and gives out higher tokens", () => {
+test("the next embedded host keeps each lease's holder and remaining time, and issues higher tokens", () => {
   const estate = former.end() ?? new Uint8Array();
   nowMs = 7;
   const next = host({ estate, ageMs: 20 });
@@ -74,18 +74,18 @@ test("the next host knows who holds what, for as long as that had lasted, and gi
   });
 });
 
-test("a host that has handed its leases over answers nothing more", () => {
+test("an embedded host stops answering after it has handed over its leases", () => {
   expect(look(former)).toBeDefined();
   former.end();
   expect(look(former)).toBeUndefined();
 });
 
-test("a legacy is not used when somebody else may have given out leases since", () => {
+test("a lease handover is ignored if another host may have granted leases since", () => {
   const estate = former.end() ?? new Uint8Array();
   expect(look(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });
 
-test("a host that keeps out leaves nothing of which the next one would be sure", () => {
+test("a handover from a host in its guard period leaves the next host in a guard period too", () => {
   const unsure = host(undefined);
   expect(look(unsure)).toMatchObject({ kind: "guarded" });
   const estate = unsure.end() ?? new Uint8Array();
@@ -93,13 +93,13 @@ test("a host that keeps out leaves nothing of which the next one would be sure",
 });
 
 test.each([Buffer.from("?"), pack([]), pack([1, [["shop", 1]]])])(
-  "a legacy that is none is as good as none: %j",
+  "a malformed lease handover is ignored: %j",
   (estate) => {
     expect(look(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
   },
 );
 
-test("the host ignores data that is no lease request", () => {
+test("the embedded host ignores data that is not a lease request", () => {
   const note = { kind: "endGuard", guard: "1.1" } as const;
   const entry = { author: "a", number: 1, id: 1, configuration: "", mark: LOG_START, request: note };
   expect([Buffer.from("?"), encodeEntry(entry)].map((data) => former.answer(data))).toEqual([
@@ -108,7 +108,7 @@ test("the host ignores data that is no lease request", () => {
   ]);
 });
 
-test("clusters have separate leases, and a full host serves only those it knows", () => {
+test("the embedded host keeps leases separate per cluster, and when full serves only known clusters", () => {
   const kinds = Array.from(
     { length: 1_000 },
     (_, index) => ask(former, { kind: "status" }, `other${index}`)?.kind,
@@ -117,12 +117,12 @@ test("clusters have separate leases, and a full host serves only those it knows"
   expect(look(former)?.kind).toBe("read");
 });
 
-test("the host starts no guard after a long pause, because it shares the nodes' clock", () => {
+test("the embedded host needs no guard period after a long pause, because it shares the nodes' clock", () => {
   nowMs += 10 * SETTINGS.ttlMs;
   expect(look(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
 });
 
-test("the next host counts the uptime of the former, so a new cluster need not wait", () => {
+test("the next embedded host inherits its predecessor's uptime, so a new cluster need not wait", () => {
   const next = host({ estate: former.end() ?? new Uint8Array(), ageMs: 0 });
   expect(ask(next, { kind: "status" }, "new")).toMatchObject({ empty: true, upMs: 11_000 });
 });

@@ -41,7 +41,7 @@ describe("entries of the lease log", () => {
     [{ kind: "expire", session, keptAt: 4 }, [session, 4, null]],
     [{ kind: "lost", maxToken: 4, epoch: 5 }, [4, 5, null]],
     [{ kind: "endGuard", guard: "g" }, ["g", null, null]],
-  ])("%j keeps its layout", (request, fields) => {
+  ])("the lease log entry %j keeps its stored layout", (request, fields) => {
     const entry = { author: "author", number: 7, id: 8, configuration: "c", mark, request };
     const bytes = Buffer.from(pack(["author", 7, 8, "c", request.kind, ...fields, 11, 12, 13]));
     expect(Buffer.from(encodeEntry(entry))).toEqual(bytes);
@@ -53,7 +53,7 @@ describe("entries of the lease log", () => {
     [["renew", session, 1.5, null]],
     [["recover", "g", 4, "yes"]],
     [["attach", session, 2, [["x", 3, 4, "text"]]]],
-  ])("%j is malformed", (fields) => {
+  ])("the lease log entry %j is rejected as malformed", (fields) => {
     expect(() => decodeEntry(pack(["author", 7, 8, "c", ...fields]))).toThrow(MalformedError);
   });
 });
@@ -77,7 +77,7 @@ describe("snapshots of the lease log", () => {
   const partsBy = (author: string) =>
     encodeSnapshot(snapshotOf(new Uint8Array(2 * SNAPSHOT_PART_BYTES)), author) ?? [];
 
-  test("a replica continues from a snapshot with every field, also during a guard", () => {
+  test("a replica restores every field from a snapshot, even during a guard period", () => {
     const snapshot = snapshotOf(value);
     const [part = value] = encodeSnapshot(snapshot, "author") ?? [];
     const { bytes, ...read } = new SnapshotAssembler().take(part) ?? { ...snapshot, bytes: 0 };
@@ -90,7 +90,7 @@ describe("snapshots of the lease log", () => {
   test.each([
     [31, true],
     [32, false],
-  ])("a reader that begins at %d can use a snapshot of entry 30: %s", (first, isUsable) => {
+  ])("a log reader that starts at %d can use a snapshot of entry 30: %s", (first, isUsable) => {
     const reader = new LogReader(
       new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
       first,
@@ -100,7 +100,7 @@ describe("snapshots of the lease log", () => {
     expect(reader.hasFullState).toBe(isUsable);
   });
 
-  test("parts of several authors may interleave, up to a limit", () => {
+  test("snapshot parts from several authors may interleave, up to a limit", () => {
     const assembler = new SnapshotAssembler();
     const [oldest = [], ...others] = Array.from({ length: MAX_PARTIAL_SNAPSHOTS + 1 }, (_, index) =>
       partsBy(`${index}`),
@@ -113,7 +113,7 @@ describe("snapshots of the lease log", () => {
     expect(complete).toEqual([0, MAX_PARTIAL_SNAPSHOTS]);
   });
 
-  test("a missing part or an absurd number of parts is malformed", () => {
+  test("a snapshot with a missing part or too many parts is rejected as malformed", () => {
     const assembler = new SnapshotAssembler();
     const [first = value, , third = value] = partsBy("author");
     assembler.take(first);
@@ -133,14 +133,14 @@ describe("errors of JetStream", () => {
     [10_120, false, "3 replicas"],
     [10_122, false, "smaller maxBytes"],
     [1, false, "docs/jetstream.md"],
-  ])("code %d (full: %s) has a remedy that names %s", (code, full, remedy) => {
+  ])("the advice for JetStream error %d (full: %s) mentions %s", (code, full, remedy) => {
     const failure = readAcknowledgement(JSON.stringify({ error: { description: "words", err_code: code } }));
     expect(failure).toEqual({ description: "words", code });
     expect(isFull({ description: "", code })).toBe(full);
     expect(remedyFor({ description: "", code }, planOf("bucket"))).toContain(remedy);
   });
 
-  test("an error without the usual fields keeps its text", () => {
+  test("a JetStream error without the usual fields keeps its message", () => {
     for (const answer of ['{"error":{}}', '{"error"'])
       expect(readAcknowledgement(answer)).toEqual({ description: answer, code: undefined });
     expect(readAcknowledgement('{"seq":1}')).toBeUndefined();
@@ -183,7 +183,7 @@ describe("replies of the Redis script", () => {
       ["released", [0, Buffer.from(session)]],
       { kind: "released", items: [{ next: undefined }, { next: session }] },
     ],
-  ])("%j is decoded", (reply, expected) => {
+  ])("the Redis lease reply %j is decoded", (reply, expected) => {
     expect(decodeReply(reply, request)).toEqual(expected);
   });
 
@@ -195,7 +195,7 @@ describe("replies of the Redis script", () => {
     [["acquired", 2]],
     [["acquired", [["unknown"]]]],
     [["read", [["vote", session, 3, 4, "text", 5]]]],
-  ])("%j is malformed", (reply) => {
+  ])("the Redis lease reply %j is rejected as malformed", (reply) => {
     expect(() => decodeReply(reply, request)).toThrow(MalformedError);
   });
 });

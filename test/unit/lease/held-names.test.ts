@@ -6,14 +6,14 @@ import { ServerLink } from "../../../src/lease/quorum/server-link.ts";
 import { type LeaseReply, type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
-/** Three servers with open sessions; requests to the last are answered by `answer`. */
+/** Sets up three servers with open sessions. `answer` replies to the requests sent to the last one. */
 function setUp() {
   const core = new QuorumCore({ owner: "n1", servers: 3, settings: DEFAULT_LEASE_SETTINGS });
   core.updateClock({ monotonicMs: 1_000, wallMs: 1_000 });
   const none = (): void => undefined;
   const hooks = { onRenewed: none, onSessionLost: none, onGuarded: none, isNeeded: () => false };
   const links = [0, 1, 2].map((index) => new ServerLink(core, index, hooks));
-  /** Answers whatever is asked until nothing is. */
+  /** Answers requests until none are pending. */
   const answer = (reply: (request: LeaseRequest) => LeaseReply): void => {
     for (let effects = core.takeEffects(); effects.length > 0; effects = core.takeEffects()) {
       for (const effect of effects) {
@@ -30,7 +30,7 @@ function heldName(index: number) {
   return { name: `x${index}`, claim: index + 1, token: 1, value: new Uint8Array() };
 }
 
-test("a server that refuses some names for long is asked for all others, and for these with the next renewal", () => {
+test("names that a server keeps refusing are retried at the next renewal, without delaying other names", () => {
   const { answer, held, links } = setUp();
   const asked: string[] = [];
   const attach = (isFree: (name: string) => boolean): void =>
@@ -53,7 +53,7 @@ test("a server that refuses some names for long is asked for all others, and for
   expect(asked).toEqual([...refused]);
 });
 
-test("a server is needed if a name would be lost without its votes", () => {
+test("a server counts as needed if a name would be lost without its votes", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
@@ -63,7 +63,7 @@ test("a server is needed if a name would be lost without its votes", () => {
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
 });
 
-test("a dropped name is not requested again, whether it was missing or refused", () => {
+test("a node stops requesting votes for a name that it has dropped", () => {
   const { answer, core, held, links } = setUp();
   held.hold(heldName(0), 0b011, 0);
   held.hold(heldName(1), 0b011, 0);

@@ -3,13 +3,13 @@ import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
 import { Cast } from "./cast.ts";
 
 const TTL_MS = 10_000;
-/** How long servers keep out with the defaults. */
+/** Length of a server's guard period with the default settings. */
 const GUARD_MS = 10_350;
 
-/** A node on servers of which all keep out. */
+/** Ways to get a node whose servers are all in their guard period. */
 const beginnings: readonly (readonly [string, (world: Cast) => SimLeaseNode])[] = [
   [
-    "were left alone",
+    "were idle for two TTLs",
     (world) => {
       const earlier = world.start();
       world.take(earlier, "x");
@@ -27,9 +27,9 @@ const beginnings: readonly (readonly [string, (world: Cast) => SimLeaseNode])[] 
   ],
 ];
 
-describe("servers that answer and keep out", () => {
+describe("servers in their guard period", () => {
   test.each(beginnings)(
-    "servers that answer and keep out are waited for by a command that has the time: those that %s",
+    "a command with a long timeout waits out the guard period of servers that %s",
     (_, begin) => {
       const world = new Cast({ nodes: 0 });
       const node = begin(world);
@@ -49,7 +49,7 @@ describe("servers that answer and keep out", () => {
   );
 
   test.each(beginnings)(
-    "servers that answer and keep out are told of at once to one that has not: those that %s",
+    "a command with a short timeout fails at once during the guard period of servers that %s",
     (_, begin) => {
       const world = new Cast({ nodes: 0 });
       const node = begin(world);
@@ -64,7 +64,7 @@ describe("servers that answer and keep out", () => {
     },
   );
 
-  test("servers that answer and keep out are not waited for when they would be too few all the same", () => {
+  test("a command does not wait out a guard period if a majority would still be unreachable", () => {
     const world = new Cast();
     const a = world.node(0);
     world.take(a, "x");
@@ -78,7 +78,7 @@ describe("servers that answer and keep out", () => {
     expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
   });
 
-  test("servers that answer and keep out are not waited for any longer than the time that they told: what they have forgotten may never come back", () => {
+  test("a command waits no longer than the announced guard period for servers that lost their data", () => {
     const world = new Cast();
     const a = world.node(0);
     world.take(a, "x");

@@ -3,8 +3,8 @@ import { Cast } from "./cast.ts";
 
 const TTL_MS = 10_000;
 
-describe("looking up who holds a name", () => {
-  test("looking up who holds a name tells the holder, with its token; and nobody, when nobody does", () => {
+describe("holder lookup", () => {
+  test("a lookup returns the holder and its token, or nothing for a free name", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     expect(world.holder(b, "x")).toBeUndefined();
@@ -16,7 +16,7 @@ describe("looking up who holds a name", () => {
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
-  test("looking up who holds a name asks the holder, when the votes of a bare majority cannot all be read", () => {
+  test("a lookup asks the holder directly when it cannot read a majority of its votes", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -26,7 +26,7 @@ describe("looking up who holds a name", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("looking up who holds a name is indeterminate, and no guess, when that one does not answer either", () => {
+  test("a lookup is indeterminate when neither a majority of votes nor the holder can confirm it", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -37,7 +37,7 @@ describe("looking up who holds a name", () => {
     expect(world.refused(world.acquire(b, "x", { timeoutMs: 3_000 }))).toEqual({ kind: "indeterminate" });
   });
 
-  test("looking up who holds a name does not show the former holder once the next one has it", () => {
+  test("a lookup never returns the previous holder once a new one has the name", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const world = new Cast({ nodes: 3, seed: `handoff ${seed}`, delayMs: [0.1, 20] });
       const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
@@ -67,12 +67,16 @@ describe("looking up who holds a name", () => {
     }
   });
 
-  test("looking up who holds a name does not take a name for free whose votes move from one server to another while it is read", () => {
+  test("a lookup does not report a name as free when its votes move between servers during the read", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
-    // 1. Server 2 is read, and has no vote; 2. it is given one; 3. server 0 forgets; 4. it is read. Server 1 does not answer.
+    // Server 1 does not answer. The order of events:
+    // 1. Server 2 is read and has no vote.
+    // 2. Server 2 gets a vote.
+    // 3. Server 0 loses its vote.
+    // 4. Server 0 is read.
     world.cut(a, 0, 100_000);
     while (a.machine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
     world.line(b, 1).isMute = true;
@@ -88,7 +92,7 @@ describe("looking up who holds a name", () => {
     expect(world.outcome(asked)).toMatchObject({ kind: "found", holder: { token: grant.token } });
   });
 
-  test("looking up who holds a name shows a holder that died until its session has ended, and then nobody", () => {
+  test("a lookup returns a crashed holder until its session expires", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.take(a, "x");
@@ -98,7 +102,7 @@ describe("looking up who holds a name", () => {
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
-  test("looking up who holds a name leaves votes as they are: an attempt that was taken back does not come to life", () => {
+  test("a lookup does not revive the votes of a cancelled registration", () => {
     const world = new Cast({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const letGo = [1, 2].map((server) => world.keepRequests(a, server));

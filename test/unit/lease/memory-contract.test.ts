@@ -4,7 +4,7 @@ import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 import { describeLeases, type LeaseHarness } from "../../contract/lease.contract.ts";
 import { RealClock } from "../../support/real-clock.ts";
 
-/** The servers have a clock that goes only when it is told to. */
+/** The servers' clock advances only when the test moves it. */
 async function memoryHarness(): Promise<LeaseHarness> {
   let serverMs = 1_000_000;
   const store = new MemoryLeases({
@@ -44,4 +44,4 @@ async function memoryHarness(): Promise<LeaseHarness> {
   };
 }
 
-describeLeases("lease servers in memory", memoryHarness);
+describeLeases("in-memory lease servers", memoryHarness);

@@ -13,7 +13,7 @@ function ask(data: ServerData, session: SessionId, name: string, proposal = 1, t
   return acquire(data, session, { name, claim: 3, proposal, value, ticket });
 }
 
-/** A holds "held". "free" is reserved for B, with C behind it. */
+/** Returns server data in which A holds "held", and "free" is reserved for B with C queued behind it. */
 function busyServer(): ServerData {
   const data = new ServerData();
   Object.assign(data, { configuration: "settings", seenMs: 100 });
@@ -26,7 +26,7 @@ function busyServer(): ServerData {
   return data;
 }
 
-test("a handover carries every field", () => {
+test("a lease server's handover preserves every field", () => {
   const clusters = [
     ["shop", busyServer().dump()],
     ["unused", new ServerData().dump()],
@@ -34,7 +34,7 @@ test("a handover carries every field", () => {
   expect(decodeLeaseHandover(encodeLeaseHandover({ upMs: 12, clusters }))).toEqual({ upMs: 12, clusters });
 });
 
-test("loaded data continues on the new clock with the same time left", () => {
+test("restored lease data keeps its remaining times on the new clock", () => {
   const data = new ServerData();
   data.load(busyServer().dump(), 5_000);
   expect([data.leftMs(A), data.session(B)?.connection, data.floor, data.maxToken]).toEqual([900, 2, 50, 70]);
@@ -48,7 +48,7 @@ test("loaded data continues on the new clock with the same time left", () => {
   });
 });
 
-test("a session ends exactly at its expiry", () => {
+test("a lease session ends exactly at its expiry time", () => {
   const data = busyServer();
   data.seenMs = 999;
   expect(data.liveVote("held")).toBeDefined();
@@ -56,7 +56,7 @@ test("a session ends exactly at its expiry", () => {
   expect(data.liveVote("held")).toBeUndefined();
 });
 
-test("dead sessions and votes are swept, and their tokens are not issued again", () => {
+test("expired sessions and votes are swept, and their tokens are never reused", () => {
   const data = new ServerData();
   data.setSession(A, { connection: 1, expiresMs: Number.POSITIVE_INFINITY });
   ask(data, A, "kept");
@@ -73,13 +73,13 @@ test("dead sessions and votes are swept, and their tokens are not issued again",
   });
 });
 
-test("a queue is deleted with its last waiter", () => {
+test("a name's wait queue is deleted with its last waiter", () => {
   const data = busyServer();
   for (const session of [B, C]) release(data, session, { name: "free", claim: 3, leave: true });
   expect(data.dump().queues).toEqual([]);
 });
 
-test("a full queue takes no new waiter, until one has died", () => {
+test("a full wait queue accepts no new waiter until one has expired", () => {
   const live = new Set([A, B, C]);
   const queue = new WaiterQueue((session) => live.has(session));
   const waiters = Array.from({ length: WAITERS_PER_NAME - 1 }, (_, claim) => ({
@@ -98,7 +98,7 @@ test("a full queue takes no new waiter, until one has died", () => {
   expect(queue.position(C, 1).ticket).toBe(WAITERS_PER_NAME);
 });
 
-test("equal tickets are ordered by session and claim, and a ticket is never lowered", () => {
+test("waiters with equal queue tickets are ordered by session and claim, and a ticket is never lowered", () => {
   const queue = new WaiterQueue(() => true);
   for (const [session, claim, ticket] of [
     [B, 1, 5],

@@ -5,7 +5,7 @@ import { type LeaseRequest, makeSessionId } from "../../../src/lease/requests.ts
 const SETTINGS = { ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 };
 const GUARD_MS = SETTINGS.ttlMs;
 
-/** A server that is in use, with tokens above 100. */
+/** Sets up a server that is in use, with tokens above 100. */
 function setUp() {
   let nowMs = 10_000;
   const server = new MemoryLeaseServer({ settings: SETTINGS, now: () => nowMs });
@@ -31,7 +31,7 @@ test.each([
   expect(setUp().statusAfter(ms).kind).toBe(kind);
 });
 
-test("a guard after a clock jump ends by itself, without a floor", () => {
+test("a guard period after a clock jump ends by itself, without needing a minimum token", () => {
   const { statusAfter } = setUp();
   expect(statusAfter(-1)).toMatchObject({ waitMs: GUARD_MS, ageMs: 0, needsFloor: false, empty: false });
   expect(statusAfter(400)).toMatchObject({ waitMs: GUARD_MS - 400, ageMs: 400 });
@@ -46,7 +46,7 @@ test("a clock that goes back does not revive an expired session", () => {
   expect(ask({ kind: "renew", ...inSession }).kind).toBe("guarded");
 });
 
-test("renewals do not end a guard that began during another guard", () => {
+test("renewals do not end a guard period that began during another one", () => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession, session: makeSessionId("expires early", 1) });
@@ -58,7 +58,7 @@ test("renewals do not end a guard that began during another guard", () => {
   expect(ask({ kind: "renew", ...inSession })).toMatchObject({ kind: "kept", waitMs: GUARD_MS });
 });
 
-test("a restarted server with data is never taken for unused, and a lower floor does not lower its tokens", () => {
+test("a restarted server with data is never treated as new, and its tokens never decrease", () => {
   const { server, statusAfter, recover } = setUp();
   server.restart(server.snapshot());
   expect(recover(5, true)).toMatchObject({ kind: "guarded", needsFloor: true, upMs: 0 });

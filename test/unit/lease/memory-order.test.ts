@@ -3,7 +3,7 @@ import type { Clock } from "../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MemoryLeases } from "../../../src/testing/memory-lease-store.ts";
 
-test("servers in memory carry requests out in order, in whatever order timers fire", () => {
+test("in-memory lease servers execute requests in order, whatever order timers fire in", () => {
   const timers: (() => void)[] = [];
   const clock: Clock = {
     now: () => ({ monotonicMs: 0, wallMs: 0 }),

@@ -5,10 +5,10 @@ import { Cast } from "./cast.ts";
 
 const TTL_MS = 15_000;
 const { requestMs } = leaseTimes({ ttlMs: TTL_MS, clockRateBound: 0.01, serverStepMs: 0 });
-/** What the documentation says. Half a second is for what is said late that it cannot be done. */
+/** The documented time until a command fails, plus half a second for failure replies that arrive late. */
 const TOLD_MS = TTL_MS / 3 + 500;
 
-/** A server that is there, and answers each request after a while that it cannot: a log without a leader, or a full disk. */
+/** Makes servers answer each request with a delayed failure, as with a leaderless log or a full disk. */
 function fail(world: Cast, servers: readonly number[]): void {
   world.passes = (node, server, { id }) => {
     if (!servers.includes(server)) return true;
@@ -19,7 +19,7 @@ function fail(world: Cast, servers: readonly number[]): void {
   };
 }
 
-/** Requests arrive nowhere, and the connection stays. */
+/** Drops all requests to these servers, but keeps the connections open. */
 function silence(world: Cast, servers: readonly number[]): void {
   world.passes = (_node, server) => !servers.includes(server);
 }
@@ -35,12 +35,12 @@ function cast({ servers }: (typeof STORES)[number]): { world: Cast; node: SimLea
 }
 
 test.each(STORES)(
-  "servers that answer that they cannot are no majority: whoever asks is told so after a third of the ttl ($servers)",
+  "a command fails with no quorum after a third of the TTL when servers return errors ($servers)",
   (store) => {
     const { world, node } = cast(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
     fail(world, store.broken);
-    // First with a session that is still kept, then without.
+    // First while the session is still alive, then after it has expired.
     for (const pauseMs of [0, 2 * TTL_MS]) {
       world.run(pauseMs);
       const begunMs = world.nowMs;
@@ -56,7 +56,7 @@ test.each(STORES)(
       const waiting = world.acquire(node, "x", { wait: true, timeoutMs: 20_000 });
       expect(world.refused(waiting)).toMatchObject(noQuorum);
     }
-    // Nothing of that goes on.
+    // The failed commands send no further requests.
     const before = world.sent(node, "read") + world.sent(node, "acquire");
     world.run(60_000);
     expect(world.sent(node, "read") + world.sent(node, "acquire")).toBe(before);
@@ -65,25 +65,28 @@ test.each(STORES)(
   },
 );
 
-test.each(STORES)("so are servers that say nothing, also for who has little time ($servers)", (store) => {
-  const { world, node } = cast(store);
-  const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
-  silence(world, store.broken);
-  for (const timeoutMs of [400, 60_000]) {
-    const begunMs = world.nowMs;
-    const asked = [
-      world.lookup(node, "x", timeoutMs),
-      world.acquire(node, "x", { timeoutMs }),
-      world.acquire(node, "y", { timeoutMs: Math.min(timeoutMs, 20_000), wait: true }),
-    ];
-    for (const each of asked) expect(world.refused(each)).toMatchObject(noQuorum);
-    expect(Math.max(...asked.slice(0, 2).map(({ endedMs }) => endedMs)) - begunMs).toBeLessThanOrEqual(
-      Math.min(timeoutMs, TTL_MS / 3 + requestMs),
-    );
-  }
-});
+test.each(STORES)(
+  "a command fails with no quorum when servers are silent, even with a short timeout ($servers)",
+  (store) => {
+    const { world, node } = cast(store);
+    const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
+    silence(world, store.broken);
+    for (const timeoutMs of [400, 60_000]) {
+      const begunMs = world.nowMs;
+      const asked = [
+        world.lookup(node, "x", timeoutMs),
+        world.acquire(node, "x", { timeoutMs }),
+        world.acquire(node, "y", { timeoutMs: Math.min(timeoutMs, 20_000), wait: true }),
+      ];
+      for (const each of asked) expect(world.refused(each)).toMatchObject(noQuorum);
+      expect(Math.max(...asked.slice(0, 2).map(({ endedMs }) => endedMs)) - begunMs).toBeLessThanOrEqual(
+        Math.min(timeoutMs, TTL_MS / 3 + requestMs),
+      );
+    }
+  },
+);
 
-test("one server of three that cannot does not keep a name from those who contend for it", () => {
+test("contenders still get a name when one of three servers returns errors", () => {
   const world = new Cast({ nodes: 2, settings: { ttlMs: TTL_MS }, delayMs: [0.1, 20] });
   fail(world, [0]);
   for (let name = 0; name < 40; name += 1) {

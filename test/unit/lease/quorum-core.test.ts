@@ -14,7 +14,7 @@ test("lease time counts each forward jump of the wall clock once, and neither ro
   expect(elapsed).toEqual([0, 100, 203, 303, 403, 513]);
 });
 
-test("a proposed token exceeds all valid tokens seen, and a broken clock cannot use up the rest", () => {
+test("a proposed token exceeds all valid tokens seen, and a broken clock cannot exhaust the token range", () => {
   const core = create();
   core.updateClock({ monotonicMs: 0, wallMs: 5 });
   const proposals = [1, 9_000, 6_000, MAX_TOKEN + 1, MAX_TOKEN].map((token) => {
@@ -27,7 +27,7 @@ test("a proposed token exceeds all valid tokens seen, and a broken clock cannot 
   expect(broken.proposeToken()).toBeLessThanOrEqual(MAX_TOKEN / 2);
 });
 
-test("retries are spread over nodes, and wait longer up to a cap", () => {
+test("lease retries are jittered across nodes, and back off up to a cap", () => {
   for (const [tries, capMs] of [
     [0, BACKOFF_MS.first],
     [20, BACKOFF_MS.last],

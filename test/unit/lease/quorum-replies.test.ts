@@ -23,7 +23,7 @@ function acquire(command: number, name: string, wait = false, timeoutMs = 60_000
   return { kind: "acquire", command, name, value: new Uint8Array(), wait, timeoutMs };
 }
 
-/** A node that holds "x" with the votes of all servers. */
+/** Returns a scripted node that holds "x" with the votes of all servers. */
 function holding() {
   const script = new Script();
   script.acquire("x");
@@ -46,7 +46,7 @@ function refusals(script: Script) {
 }
 
 describe("a held name", () => {
-  test("is held only by its own claim and token, and only until its sessions end", () => {
+  test("a name counts as held only for its own claim and token, and only until its sessions expire", () => {
     const { script, claim } = holding();
     const holds = (query: object) =>
       script.machine.holds({ name: "x", claim, token: 50, ...query }, now(script));
@@ -66,7 +66,7 @@ describe("a held name", () => {
     expect(script.machine.allHeldForMs).toBe(Number.POSITIVE_INFINITY);
   });
 
-  test("is released once a majority has confirmed it", () => {
+  test("a release completes once a majority has confirmed it", () => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim });
     const answers = SERVERS.map((server) => {
@@ -78,7 +78,7 @@ describe("a held name", () => {
     expect(script.told("released")).toEqual([{ kind: "released", command: 2, confirmed: true }]);
   });
 
-  test("is released unconfirmed if the servers are late, and stays if another claim is released", () => {
+  test("a release completes unconfirmed if servers are late, and releasing another claim keeps the name", () => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim: claim + 1 });
     expect(script.machine.size).toBe(1);
@@ -96,15 +96,21 @@ describe("a held name", () => {
   test.each([
     { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
     { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
-  ])("passes to the next waiters $next when a majority or all servers have replied", ({ next, notified }) => {
-    const { script, claim } = holding();
-    script.step({ kind: "release", command: 2, name: "x", claim });
-    const seen = next.map((owner, server) => {
-      script.reply(server, "release", { kind: "released", items: [{ next: makeSessionId(owner, server) }] });
-      return script.told("passOn").map((effect) => effect.owner);
-    });
-    expect(seen).toEqual(notified);
-  });
+  ])(
+    "a release notifies the next waiters $next once a majority or all servers have replied",
+    ({ next, notified }) => {
+      const { script, claim } = holding();
+      script.step({ kind: "release", command: 2, name: "x", claim });
+      const seen = next.map((owner, server) => {
+        script.reply(server, "release", {
+          kind: "released",
+          items: [{ next: makeSessionId(owner, server) }],
+        });
+        return script.told("passOn").map((effect) => effect.owner);
+      });
+      expect(seen).toEqual(notified);
+    },
+  );
 });
 
 describe("inconclusive votes", () => {
@@ -120,13 +126,13 @@ describe("inconclusive votes", () => {
     [{}, 1],
     [{ token: 49 }, 0],
     [{ claim: 999 }, 0],
-  ])("a node answers for its own vote %j without a message", (difference, found) => {
+  ])("a node resolves a lookup that finds its own vote %j without sending a message", (difference, found) => {
     const { script, claim } = holding();
     lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
     expect([script.told("ask").length, script.told("found").length]).toEqual([0, found]);
   });
 
-  test("an answer counts only for a command that still waits for it", () => {
+  test("a holder's answer is ignored once its command has stopped waiting", () => {
     const script = new Script();
     lookUp(script, RIVAL);
     const question = script.told("ask")[0]?.question ?? 0;
@@ -140,7 +146,7 @@ describe("inconclusive votes", () => {
     [true, "taken"],
     [false, "timeout"],
     [undefined, "indeterminate"],
-  ])("a registration whose rival answers %s ends as %s", (holds, kind) => {
+  ])("a registration whose rival answers %s to a holder query ends as %s", (holds, kind) => {
     const script = new Script();
     script.step(acquire(1, "x", false, 1));
     script.vote(0, held(RIVAL));
@@ -152,7 +158,7 @@ describe("inconclusive votes", () => {
     expect(refusals(script)).toMatchObject([{ kind }]);
   });
 
-  test("a name is free only if two reads in quick succession say so", () => {
+  test("a name counts as free only if two reads in quick succession agree", () => {
     const script = new Script();
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
     const found = [0, 1].map(() => {
@@ -162,7 +168,7 @@ describe("inconclusive votes", () => {
     expect(found).toEqual([0, 1]);
   });
 
-  test("votes count together only with the same owner, claim and token", () => {
+  test("votes add up only if they have the same owner, claim and token", () => {
     const votesWith = (other: Partial<Vote>) => tallyOf([RIVAL, { ...RIVAL, ...other }]).votes;
     const sessions: SessionId[] = [makeSessionId("rival", 2), makeSessionId("other", 1)];
     expect([...sessions.map((session) => ({ session })), { claim: 2 }, { token: 10 }].map(votesWith)).toEqual(
@@ -184,7 +190,7 @@ describe("a waiter", () => {
     [{ ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
     [{ ahead: 100 }, Math.ceil(renewEveryMs)],
     [{ leftMs: 200 }, 201],
-  ])("at %j asks again after %d ms, with its ticket", (position, afterMs) => {
+  ])("a waiter at queue position %j retries after %d ms, with its queue ticket", (position, afterMs) => {
     const script = waiting(held(RIVAL, { ticket: 4, ...position }));
     script.advance(afterMs - 1);
     expect(script.open(0, "acquire")).toEqual([]);
@@ -192,7 +198,7 @@ describe("a waiter", () => {
     expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
   });
 
-  test("soon tells all servers the highest of its tickets", () => {
+  test("a waiter soon sends its highest queue ticket to all servers", () => {
     const script = waiting(
       held(RIVAL, { ticket: 7 }),
       held(RIVAL, { ticket: 2 }),
@@ -202,12 +208,12 @@ describe("a waiter", () => {
     expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
   });
 
-  test("notifies the node that the name is reserved for", () => {
+  test("a waiter notifies the node for which the name is reserved", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
     expect(script.told("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
 
-  test("does not miss a turn that comes during its request", () => {
+  test("a waiter does not miss its turn if it comes while a request is in flight", () => {
     const script = waiting(held(RIVAL, { ticket: 1 }));
     for (let turn = 0; turn < 2; turn += 1) script.step({ kind: "yourTurn", name: "x" });
     script.vote(0, held(RIVAL, { ticket: 1 }));
@@ -217,7 +223,7 @@ describe("a waiter", () => {
     expect(script.open(0, "acquire")).toEqual([]);
   });
 
-  test("does not poll more slowly because of waiters that have ended", () => {
+  test("a waiter's polling is not slowed by waiters that have finished", () => {
     const script = new Script(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
@@ -228,7 +234,7 @@ describe("a waiter", () => {
   });
 });
 
-test("exhausted tokens refuse the registration, and its other votes are returned", () => {
+test("a registration fails and releases its votes when tokens are exhausted", () => {
   const script = new Script();
   script.acquire("x");
   script.grant(0, 50);
@@ -237,7 +243,7 @@ test("exhausted tokens refuse the registration, and its other votes are returned
   expect(SERVERS.map((server) => script.open(server, "release").length)).toEqual([1, 0, 0]);
 });
 
-test("proposals exceed every token seen, but never the highest possible", () => {
+test("a proposed token exceeds every token seen, but never the maximum", () => {
   const script = new Script(1);
   const proposalAfter = (token: number) => {
     script.acquire("x");
@@ -254,7 +260,7 @@ test("proposals exceed every token seen, but never the highest possible", () => 
   ]);
 });
 
-test("a server with other settings is reported once, and named in the refusal", () => {
+test("a server with different settings is reported once, and named in the error", () => {
   const script = new Script(1);
   script.step(acquire(1, "x", false, 2 * SOON_MS));
   for (let attempt = 0; attempt < 2; attempt += 1) {
@@ -267,13 +273,13 @@ test("a server with other settings is reported once, and named in the refusal", 
   ]);
 });
 
-test("inputs of one step share a request", () => {
+test("lease commands from one state machine step share a request", () => {
   const script = new Script(1);
   script.step({ kind: "together", inputs: [acquire(1, "x"), acquire(2, "y")] });
   expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
 });
 
-test("a reply from before a disconnect is ignored", () => {
+test("a lease server's reply from before a disconnect is ignored", () => {
   const script = new Script(1);
   script.acquire("x");
   script.step({ kind: "disconnected", server: 0 });
@@ -281,7 +287,7 @@ test("a reply from before a disconnect is ignored", () => {
   expect(script.told("granted")).toEqual([]);
 });
 
-test("a closed machine ends its sessions and does nothing more", () => {
+test("a closed lease state machine ends its sessions and does nothing more", () => {
   const { script } = holding();
   script.effects.length = 0;
   script.step({ kind: "close" });
@@ -313,7 +319,7 @@ test.each<[string, (script: Script, token: number) => void]>([
       script.reply(0, "renew", { kind: "kept", serverMs: script.nowMs, maxToken });
     },
   ],
-])("a token from %s raises the next proposal", (_where, show) => {
+])("a token seen in %s raises the next proposed token", (_where, show) => {
   const script = new Script(1);
   show(script, 2 ** 50);
   script.step(acquire(2, "y"));
@@ -350,7 +356,7 @@ test("a late vote for a released registration does not count for the next one", 
   expect(script.told("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a server that has disconnected no longer counts as unused", () => {
+test("a lease server that has disconnected no longer counts as never used", () => {
   const script = new Script(3, false);
   const unused = {
     kind: "guarded",

@@ -17,7 +17,7 @@ const links = [
   {},
 ].map((link) => ({ ...link, connectAttempt: new ConnectAttempt() })) as unknown as ServerLink[];
 
-test("the status counts each server once, and says how long the last guard lasts", () => {
+test("the quorum status counts each server once, and reports when the last guard period ends", () => {
   const refusing = { servers: 2, reason: "full" };
   expect(quorumOf(coreAt(100), links, 0)).toEqual({
     reached: 0,
@@ -30,7 +30,7 @@ test("the status counts each server once, and says how long the last guard lasts
   expect(quorumOf(coreAt(100), links, 3).refusing).toBeUndefined();
 });
 
-test("a quorum is expected when enough guards have ended", () => {
+test("the quorum status expects a quorum once enough guard periods have ended", () => {
   expect([1, 2, 3].map((missing) => quorumExpectedAtMs(links, missing))).toEqual([
     300,
     1_000,

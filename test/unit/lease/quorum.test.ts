@@ -21,8 +21,8 @@ function takeMany(world: Cast, node: SimLeaseNode, count: number): readonly Gran
   return grants;
 }
 
-describe("a name on a majority of lease servers", () => {
-  test("a name on a majority of lease servers is acquired in one round trip, and then held for as long as sessions are renewed", () => {
+describe("a name held on a majority of lease servers", () => {
+  test("a name is acquired in one round trip, and held as long as its sessions are renewed", () => {
     const world = new Cast();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -33,7 +33,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.lost(a)).toEqual([]);
   });
 
-  test("a name on a majority of lease servers is refused to a second one, who is told by whom it is held", () => {
+  test("a second claim for a held name is refused, and reports the holder", () => {
     const world = new Cast();
     const grant = world.take(world.node(0), "x");
     const refusal = world.refused(world.acquire(world.node(1), "x"));
@@ -42,7 +42,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.holds(world.node(0), grant)).toBe(true);
   });
 
-  test("a name on a majority of lease servers is free once it is released, and its next token is higher", () => {
+  test("a released name is free, and its next token is higher", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
@@ -55,7 +55,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.holds(b, second)).toBe(true);
   });
 
-  test("names of one node are released together by one request to each server, and all are free then", () => {
+  test("a node releases many names with one request per server", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grants = Array.from({ length: 200 }, (_, index) => world.take(a, `x${index}`));
@@ -67,7 +67,7 @@ describe("a name on a majority of lease servers", () => {
     for (const { name } of grants.slice(0, 5)) world.take(b, name);
   });
 
-  test("a name on a majority of lease servers is not lost because its node gives back more names at once than it may owe", () => {
+  test("a node keeps its other names when it releases more than the pending-release limit at once", () => {
     const world = new Cast({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");
@@ -80,7 +80,7 @@ describe("a name on a majority of lease servers", () => {
     expect([world.holds(a, other), world.lost(a), world.sent(a, "close")]).toEqual([true, [], 0]);
   });
 
-  test("a name on a majority of lease servers is told to be lost before anything else is done, and thousands share the requests that give them back", () => {
+  test("a stalled node reports thousands of lost names first, then releases them in batches", () => {
     const world = new Cast({ nodes: 1 });
     const a = world.node(0);
     const grants = takeMany(world, a, 2_000);
@@ -95,7 +95,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.sent(a, "release")).toBeLessThanOrEqual(3 * Math.ceil(grants.length / ITEMS_PER_REQUEST));
   });
 
-  test("a name on a majority of lease servers costs one renewal for each server and third of a ttl, however many names there are", () => {
+  test("a node sends each server one renewal per third of a TTL, however many names it holds", () => {
     const world = new Cast({ nodes: 1 });
     const a = world.node(0);
     const asked = Array.from({ length: 1_000 }, (_, index) => world.acquire(a, `name ${index}`));
@@ -108,7 +108,7 @@ describe("a name on a majority of lease servers", () => {
     expect(a.machine.size).toBe(1_000);
   });
 
-  test("a name on a majority of lease servers is acquired while one server cannot be reached, and survives any other once that is back", () => {
+  test("a name acquired while one server is down survives the loss of another after the first returns", () => {
     const world = new Cast();
     const a = world.node(0);
     world.cut(a, 2);
@@ -125,7 +125,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.holds(a, grant)).toBe(true);
   });
 
-  test("a name on a majority of lease servers is granted as soon as a majority has, however slow the others are", () => {
+  test("a name is granted as soon as a majority has voted, however slow the other servers are", () => {
     const world = new Cast();
     const a = world.node(0);
     world.line(a, 1).slowerByMs = 500;
@@ -133,7 +133,7 @@ describe("a name on a majority of lease servers", () => {
     const beganMs = world.nowMs;
     world.granted(asked);
     expect(asked.endedMs - beganMs).toBeLessThan(10);
-    // The one that comes late counts too.
+    // The vote of the slow server counts too.
     world.run(2_500);
     world.line(a, 1).slowerByMs = 0;
     world.cut(a, 0);
@@ -142,7 +142,7 @@ describe("a name on a majority of lease servers", () => {
     expect(world.sent(a, "attach")).toBe(0);
   });
 
-  test("a name on a majority of lease servers gets the same token on all servers also from a node whose calendar is a year ahead, or behind", () => {
+  test("all servers store the same token even if the node's wall clock is a year off", () => {
     const world = new Cast({ nodes: 3 });
     world.node(1).clock.stepWall(365 * 86_400_000);
     world.node(2).clock.stepWall(-365 * 86_400_000);
@@ -157,7 +157,7 @@ describe("a name on a majority of lease servers", () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test("a name on a majority of lease servers gets the higher token, stored at a majority, when servers know of different ones", () => {
+  test("when servers grant different tokens, the higher one is confirmed on a majority", () => {
     const world = new Cast({ nodes: 3 });
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);
@@ -170,13 +170,13 @@ describe("a name on a majority of lease servers", () => {
     expect(world.sent(b, "confirm")).toBeGreaterThan(0);
     expect(second.token).toBeGreaterThan(first.token);
     world.outcome(world.release(b, second));
-    // Server 0 has not seen the second, and the first was higher than any calendar says.
+    // Server 0 has not seen the second token, and the first was higher than any token derived from a wall clock.
     const c = world.node(2);
     world.cut(c, 1);
     expect(world.take(c, "x").token).toBeGreaterThan(second.token);
   });
 
-  test("a name on a majority of lease servers is withdrawn when nobody waits for it any more", () => {
+  test("a cancelled registration releases its votes", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");
@@ -187,8 +187,8 @@ describe("a name on a majority of lease servers", () => {
   });
 });
 
-describe("a majority that cannot be reached", () => {
-  test("a majority that cannot be reached fails commands within their time, and says how many servers were reached", () => {
+describe("an unreachable majority", () => {
+  test("without a reachable majority, commands fail in time and report how many servers were reached", () => {
     const world = new Cast();
     const a = world.node(0);
     world.cut(a, 0);
@@ -212,13 +212,13 @@ describe("a majority that cannot be reached", () => {
     expect(asked.map(({ endedMs }) => Math.round((endedMs - beganMs) / 100))).toEqual([33, 33, 5, 70]);
   });
 
-  test("a majority that cannot be reached is waited for by a node that has just started", () => {
+  test("a node that has just started waits for a majority to become reachable", () => {
     const world = new Cast();
     const asked = world.acquire(world.start(), "x");
     expect(world.granted(asked).token).toBeGreaterThan(0);
   });
 
-  test("a majority that cannot be reached costs the names that are held, before anybody else can have them", () => {
+  test("a holder that cannot reach a majority loses its names before another node can acquire them", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -238,7 +238,7 @@ describe("a majority that cannot be reached", () => {
     expect(overlapped).toBe(false);
   });
 
-  test("a majority that cannot be reached does not bring a name back that was lost, when it can be reached again", () => {
+  test("a lost name stays lost when the majority becomes reachable again", () => {
     const world = new Cast();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -251,7 +251,7 @@ describe("a majority that cannot be reached", () => {
     expect(world.take(a, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a majority that cannot be reached is not made up of nodes that see different servers: neither side can take what the other holds", () => {
+  test("two nodes that reach different majorities cannot hold the same name", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);

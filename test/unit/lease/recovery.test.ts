@@ -2,11 +2,11 @@ import { describe, expect, test } from "vitest";
 import { Cast, type Grant } from "./cast.ts";
 
 const TTL_MS = 10_000;
-/** Longer than a server that may have forgotten keeps out. */
+/** Longer than the guard period of a server that may have lost data. */
 const GUARD_MS = 11_000;
 
-describe("servers that lose what they knew", () => {
-  test("servers are used at once when nobody has ever used them", () => {
+describe("recovery from server data loss", () => {
+  test("lease servers that have never been used are available at once", () => {
     const world = new Cast();
     const asked = world.acquire(world.start(), "x");
     world.granted(asked);
@@ -14,7 +14,7 @@ describe("servers that lose what they knew", () => {
     expect(world.warnings()).toEqual([]);
   });
 
-  test("servers that nobody has ever used all take part, though most did not hear so the first time", () => {
+  test("all new lease servers become available even if most of their first recover requests are lost", () => {
     const world = new Cast({ nodes: 0 });
     const unheard = new Set([1, 2]);
     world.passes = (_node, server, { request }) => request.kind !== "recover" || !unheard.delete(server);
@@ -26,7 +26,7 @@ describe("servers that lose what they knew", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a server that is restarted, its data %s, gives no vote away that is counted on, and takes part again",
+    "a server restarted (data: %s) never gives a holder's vote to another node, and rejoins the quorum",
     (data) => {
       const world = new Cast();
       const [a, b] = [world.node(0), world.node(1)];
@@ -34,7 +34,8 @@ describe("servers that lose what they knew", () => {
       world.servers[0]?.save();
       const grant = world.take(a, "x");
       world.restart(0, data);
-      // Votes of 0 and 1, and 0 has been restarted: 0 and 2 are a majority too.
+      // The holder has the votes of servers 0 and 1. Server 0 has restarted, and servers 0 and 2 would be a majority
+      // too.
       world.cut(b, 1);
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
       let overlapped = false;
@@ -54,7 +55,7 @@ describe("servers that lose what they knew", () => {
     },
   );
 
-  test("tokens go on above those that were forgotten", () => {
+  test("new tokens exceed the tokens that a restarted server has lost", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(86_400_000);
@@ -70,13 +71,13 @@ describe("servers that lose what they knew", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
     world.heal(b, 1);
     world.run(3 * TTL_MS);
-    // Who comes now has nothing to go by but what these two say.
+    // A new node can learn the highest token only from these two servers.
     const c = world.start();
     world.cut(c, 1);
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a name that is held gets its votes back on a server that was restarted, whatever tokens others got there", () => {
+  test("a held name regains its vote on a restarted server, whatever tokens that server has issued since", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -89,7 +90,7 @@ describe("servers that lose what they knew", () => {
     expect(world.holds(a, grant)).toBe(true);
   });
 
-  test("servers that are restarted one by one, slowly enough, cost nobody a name", () => {
+  test("a slow rolling restart of the lease servers loses no name", () => {
     const world = new Cast();
     const a = world.node(0);
     const grant = world.take(a, "x");
@@ -104,10 +105,10 @@ describe("servers that lose what they knew", () => {
   });
 
   test.each([
-    ["all of them restarted within a ttl", [0, 1, 2], "kept"],
-    ["two of them without data", [0, 1], "lost"],
+    ["all restart within one TTL", [0, 1, 2], "kept"],
+    ["two of three lose their data", [0, 1], "lost"],
   ] as const)(
-    "a majority of them (%s) closes, and says so, in place of starting tokens anew",
+    "lease servers refuse names and report why instead of resetting tokens when %s",
     (_what, servers, data) => {
       const world = new Cast();
       const [a, b] = [world.node(0), world.node(1)];
@@ -124,7 +125,7 @@ describe("servers that lose what they knew", () => {
     },
   );
 
-  test("a server that is wiped as it runs is found out like one that is restarted", () => {
+  test("a server whose data is wiped while it runs is detected like a restarted one", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -138,7 +139,7 @@ describe("servers that lose what they knew", () => {
     expect(world.take(b, "y")).toBeDefined();
   });
 
-  test("a server that stood still for two ttls carries out nothing of what waited for it", () => {
+  test("a server that stalled for two TTLs executes none of its queued requests", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -154,8 +155,11 @@ describe("servers that lose what they knew", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("a floor is asked for only after the wait: a token may be on its way to those who are asked", () => {
-    // 1. a confirms a token at 0; 2. 0 restarts empty; 3. the token arrives at 1, which had been asked for a floor before.
+  test("nodes collect the highest token for a restarted server only after its guard period", () => {
+    // Asking earlier could miss a token:
+    // 1. Node a confirms a token at server 0.
+    // 2. Server 0 restarts empty.
+    // 3. The token reaches server 1 after it has reported its highest token.
     const world = new Cast({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     world.run(1_000);
@@ -172,7 +176,7 @@ describe("servers that lose what they knew", () => {
     expect([a, b, c].map((node) => world.take(node, `of ${node.owner}`)).length).toBe(3);
   });
 
-  test("the wait is not cut short by a calendar that is put right meanwhile", () => {
+  test("a wall clock correction does not shorten a guard period", () => {
     const world = new Cast({ nodes: 2 });
     world.run(1_000);
     const askedMs: number[] = [];
@@ -182,7 +186,7 @@ describe("servers that lose what they knew", () => {
       if (request.kind === "recover") askedMs.push(world.nowMs);
       return true;
     };
-    // Each too small to be noticed, and both together half a ttl.
+    // Each step is too small to be detected, but together they are half a TTL.
     for (let step = 0; step < 2; step += 1) {
       world.run(TTL_MS / 5);
       world.servers[0]?.clock.stepWall(TTL_MS * 0.25);
@@ -192,7 +196,7 @@ describe("servers that lose what they knew", () => {
     expect(askedMs.length).toBeLessThan(10);
   });
 
-  test("nodes that live for less than the wait do not keep it out for ever", () => {
+  test("a server's guard period ends even if every node lives shorter than the period", () => {
     const world = new Cast({ nodes: 1 });
     world.take(world.node(0), "x");
     world.restart(0, "kept");
@@ -208,7 +212,7 @@ describe("servers that lose what they knew", () => {
   });
 
   test.each([1, 3])(
-    "of %d servers that are all wiped as they run none is taken for new: whoever holds a name has given it up before another gets it",
+    "when all %d servers are wiped while running, a holder loses its name before another node gets it",
     (servers) => {
       const world = new Cast({ servers, nodes: 2 });
       const [a, b] = [world.node(0), world.node(1)];
@@ -216,7 +220,7 @@ describe("servers that lose what they knew", () => {
       world.run(2 * TTL_MS);
       for (const server of world.servers) server.wipe();
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 120_000 });
-      // One that has only just started knows nothing of it either.
+      // A node that has just started does not know about the wipe either.
       const late = world.acquire(world.start(), "x", { wait: true, timeoutMs: 120_000 });
       world.run(3 * TTL_MS, () => {
         if (asked.outcome === undefined && late.outcome === undefined) return false;
@@ -228,7 +232,7 @@ describe("servers that lose what they knew", () => {
     },
   );
 
-  test("tokens keep going up through restart after restart", () => {
+  test("tokens keep increasing across repeated server restarts", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const tokens: number[] = [];
@@ -247,7 +251,7 @@ describe("servers that lose what they knew", () => {
   });
 
   test.each(["kept", "lost"] as const)(
-    "one server alone that is restarted, its data %s, serves again after its wait, with higher tokens",
+    "a single restarted server (data: %s) serves again after its guard period, with higher tokens",
     (data) => {
       const world = new Cast({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];
@@ -260,7 +264,7 @@ describe("servers that lose what they knew", () => {
     },
   );
 
-  test("a server that keeps out is not counted among those that can be asked for votes", () => {
+  test("a server in its guard period does not count toward the quorum", () => {
     const world = new Cast();
     const a = world.node(0);
     world.take(a, "x");

@@ -6,7 +6,7 @@ import { Script } from "./script.ts";
 const NO_SESSION = { kind: "noSession" } as const;
 const LOST = { kind: "confirmed", items: [{ kind: "lost" }] } as const;
 
-/** The session on this server is found to be gone, and another is opened. */
+/** Makes the node find its session on this server gone, and open a new one. */
 function reopen(script: Script, server: number): void {
   script.advance(3_400);
   for (const other of [0, 1, 2])
@@ -15,8 +15,8 @@ function reopen(script: Script, server: number): void {
   script.keep(server);
 }
 
-describe("step by step", () => {
-  test("a vote given to a session that has ended since is not counted with those of the others", () => {
+describe("the quorum state machine with scripted servers", () => {
+  test("a vote given to a session that has since ended does not count toward the majority", () => {
     const script = new Script();
     script.advance(3_000);
     script.acquire("x");
@@ -28,7 +28,7 @@ describe("step by step", () => {
     expect(script.told("granted")).toEqual([]);
   });
 
-  test("a name that is held loses the vote of a session that has ended, also when there is a new one", () => {
+  test("a held name loses the vote of an ended session, even if a new session is open", () => {
     const script = new Script();
     script.acquire("x");
     script.grant(0, 50);
@@ -40,13 +40,13 @@ describe("step by step", () => {
     expect(script.told("lost")).toHaveLength(1);
   });
 
-  test("a vote that a new session has not got is not counted when another one runs out", () => {
+  test("a new session that failed to regain a vote does not keep a name alive when another session expires", () => {
     const script = new Script();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
     reopen(script, 0);
     script.reply(0, "attach", LOST);
-    // From here on 0 and 2 are renewed, and 1 is not.
+    // From now on, the sessions on servers 0 and 2 are renewed, but not the one on server 1.
     for (let time = 0; time < 4; time += 1) {
       script.advance(3_000);
       for (const server of [0, 2]) while (script.open(server, "renew").length > 0) script.keep(server);
@@ -54,7 +54,7 @@ describe("step by step", () => {
     expect(script.told("lost")).toHaveLength(1);
   });
 
-  test("a server whose late answer is of no use is asked again, with the token that is held", () => {
+  test("a server whose late vote has a different token is asked to store the held token", () => {
     const script = new Script();
     script.acquire("x");
     script.grant(0, 50);
@@ -64,7 +64,7 @@ describe("step by step", () => {
     expect(script.open(2, "attach")[0]?.request).toMatchObject({ items: [{ name: "x", token: 50 }] });
   });
 
-  test("tokens that differ are confirmed only with votes of sessions that have not ended", () => {
+  test("differing tokens are confirmed only with votes of live sessions", () => {
     const script = new Script();
     script.advance(3_000);
     script.acquire("x");
@@ -73,13 +73,13 @@ describe("step by step", () => {
     script.reply(0, "renew", NO_SESSION);
     script.keep(0);
     script.grant(1, 60);
-    // Server 0 has forgotten the vote: somebody else may have held the name with 61 meanwhile.
+    // Server 0 has lost the vote, so another node may have held the name with token 61 meanwhile.
     expect(script.open(0, "confirm")).toEqual([]);
     script.advance(100);
     expect(script.told("granted")).toEqual([]);
   });
 
-  test("what is owed to a server is said again on the next connection, ahead of anything else, until it is answered", () => {
+  test("pending releases are resent first on each new connection until they are answered", () => {
     const script = new Script();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -92,7 +92,7 @@ describe("step by step", () => {
     expect(again[1]?.request).toMatchObject({ items: [{ name: "x", leave: true }] });
   });
 
-  test("what was owed for an earlier attempt is not said again behind a later one, whose vote it would clear", () => {
+  test("the release of an earlier attempt is not resent after a later attempt, whose vote it would clear", () => {
     const script = new Script();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     const held = { kind: "held", vote, leftMs: 9_000, ticket: 1, ahead: 0 } as const;
@@ -101,7 +101,7 @@ describe("step by step", () => {
     for (const server of [1, 2]) script.vote(server, held);
     expect(script.open(0, "release")).toHaveLength(1);
     script.advance(70);
-    // The answer to that is lost, and those to what was sent behind it come.
+    // The reply to the release is lost, but the replies to later requests arrive.
     for (const server of [0, 1, 2]) script.grant(server, 60);
     expect(script.told("granted")).toHaveLength(1);
     script.step({ kind: "disconnected", server: 0 });
@@ -110,7 +110,7 @@ describe("step by step", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("votes that were split are asked for again at one server, and at the others once that has granted", () => {
+  test("after a split vote, a node retries at one server, and asks the others once that one grants", () => {
     const script = new Script();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
@@ -128,7 +128,7 @@ describe("step by step", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("an attempt that has been lost is not lost again when its time runs out, while somebody is asked about it", () => {
+  test("a failed ballot does not fail again on its timeout while a holder query is pending", () => {
     const script = new Script();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -141,13 +141,13 @@ describe("step by step", () => {
     expect(script.told("ask")).toHaveLength(1);
     script.advance(900);
     expect(script.told("ask")).toHaveLength(1);
-    // Nobody answers.
+    // The holder query gets no answer.
     script.advance(800);
     script.advance(70);
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a node that has used servers does not take them for new, however long they say that they have been running", () => {
+  test("a node never treats servers that it has used as new, whatever uptime they report", () => {
     const script = new Script();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
@@ -159,7 +159,7 @@ describe("step by step", () => {
     expect([0, 1, 2].flatMap((server) => script.open(server, "recover"))).toEqual([]);
   });
 
-  test("each connection has a higher number than the one before", () => {
+  test("each connection to a lease server has a higher number than the previous one", () => {
     const script = new Script();
     for (const connection of [2, 3, 4]) {
       script.step({ kind: "disconnected", server: 1 });
@@ -168,7 +168,7 @@ describe("step by step", () => {
     }
   });
 
-  test("a server that does not answer is left alone until it does", () => {
+  test("a lease server that does not answer gets no new requests until it does", () => {
     const script = new Script();
     script.acquire("x");
     script.advance(1_700);
@@ -183,7 +183,7 @@ describe("step by step", () => {
     );
   });
 
-  test("an answer that never came does not keep a server from being asked, once something sent later is answered", () => {
+  test("a lost reply stops blocking a server once a later request is answered", () => {
     const script = new Script();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -202,16 +202,16 @@ describe("step by step", () => {
     expect(
       script.effects.filter((each) => each.kind === "send" && each.request.kind === "acquire").length,
     ).toBe(6);
-    // What was owed meanwhile is said again too.
+    // The releases that became pending meanwhile are resent too.
     expect(script.open(0, "release").length).toBeGreaterThan(1);
   });
 
-  test("votes that come when their sessions have run out hold nothing", () => {
+  test("votes that arrive after their sessions have expired do not grant the name", () => {
     const script = new Script();
     script.advance(3_000);
     script.acquire("x");
     script.nowMs += 7_000;
-    // Both arrive in one turn after a long stall, before any timer.
+    // Both votes arrive in one turn after a long stall, before any timer fires.
     const [first, second] = [script.open(0, "acquire")[0], script.open(1, "acquire")[0]];
     for (const sent of [first, second]) {
       if (sent === undefined) continue;
@@ -221,7 +221,7 @@ describe("step by step", () => {
     expect(script.told("granted")).toEqual([]);
   });
 
-  test("more requests than may be under way are not sent, and tried again", () => {
+  test("lease requests beyond the in-flight limit are not sent, and are retried later", () => {
     const script = new Script();
     for (let command = 1; command <= MAX_IN_FLIGHT + 5; command += 1) {
       script.step({ kind: "lookup", command, name: `${command}`, timeoutMs: 60_000 });
@@ -231,7 +231,7 @@ describe("step by step", () => {
     expect(script.told("refused")).toEqual([]);
   });
 
-  test("only so many ballots are held at once; who has waited longest begins when one is over, and who is in a hurry before", () => {
+  test("concurrent ballots are limited, and queued ones start urgent first, then oldest first", () => {
     const script = new Script();
     const acquire = (command: number, wait: boolean): void =>
       script.step({
@@ -258,7 +258,7 @@ describe("step by step", () => {
     expect(began).toEqual(["x9001", `x${MAX_CONCURRENT_BALLOTS + 3}`, `x${MAX_CONCURRENT_BALLOTS + 2}`]);
   });
 
-  test("what begins at the same moment shares requests, and each is answered for itself", () => {
+  test("ballots that start together share requests, and each gets its own result", () => {
     const script = new Script();
     const names = Array.from({ length: MAX_CONCURRENT_BALLOTS }, (_, index) => `x${index}`);
     for (const [index, name] of names.entries()) {
@@ -267,7 +267,7 @@ describe("step by step", () => {
         timeoutMs: 60_000,
       });
     }
-    // All of them are held by somebody whose session ends at the same moment.
+    // All names are held by one other node, so they become free at the same moment.
     const vote = { session: makeSessionId("other", 1), claim: 1, token: 7, value: new Uint8Array() };
     for (const server of [0, 1, 2]) {
       for (const _name of names)
@@ -293,7 +293,7 @@ describe("step by step", () => {
     for (const { name, token } of granted) expect(token).toBe(1_000 + Number(name.slice(1)));
   });
 
-  test("a name that is lost is given back at once, so that whoever waits need not wait for the session to end", () => {
+  test("a lost name is released at once, so that waiters need not wait for the session to expire", () => {
     const script = new Script();
     script.acquire("x");
     script.grant(0, 50);

@@ -5,7 +5,7 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
 type Sent = LeaseEffect & { readonly kind: "send" };
 
-/** One machine, and servers that say what the test says. */
+/** One quorum state machine, with servers whose replies the test supplies. */
 export class Script {
   readonly machine: QuorumMachine;
   readonly effects: LeaseEffect[] = [];
@@ -30,7 +30,7 @@ export class Script {
     this.step({ kind: "tick" });
   }
 
-  /** What was sent to a server and has not been answered. */
+  /** The unanswered requests to a server. */
   open(server: number, kind?: LeaseRequest["kind"]): readonly Sent[] {
     return this.effects.filter(
       (effect): effect is Sent =>
@@ -41,7 +41,7 @@ export class Script {
     );
   }
 
-  /** Answers the oldest open request of this kind. */
+  /** Answers the oldest unanswered request of this kind. */
   reply(server: number, kind: LeaseRequest["kind"], reply: LeaseReply): void {
     const [sent] = this.open(server, kind);
     if (sent === undefined) throw new Error(`nothing like ${kind} was sent to ${server}`);
@@ -49,7 +49,7 @@ export class Script {
     this.step({ kind: "reply", server, id: sent.id, reply });
   }
 
-  /** The session is opened, or renewed. */
+  /** Confirms the pending request that opens or renews the session. */
   keep(server: number): void {
     const kind = this.open(server, "open").length > 0 ? "open" : "renew";
     this.reply(server, kind, { kind: "kept", serverMs: this.nowMs, maxToken: 0 });

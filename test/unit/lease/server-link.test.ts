@@ -5,7 +5,7 @@ import { ServerLink } from "../../../src/lease/quorum/server-link.ts";
 import type { AcquireItem, LeaseRequest } from "../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
-/** A link with an open session, and what it sends. */
+/** Sets up a server link with an open session, and records the requests that it sends. */
 function setUp({ isNeeded = false } = {}) {
   const core = new QuorumCore({ owner: "n1", servers: 1, settings: DEFAULT_LEASE_SETTINGS });
   core.updateClock({ monotonicMs: 1_000, wallMs: 1_000 });
@@ -28,8 +28,8 @@ function item(name: string, claim: number): AcquireItem {
   return { name, claim, proposal: 1, value: new Uint8Array(), ticket: undefined };
 }
 
-describe("votes that are asked for in one step", () => {
-  test("votes that are asked for in one step share a request, which goes ahead of whatever is sent after them: of what takes them back, too", () => {
+describe("vote requests", () => {
+  test("vote requests from one step are batched, and sent before a later release", () => {
     const { link, sent } = setUp();
     const results: unknown[] = [];
     link.acquire(item("x", 1), (result) => results.push(result));
@@ -57,7 +57,7 @@ describe("votes that are asked for in one step", () => {
     ]);
   });
 
-  test("votes that are asked for in one step are not sent for a session that has ended since", () => {
+  test("queued vote requests are not sent if their session has ended", () => {
     const { link, sent } = setUp();
     link.send(
       { kind: "release", session: link.session ?? ("" as never), connection: 1, items: [] },
@@ -73,7 +73,7 @@ describe("votes that are asked for in one step", () => {
   });
 });
 
-describe("votes that are to be taken back", () => {
+describe("releases", () => {
   const REQUEST_MS = 1_667;
 
   function oweMany({ link }: ReturnType<typeof setUp>, count: number, done?: () => void): void {
@@ -81,7 +81,7 @@ describe("votes that are to be taken back", () => {
       link.queueRelease({ name: `x${claim}`, claim, leave: true }, done);
   }
 
-  test("votes that are to be taken back share requests with others of the same step, and are not sent again while those are under way", () => {
+  test("releases from one step are batched, and not resent while in flight", () => {
     const stage = setUp();
     oweMany(stage, 2 * ITEMS_PER_REQUEST + 1);
     stage.link.endStep();
@@ -92,7 +92,7 @@ describe("votes that are to be taken back", () => {
     expect(stage.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
 
-  test("votes that are to be taken back go behind what asks for them in the same step, and ahead of what is asked for next", () => {
+  test("a release is sent after earlier vote requests of its step, and before later ones", () => {
     const { link, sent } = setUp();
     const none = (): void => undefined;
     link.acquire(item("x", 1), none);
@@ -102,7 +102,7 @@ describe("votes that are to be taken back", () => {
     expect(sent().map(({ request }) => request.kind)).toEqual(["acquire", "release", "acquire"]);
   });
 
-  test("votes that are to be taken back are tried again with the next step that owes something, not at once, if the server would not", () => {
+  test("a refused release is retried with the next release, not at once", () => {
     const { link, sent } = setUp();
     link.queueRelease({ name: "x", claim: 1, leave: false });
     link.endStep();
@@ -122,7 +122,7 @@ describe("votes that are to be taken back", () => {
     expect(sent()).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
   });
 
-  test("votes that are to be taken back cost the session of nobody while they are on their way, however many there are", () => {
+  test("any number of releases may be in flight without ending the session", () => {
     const stage = setUp();
     const { session } = stage.link;
     oweMany(stage, 4 * MAX_PENDING_RELEASES);
@@ -131,7 +131,7 @@ describe("votes that are to be taken back", () => {
     expect(stage.link.isUsable).toBe(true);
   });
 
-  test("votes that are to be taken back cost the session when too many are overdue, and are gone once the server has said that it is closed", () => {
+  test("too many overdue releases end the session, and are dropped once the server confirms the close", () => {
     const stage = setUp();
     const { link, pass, sent } = stage;
     let gone = 0;
@@ -153,7 +153,7 @@ describe("votes that are to be taken back", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("votes that are to be taken back do not cost a session that names depend on: nothing new is asked for there until they are paid", () => {
+  test("overdue releases block new requests instead of ending a session that held names depend on", () => {
     const stage = setUp({ isNeeded: true });
     const { link, pass, sent } = stage;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("votes that are to be taken back", () => {
   });
 });
 
-test("what a lost ballot owed is not sent again behind the vote that its claim has got since", () => {
+test("a failed ballot's release is not resent after the same claim has won a vote", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

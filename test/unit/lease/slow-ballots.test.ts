@@ -17,7 +17,7 @@ test("each round of a ballot has its own timeout", () => {
   expect(script.told("granted")).toMatchObject([{ token: 6 }]);
 });
 
-test("a retry wins on distant servers", () => {
+test("a retried ballot wins on high-latency servers", () => {
   const delayMs = 1_000;
   const world = new Cast({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
   world.run(3 * guardMs);

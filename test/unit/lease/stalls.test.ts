@@ -8,7 +8,7 @@ import { Script } from "./script.ts";
 
 const TTL_MS = 10_000;
 
-/** Holds back all requests for this long, as TCP does while packets are lost. */
+/** Delays all requests for this long, as TCP does during packet loss. */
 function stall(world: Cast, ms: number): void {
   const resumes = world.nodes.flatMap((node) =>
     world.servers.map((_, server) => world.keepRequests(node, server)),
@@ -22,7 +22,7 @@ test.each([
   { servers: 1, nodes: 3 },
   { servers: 3, nodes: 1 },
   { servers: 3, nodes: 3 },
-])("a stall that ends within the lease loses no name: $servers servers, $nodes nodes", (size) => {
+])("a network stall shorter than the lease loses no name: $servers servers, $nodes nodes", (size) => {
   for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
     for (const share of [0.3, 0.6, 0.99]) {
       const world = new Cast(size);
@@ -47,7 +47,7 @@ test("a refused request does not postpone the next renewal", () => {
   expect(script.open(0, "renew")).toHaveLength(1);
 });
 
-test("a server that renews during its guard period does not count as available", () => {
+test("a server that accepts renewals during its guard period does not count as available", () => {
   const world = new Cast();
   const a = world.node(0);
   const grant = world.take(a, "x");
@@ -58,7 +58,7 @@ test("a server that renews during its guard period does not count as available",
   expect(a.machine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
 });
 
-test("a renewal is sent when lookups have filled a stalled connection", () => {
+test("a renewal is still sent when lookups have filled a stalled connection", () => {
   const script = new Script(1);
   for (let command = 1; command <= MAX_IN_FLIGHT; command += 1)
     script.step({ kind: "lookup", command, name: `x${command}`, timeoutMs: TTL_MS });
@@ -67,7 +67,7 @@ test("a renewal is sent when lookups have filled a stalled connection", () => {
   expect(script.open(0, "renew")).toHaveLength(1);
 });
 
-test("connection attempts that time out are repeated without a long pause", () => {
+test("connection attempts that time out are retried without a long delay", () => {
   const clock = new VirtualClock();
   const dependencies = { clientName: "a", clock, random: new SeededRandom("redial") };
   const backoff = new ReconnectBackoff(dependencies, { first: 100, last: 2_000 });
@@ -100,7 +100,7 @@ test("connection attempts stay frequent until leases have expired, and then back
   expect(Math.max(...pauses(10_000, 60_000))).toBeGreaterThan(2_000);
 });
 
-test("a new server that nodes with other settings took first is reported as refusing", () => {
+test("a new server that other nodes configured differently is reported as refusing", () => {
   const script = new Script(1, false);
   const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };
   script.reply(0, "open", { kind: "guarded", ...guard });

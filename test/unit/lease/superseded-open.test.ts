@@ -3,7 +3,7 @@ import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { Script } from "./script.ts";
 
-/** One node and one new server. Requests and replies travel only when the test says so. */
+/** Sets up one node and one new server. Requests and replies are delivered only when the test says so. */
 function setUp() {
   const script = new Script(1, false);
   const now = () => script.nowMs;
@@ -42,24 +42,27 @@ test("a cold start with two recover requests leaves one session", () => {
   expect(sessions.size).toBe(1);
 });
 
-test.each(["late", "lost with its connection"])("an open whose reply is %s leaves one session", (fate) => {
-  const { execute, roundTrips, script, sessions } = setUp();
-  roundTrips(2);
-  const deliver = execute();
-  expect(sessions.size).toBe(1);
-  if (fate === "late") {
-    script.advance(1_700);
-    deliver();
-  } else {
-    script.step({ kind: "disconnected", server: 0 });
-    script.step({ kind: "connected", server: 0 });
-  }
-  roundTrips(2);
-  expect(sessions.size).toBe(1);
-  expect(script.machine.quorum({ monotonicMs: script.nowMs, wallMs: script.nowMs }).reached).toBe(1);
-});
+test.each(["late", "lost with its connection"])(
+  "an open request whose reply is %s leaves only one session on the server",
+  (fate) => {
+    const { execute, roundTrips, script, sessions } = setUp();
+    roundTrips(2);
+    const deliver = execute();
+    expect(sessions.size).toBe(1);
+    if (fate === "late") {
+      script.advance(1_700);
+      deliver();
+    } else {
+      script.step({ kind: "disconnected", server: 0 });
+      script.step({ kind: "connected", server: 0 });
+    }
+    roundTrips(2);
+    expect(sessions.size).toBe(1);
+    expect(script.machine.quorum({ monotonicMs: script.nowMs, wallMs: script.nowMs }).reached).toBe(1);
+  },
+);
 
-test("a refused open needs no close", () => {
+test("a refused open request is not followed by a close", () => {
   const { roundTrips, script } = setUp();
   roundTrips(3);
   expect(script.told("send").map(({ request }) => request.kind)).toEqual(["open", "recover", "open"]);

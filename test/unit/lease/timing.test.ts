@@ -4,7 +4,7 @@ import { ReconnectBackoff } from "../../../src/lease/link.ts";
 import { leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-test("a holder gives up before the clock errors can matter, and a guard outlasts them", () => {
+test("a holder's lease time is shortened by the clock error margin, and the guard period is extended by it", () => {
   expect(leaseTimes({ ttlMs: 6_000, clockRateBound: 0.125, serverStepMs: 100 })).toEqual({
     lifeMs: 6_000 - 750 - 100 - 5,
     guardMs: 6_000 + 750 + 100,
@@ -13,11 +13,11 @@ test("a holder gives up before the clock errors can matter, and a guard outlasts
   });
 });
 
-test("a majority is more than half", () => {
+test("a majority is more than half of the servers", () => {
   expect([1, 2, 3, 4, 5, 7].map(majorityOf)).toEqual([1, 2, 2, 3, 3, 4]);
 });
 
-test("reconnect delays grow to their cap, start over after a success, and end with stop", () => {
+test("reconnect delays grow up to a cap, reset after a success, and end on stop", () => {
   const clock = new VirtualClock();
   const needs = { clientName: "a", clock, random: new SeededRandom("redial") };
   const backoff = new ReconnectBackoff(needs, { first: 10, last: 1_000 });

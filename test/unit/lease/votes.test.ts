@@ -4,8 +4,9 @@ import { Cast } from "./cast.ts";
 const TTL_MS = 10_000;
 
 describe("votes and renewals", () => {
-  test("votes and renewals have to come from the same majority", () => {
-    // Votes of 0 and 1, renewals at 1 and 2: server 0 lets the session go, and a rival gets 0 and 2.
+  test("a name stays held only if the same majority both voted for it and renews it", () => {
+    // Servers 0 and 1 vote, but only servers 1 and 2 renew. The session on server 0 expires, and a rival wins servers 0
+    // and 2.
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.passes = (node, server, { request }) =>
@@ -21,12 +22,13 @@ describe("votes and renewals", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("votes and renewals of a session that has ended do not count for the next one", () => {
+  test("votes of an ended session do not count for the next session", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
-    // Server 0 does not hear of a for a ttl; b gets that vote and that of 2; then a is back, with a session that is new.
+    // Server 0 does not hear from node a for a TTL, so node b wins servers 0 and 2. Then node a returns with a new
+    // session.
     world.cut(a, 0);
     world.cut(b, 1);
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
@@ -38,7 +40,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("votes and renewals that were given before a long pause are not counted after it", () => {
+  test("votes granted before a node's long pause do not count after it", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
@@ -50,7 +52,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("votes and renewals that two servers gave without being heard are taken back, and asked for again", () => {
+  test("votes whose replies were lost are released, so another node can acquire the name", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.line(a, 0).isMute = true;
@@ -63,7 +65,7 @@ describe("votes and renewals", () => {
     expect(world.take(b, "x")).toBeDefined();
   });
 
-  test("asked for on an earlier connection are refused when they come late", () => {
+  test("a server refuses vote requests that arrive late from an earlier connection", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     const letGo = [0, 1, 2].map((server) => world.keepRequests(a, server));
@@ -98,10 +100,10 @@ describe("late messages", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("confirming a name that was lost meanwhile confirms nothing", () => {
+  test("a late confirmation has no effect if the name was lost meanwhile", () => {
     const world = new Cast({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
-    // So that servers grant different tokens: 2 has not heard of the last ones.
+    // Makes the servers grant different tokens, because server 2 misses the latest ones.
     c.clock.stepWall(3_600_000);
     world.cut(c, 2);
     world.run(2 * TTL_MS);
@@ -127,7 +129,7 @@ describe("late messages", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("a vote that a server had to keep for later is given back as soon as it answers", () => {
+  test("a vote that a paused server grants after the timeout is released as soon as the server answers", () => {
     const world = new Cast();
     const [a, b] = [world.node(0), world.node(1)];
     world.servers[0]?.pause();

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { MAX_CONCURRENT_BALLOTS } from "../../../src/lease/limits.ts";
 import { type BallotSlot, BallotWindow } from "../../../src/lease/quorum/window.ts";
 
-test("a turn that is ended twice makes room for one more, not for two", () => {
+test("ending a ballot slot twice frees only one slot", () => {
   const window = new BallotWindow();
   let running = 0;
   const enter = (): BallotSlot => window.enter(() => (running += 1), false);
@@ -13,13 +13,13 @@ test("a turn that is ended twice makes room for one more, not for two", () => {
   turns[0]?.end();
   window.admit();
   expect(running).toBe(MAX_CONCURRENT_BALLOTS + 1);
-  // One that has not begun makes no room at all.
+  // Ending a ballot that has not started frees no slot.
   turns.at(-1)?.end();
   window.admit();
   expect(running).toBe(MAX_CONCURRENT_BALLOTS + 1);
 });
 
-test("urgent and prioritized ballots start first, and cancelled ones never", () => {
+test("urgent and prioritized ballots start first, and cancelled ballots never start", () => {
   const window = new BallotWindow();
   const started: number[] = [];
   const slots = [false, false, true, true, false].map((isUrgent, index) =>

@@ -11,7 +11,7 @@ const Counter = defineObject("counter", {
   calls: { raw() {} },
   reads: { all: (state) => state },
 });
-/** Like the result of `express()`: a function with the methods of an emitter. */
+/** Mimics the result of `express()`: a function with the methods of an event emitter. */
 const expressApp = Object.assign(() => {}, EventEmitter.prototype, { listen() {} });
 const valid = { accepts: {}, emits: {}, join: () => true, on: {} };
 
@@ -46,12 +46,12 @@ test.each<[string, () => unknown]>([
   ["one of the type's reads", () => live({ read: "none" })],
   ["matches a pattern", () => channel({}).to("b")],
   ["app.listen()", () => create().attach(expressApp as never)],
-])("a mistake is named: %s", (message, mistake) => {
+])("an invalid channel configuration throws an error that mentions: %s", (message, mistake) => {
   expect(mistake).toThrow(InvalidArgumentError);
   expect(mistake).toThrow(message);
 });
 
-test("close leaves no process or subscription", async () => {
+test("closing the channel server leaks no process or subscription", async () => {
   const { processes, subscriptions } = node.stats();
   await create().close();
   expect(node.stats()).toMatchObject({ processes, subscriptions });

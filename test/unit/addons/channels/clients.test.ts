@@ -22,18 +22,21 @@ test.each([
   ["a drain", () => clients.stopAccepting(), ["restart"]],
   ["a disconnect", () => clients.disconnect("ann"), ["disconnected"]],
   ["another user's disconnect", () => clients.disconnect("bob"), []],
-])("%s between admission and opening is not missed", async (_what, intervene, closes) => {
-  const admission = await admit();
-  intervene();
-  const transport = new RecordingTransport();
-  if (admission.kind === "admitted") admission.open(transport);
-  expect([admission.kind, transport.closes]).toEqual(["admitted", closes]);
-  clients.disconnect("ann");
-  await clients.ended();
-  expect(clients.connections).toEqual([]);
-});
+])(
+  "%s between admitting a client and opening its socket is handled correctly",
+  async (_what, intervene, closes) => {
+    const admission = await admit();
+    intervene();
+    const transport = new RecordingTransport();
+    if (admission.kind === "admitted") admission.open(transport);
+    expect([admission.kind, transport.closes]).toEqual(["admitted", closes]);
+    clients.disconnect("ann");
+    await clients.ended();
+    expect(clients.connections).toEqual([]);
+  },
+);
 
-test("a disconnect refuses a running connect, but not a later one", async () => {
+test("disconnect() rejects a user's connection that is still being admitted, but not a later one", async () => {
   result = Promise.resolve({ id: "ann" });
   const earlier = admit();
   clients.disconnect("ann");

@@ -28,7 +28,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-/** Returns a client whose join has been answered, with the frames that it has got so far. */
+/** Returns a client whose join has been answered, and the frames that it has received so far. */
 async function join(topic: string, { params = {}, served = here, user = { id: "ann" } as User } = {}) {
   const client = served.connect(user);
   client.send("1", "1", topic, "phx_join", params);
@@ -52,7 +52,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("joins of many new topics share their wait for the other nodes", async () => {
+  test("joins of many new topics share one wait for the other nodes", async () => {
     const settled = vi.spyOn(a, "settled");
     for (let index = 0; index < 20; index += 1) {
       here.connect().send("1", "1", `room:${index}`, "phx_join", {});
@@ -83,7 +83,7 @@ describe("joins", () => {
     [true, ["phx_reply", "hello", "presence_state", "phx_reply"]],
     [false, ["phx_reply"]],
     ["yes", ["phx_reply"]],
-  ])("nothing is sent, tracked or run before join returns %j", async (verdict, events) => {
+  ])("a channel sends, tracks and runs nothing before join() returns %j", async (verdict, events) => {
     let decide = (): void => {};
     const handler = vi.fn();
     here.app.channel("gate", {
@@ -109,7 +109,7 @@ describe("joins", () => {
     expect(here.app.stats().refused.join).toBe(verdict === true ? 0 : 1);
   });
 
-  test("a join that hangs fails after connectMs, and its signal aborts", async () => {
+  test("a join that hangs fails after connectMs, and its signal is aborted", async () => {
     const aborted = vi.fn();
     here.app.channel("hang", {
       ...SILENT,
@@ -131,7 +131,7 @@ describe("joins", () => {
 });
 
 describe("events", () => {
-  test("handlers run one at a time, and finish before a leave is answered", async () => {
+  test("a channel's handlers run one at a time, and finish before a leave is answered", async () => {
     const running: (() => void)[] = [];
     addSlow(here.app, running);
     const { send, transport } = await join("slow");
@@ -200,7 +200,7 @@ describe("events", () => {
     expect(here.app.stats()).toMatchObject({ channels: 1, errors: 1 });
   });
 
-  test("a failed broadcast that nobody awaits is only logged", async () => {
+  test("a failed broadcast that is not awaited is only logged", async () => {
     void here.app.to("room:1").broadcast("said", { n: 1n });
     await shells.run(10);
     expect(here.complaints).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
@@ -241,7 +241,7 @@ describe("events", () => {
     expect(transport.sent).toEqual([]);
   });
 
-  test("a fast writer is paused at eventsPerSecond, and loses nothing", async () => {
+  test("a client that sends too fast is throttled to eventsPerSecond, and loses no events", async () => {
     const { send, transport } = await join("room:1");
     vi.advanceTimersByTime(1_000);
     for (let ref = 0; ref < 250; ref += 1) send("1", `${ref}`, "room:1", "echo", {});
@@ -264,7 +264,7 @@ describe("revoked access", () => {
     expect(transport.closes).toEqual(["expired"]);
   });
 
-  test("nothing passes after expiresMs, although the timer is late", async () => {
+  test("no events are sent or received after expiresMs, even if the expiry timer is late", async () => {
     const user = { id: "ann", expiresMs: Date.now() + 1_000 };
     const [reader, writer, witness] = [
       await join("room:1", { user }),
@@ -306,7 +306,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("a live channel passes the user to calls, and ends when its read refuses", async () => {
+  test("a live channel passes the user to calls, and ends when its read is refused", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {
@@ -345,13 +345,13 @@ describe("feeds", () => {
   });
 });
 
-describe("what a client can make the server hold", () => {
-  test("a join over joinBytes is refused", async () => {
+describe("limits on client input", () => {
+  test("a join payload larger than joinBytes is refused", async () => {
     const { first } = await join("room:1", { params: { text: "x".repeat(9_000) } });
     expect(first).toMatchObject([{ 4: { status: "error", response: { reason: "refused" } } }]);
   });
 
-  test("a REFUSED error in join refuses the client", async () => {
+  test("a REFUSED error thrown in join() refuses the client", async () => {
     here.app.channel("club", {
       ...SILENT,
       join: () => Promise.reject(Object.assign(new Error("no"), { code: "REFUSED" })),
@@ -360,8 +360,8 @@ describe("what a client can make the server hold", () => {
     expect(here.complaints).toEqual([]);
   });
 
-  test("large events pause reading sooner, and handlers that hang count as silence", async () => {
-    // Its handlers hang, so the channel would end only after `closeMs`.
+  test("the server stops reading after a few large events, and counts hanging handlers as a stall", async () => {
+    // The channel's handlers hang, so it would end only after `closeMs`.
     allowLeftovers("channels", "joins", "unanswered", "topics");
     here.app.channel("stuck", {
       ...SILENT,
@@ -375,7 +375,7 @@ describe("what a client can make the server hold", () => {
     expect([transport.isPaused, connection.stalledMs]).toEqual([true, 5_000]);
   });
 
-  test("an empty key is refused, and errors about the state stay hidden", async () => {
+  test("a live channel refuses an empty object key, and hides state errors from the client", async () => {
     const Club = defineObject("club", {
       state: () => ({ members: 1 }),
       schema: z.object({ members: z.number().min(0) }),

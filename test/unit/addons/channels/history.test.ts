@@ -24,7 +24,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
       random: () => `t${tags++}`,
     });
   const history = open(node);
-  // There is no channel server here that would report them to the leak check.
+  // No channel server runs here, so register the history's gauges with the leak check directly.
   exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
   const say = (n: number, text = "") => history.append("room", "said", JSON.stringify({ n, text }));
   /** Joins, and returns the numbers of the messages or the resets that arrive, and the last cursor. */
@@ -50,7 +50,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
   return { history, isStored, node, open, say, shells, store, visit };
 }
 
-test("a log drops its oldest messages beyond historyBytes", async () => {
+test("a channel history drops its oldest messages beyond historyBytes", async () => {
   const { say, shells, visit } = await start("bytes", { historyBytes: 1_000 });
   const cursors = [];
   for (let n = 0; n < 5; n += 1) {
@@ -61,7 +61,7 @@ test("a log drops its oldest messages beyond historyBytes", async () => {
   expect((await visit(cursors[2])).got).toEqual([2, 3, 4]);
 });
 
-test("a log drops messages older than historyMs", async () => {
+test("a channel history drops messages older than historyMs", async () => {
   const { say, shells, visit } = await start("age");
   const cursors = [];
   for (let n = 0; n < 3; n += 1) {
@@ -73,7 +73,7 @@ test("a log drops messages older than historyMs", async () => {
   expect((await visit(cursors[1])).got).toEqual([1, 2]);
 });
 
-test("a log of several pages is replayed completely", async () => {
+test("a channel history of several pages is replayed completely", async () => {
   const { say, shells, visit } = await start("pages", { historyBytes: 2_000_000 });
   const { cursor } = await visit();
   const numbers = Array.from({ length: 20 }, (_, n) => n);
@@ -81,7 +81,7 @@ test("a log of several pages is replayed completely", async () => {
   expect((await visit(cursor)).got).toEqual(numbers);
 });
 
-test("a cursor that names no message causes a reset", async () => {
+test("a history cursor that matches no message causes a reset", async () => {
   const { say, shells, visit } = await start("cursors");
   await shells.until(say(0));
   const { cursor } = await visit();
@@ -89,7 +89,7 @@ test("a cursor that names no message causes a reset", async () => {
     expect(await visit(since)).toEqual({ got: ["reset"], cursor });
 });
 
-test("an idle log is deleted after historyMs", async () => {
+test("an idle channel history is deleted after historyMs", async () => {
   const { isStored, node, say, shells } = await start("idle");
   await shells.until(say(0));
   await shells.run(4_000);
@@ -98,7 +98,7 @@ test("an idle log is deleted after historyMs", async () => {
   expect([await isStored(), node.stats().objects.active]).toEqual([false, 0]);
 });
 
-test("an alarm deletes a log that its owner left behind", async () => {
+test("an alarm deletes a channel history that its owner left behind", async () => {
   const { isStored, node, open, say, shells } = await start("orphan");
   await shells.until(say(0));
   await shells.until(node.stop());
@@ -109,7 +109,7 @@ test("an alarm deletes a log that its owner left behind", async () => {
   expect(await isStored()).toBe(false);
 });
 
-test("broadcasts beyond the limits are refused", async () => {
+test("a history channel refuses broadcasts beyond its limits", async () => {
   const { say, shells } = await start("limits", { historyBytes: 1_000, historyQueueBytes: 2_000 });
   expect(await failureOf(say(0, "x".repeat(1_000)))).toMatchObject({ limit: "historyBytes" });
   const queued = [say(1, "x".repeat(600)), say(2, "x".repeat(600))];
@@ -118,7 +118,7 @@ test("broadcasts beyond the limits are refused", async () => {
   await shells.until(say(4, "x".repeat(600)));
 });
 
-test("each broadcast that is not saved rejects after 10 s", async () => {
+test("a broadcast that cannot be saved to the history rejects after 10 s", async () => {
   const { history, say, shells, store } = await start("timeout");
   await shells.until(say(0));
   store.stall();
@@ -137,7 +137,7 @@ test("each broadcast that is not saved rejects after 10 s", async () => {
   ]);
 });
 
-test("a replay pauses while its client is congested", async () => {
+test("a history replay pauses while its client is congested", async () => {
   const { history, say, shells, visit } = await start("congested");
   const { cursor } = await visit();
   await shells.until(Promise.all([0, 1, 2, 3].map((n) => say(n))));

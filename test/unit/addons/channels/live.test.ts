@@ -45,14 +45,14 @@ async function start(seed: string) {
   };
 }
 
-test("ticking one of 1,000 todos takes at most 200 bytes", async () => {
+test("checking off one of 1,000 todos sends at most 200 bytes", async () => {
   const set = await start("tick");
   await set(TODOS);
   const frames = await set(TODOS.map((todo) => ({ ...todo, done: todo.id === 500 })));
   expect(frames).toEqual([["patch", expect.stringMatching(/^.{1,120}$/)]]);
 });
 
-test("removing the first todo sends the value, not a longer patch", async () => {
+test("removing the first todo sends the whole value, because the patch would be longer", async () => {
   const set = await start("shift");
   await set(TODOS);
   expect(await set(TODOS.slice(1))).toEqual([["value", expect.any(String)]]);
@@ -62,19 +62,19 @@ test.each([
   ["a date", { at: new Date(0) }],
   ["a map", new Map()],
   ["a value beyond outboundBytes", "x".repeat(100_000)],
-])("%s is stale until the next value", async (_, value) => {
+])("a live channel whose read returns %s is stale until the next value", async (_, value) => {
   const set = await start("stale");
   expect(await set(value)).toEqual([["stale", "{}"]]);
   expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
 });
 
-test("a read that refuses ends the channel without a value", async () => {
+test("a refused read ends a live channel without sending a value", async () => {
   const set = await start("refused");
   expect(await set("secret")).toEqual([["refused"]]);
 });
 
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
-  "a patch with the key %j gives the new value, or is not used",
+  "a change to the key %j is sent as a correct patch or as the whole value",
   (key) => {
     const texts = ["", `,"${key}":1`, `,"${key}":{"a":1}`, `,"${key}":{"a":[2]}`].map((rest) =>
       JSON.stringify(JSON.parse(`{"long":"${"x".repeat(200)}"${rest}}`)),
@@ -89,7 +89,7 @@ test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b
   },
 );
 
-test("a change of many entries sends the whole value", () => {
+test("a live channel sends the whole value when many entries change", () => {
   const ticked = (count: number) => TODOS.map((todo) => ({ ...todo, done: todo.id < count }));
   const patches = [50, 51].map((count) => patchBetween(TODOS, ticked(count), JSON.stringify(ticked(count))));
   expect(patches).toEqual([expect.any(String), undefined]);

@@ -4,7 +4,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { Bodies } from "../../../../src/addons/channels/longpoll-body.ts";
 import type { Body } from "../../../../src/addons/web/body.ts";
 
-describe("bodies of requests", () => {
+describe("long-poll request bodies", () => {
   let bodies: Bodies;
   let ending: AbortController;
 
@@ -13,7 +13,7 @@ describe("bodies of requests", () => {
     ending = new AbortController();
   });
 
-  /** A request whose body is in the test's hands, and what comes of it. */
+  /** Starts receiving a request whose body the test sends, and records the result. */
   function receive(use: (body: Body) => Promise<Body> = (body) => Promise.resolve(body)) {
     const request = new EventEmitter();
     const body = bodies.receive(request as IncomingMessage, ending.signal, use);
@@ -21,7 +21,7 @@ describe("bodies of requests", () => {
     return { body, request, send, end: () => request.emit("end") };
   }
 
-  test("bodies of requests are whole when they have ended, and take room until they are dealt with", async () => {
+  test("a request body is complete at its end, and counts toward the memory limit until it is handled", async () => {
     let done: (body: Body) => void = () => {};
     const { body, end, send } = receive((whole) => new Promise((resolve) => (done = () => resolve(whole))));
     send("ä");
@@ -35,7 +35,7 @@ describe("bodies of requests", () => {
     expect(bodies.bytes).toBe(0);
   });
 
-  test("bodies of requests are copied as they come: of what came in small parts nothing else is kept", async () => {
+  test("request body chunks are copied as they arrive, so the original buffers are not retained", async () => {
     const { body, end, request } = receive();
     const parts = [..."äbcdefgh"].map((text) => Buffer.from(text));
     for (const part of parts) request.emit("data", part);
@@ -44,7 +44,7 @@ describe("bodies of requests", () => {
     expect(await body).toEqual({ kind: "complete", bytes: Buffer.from("äbcdefgh") });
   });
 
-  test("bodies of requests are too long as soon as more has come than one may have, and are kept no longer", async () => {
+  test("a request body is rejected and freed as soon as it exceeds the size limit", async () => {
     const { body, request, send } = receive();
     send("12345");
     send("678901");
@@ -53,7 +53,7 @@ describe("bodies of requests", () => {
     expect(bodies.bytes).toBe(0);
   });
 
-  test("bodies of requests find no room when all together have more than they may, and leave room when they go", async () => {
+  test("a request body is refused while all bodies together exceed the memory limit", async () => {
     const first = receive();
     first.send("12345678");
     const second = receive();
@@ -71,7 +71,7 @@ describe("bodies of requests", () => {
     expect(bodies.bytes).toBe(0);
   });
 
-  test("bodies of requests have a share of their own each, so that small ones find room whatever the others take", async () => {
+  test("small request bodies are accepted even when large ones have used up the shared limit", async () => {
     bodies = new Bodies({ batchBytes: 20, batchesBytes: 15, sockets: 5 });
     const long = [receive(), receive()];
     for (const { send } of long) send("12345678");
@@ -80,7 +80,7 @@ describe("bodies of requests", () => {
     full.send("123");
     full.send("456789");
     expect(await full.body).toEqual({ kind: "noRoom" });
-    // What is past the share of one is weighed with that of all others.
+    // Bytes beyond a body's own allowance count against the shared limit.
     long[0]?.send("12345");
     expect(bodies.bytes).toBe(15);
     for (const _ of Array.from({ length: 4 })) {
@@ -95,7 +95,7 @@ describe("bodies of requests", () => {
     expect(bodies.bytes).toBe(0);
   });
 
-  test("bodies of requests are abandoned when they are cut off, or nobody waits for them any more", async () => {
+  test("a request body is abandoned when its connection closes or its reader cancels", async () => {
     const cut = receive();
     cut.send("1");
     cut.request.emit("close");
@@ -109,7 +109,7 @@ describe("bodies of requests", () => {
     expect(getEventListeners(ending.signal, "abort")).toEqual([]);
   });
 
-  test("bodies of requests leave their room also when what is done with them fails", async () => {
+  test("a request body releases its memory even if its handler fails", async () => {
     const { body, end, send } = receive(() => Promise.reject(new Error("on purpose")));
     send("1");
     end();

@@ -3,7 +3,7 @@ import type { ClientConnection } from "../../../../src/addons/channels/connectio
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { LongPollTransport } from "../../../../src/addons/channels/longpoll.ts";
 
-describe("a session of long polling", () => {
+describe("a long-polling session", () => {
   const ended: string[] = [];
 
   beforeEach(() => {
@@ -29,7 +29,7 @@ describe("a session of long polling", () => {
   const never = (): AbortSignal => new AbortController().signal;
   const idle = { isPaused: false, receive: () => true, closed: () => void ended.push("closed") };
 
-  test("a session of long polling ends when nothing is heard of its client for one and a half polls; a batch is something", async () => {
+  test("a long-polling session expires after 1.5 poll intervals without a poll or a batch", async () => {
     const transport = open(idle);
     vi.advanceTimersByTime(1_499);
     expect(await transport.receive([])).toBe(200);
@@ -41,7 +41,7 @@ describe("a session of long polling", () => {
     expect(await transport.receive(["[]"])).toBe(410);
   });
 
-  test("a session of long polling lasts while its client polls, however long nothing happens", async () => {
+  test("a long-polling session stays open while its client polls, even without messages", async () => {
     const transport = open(idle);
     for (let polls = 0; polls < 5; polls += 1) {
       const poll = transport.poll(never());
@@ -51,7 +51,7 @@ describe("a session of long polling", () => {
     expect(ended).toEqual([]);
   });
 
-  test("a session of long polling takes the rest of a batch as soon as there is room", async () => {
+  test("a long-polling session accepts the rest of a batch as soon as there is room", async () => {
     const received: unknown[] = [];
     const connection = {
       isPaused: true,
@@ -68,7 +68,7 @@ describe("a session of long polling", () => {
     expect(received).toEqual(["a", "b"]);
   });
 
-  test("a session of long polling that is over does not let a batch wait for room", async () => {
+  test("a closed long-polling session answers a waiting batch at once", async () => {
     const received: unknown[] = [];
     const connection = {
       isPaused: true,
@@ -78,7 +78,7 @@ describe("a session of long polling", () => {
     const transport = open(connection);
     const taken = transport.receive(["a"]);
     transport.close();
-    // No time has passed.
+    // The reply arrives without advancing the clock.
     expect(await taken).toBe(410);
     expect(received).toEqual([]);
     expect(vi.getTimerCount()).toBe(0);

@@ -1,7 +1,7 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { PollBox, type PollInput } from "../../../../src/addons/channels/poll-box.ts";
 
-describe("a poll box", () => {
+describe("the long-poll queue", () => {
   let box: PollBox;
   let nowMs: number;
 
@@ -18,21 +18,21 @@ describe("a poll box", () => {
     messages,
   });
 
-  test("a poll box keeps messages until somebody polls", () => {
+  test("the long-poll queue keeps messages until the client polls", () => {
     expect(step({ kind: "message", text: "a" })).toEqual([]);
     expect(step({ kind: "message", text: "b" })).toEqual([]);
     expect(step({ kind: "poll", poll: 1 })).toEqual([answer(1, 200, "a", "b")]);
     expect(step({ kind: "flush" })).toEqual([]);
   });
 
-  test("a poll box gives whoever waits all messages of one turn at once", () => {
+  test("a waiting poll receives all messages of one event loop turn together", () => {
     expect(step({ kind: "poll", poll: 1 })).toEqual([]);
     expect(step({ kind: "message", text: "a" })).toEqual([{ kind: "flushSoon" }]);
     expect(step({ kind: "message", text: "b" })).toEqual([]);
     expect(step({ kind: "flush" })).toEqual([answer(1, 200, "a", "b")]);
   });
 
-  test("a poll box answers 204 when its time is up, and not before", () => {
+  test("a poll is answered with 204 exactly when it times out", () => {
     step({ kind: "poll", poll: 1 });
     expect(box.deadlineMs).toBe(1_100);
     nowMs = 1_099;
@@ -41,7 +41,7 @@ describe("a poll box", () => {
     expect(step({ kind: "tick" })).toEqual([answer(1, 204)]);
   });
 
-  test("a poll box ends when nobody polls for one and a half polls, and answers 410 from then on", () => {
+  test("the long-poll queue closes after 1.5 poll intervals without a poll, and then answers 410", () => {
     expect(box.deadlineMs).toBe(1_150);
     nowMs = 1_150;
     expect(step({ kind: "tick" })).toEqual([{ kind: "ended", cause: "silent" }]);
@@ -50,7 +50,7 @@ describe("a poll box", () => {
     expect(step({ kind: "tick" })).toEqual([]);
   });
 
-  test("a poll box takes other requests for a sign of life; they prolong no poll", () => {
+  test("other requests keep a long-polling session alive, but do not extend a waiting poll", () => {
     nowMs = 1_100;
     step({ kind: "request" });
     expect(box.deadlineMs).toBe(1_250);
@@ -60,7 +60,7 @@ describe("a poll box", () => {
     expect(box.deadlineMs).toBe(1_200);
   });
 
-  test("a poll box keeps what nobody was there to be told", () => {
+  test("messages are kept for the next poll if the waiting poll has disconnected", () => {
     step({ kind: "poll", poll: 1 });
     step({ kind: "message", text: "a" });
     nowMs = 1_050;
@@ -70,7 +70,7 @@ describe("a poll box", () => {
     expect(step({ kind: "poll", poll: 2 })).toEqual([answer(2, 200, "a")]);
   });
 
-  test("a poll box answers an earlier poll when the next one comes, and minds no more whether it is there", () => {
+  test("a new poll replaces the previous one, which is answered with 204", () => {
     step({ kind: "poll", poll: 1 });
     expect(step({ kind: "poll", poll: 2 })).toEqual([answer(1, 204)]);
     step({ kind: "pollGone", poll: 1 });
@@ -78,13 +78,13 @@ describe("a poll box", () => {
     expect(step({ kind: "flush" })).toEqual([answer(2, 200, "a")]);
   });
 
-  test("a poll box ends when more waits than may; what was told counts no more", () => {
+  test("the long-poll queue closes when undelivered messages exceed its byte limit", () => {
     step({ kind: "message", text: "1234567890" });
     step({ kind: "poll", poll: 1 });
     expect(step({ kind: "message", text: "ääääää" })).toEqual([{ kind: "ended", cause: "slow" }]);
   });
 
-  test("a poll box that is ended tells who waits", () => {
+  test("closing the long-poll queue answers the waiting poll", () => {
     step({ kind: "poll", poll: 1 });
     expect(step({ kind: "end" })).toEqual([answer(1, 410), { kind: "ended", cause: "ended" }]);
     expect(step({ kind: "end" })).toEqual([]);

@@ -22,7 +22,7 @@ async function join(id: string, served = here) {
   return client;
 }
 
-/** Applies the frames as the client does, and checks that each diff fits. Returns the keys that are present. */
+/** Applies the frames as the client does, and checks that each diff applies. Returns the keys that are present. */
 function replay(frames: readonly (readonly unknown[])[]): string[] {
   const keysByRef = new Map<string, string>();
   const metasOf = (presences: Presences) =>
@@ -43,7 +43,7 @@ function replay(frames: readonly (readonly unknown[])[]): string[] {
   return [...keysByRef.values()].sort();
 }
 
-test("clients share one watch, and each gets a state that all later diffs fit", async () => {
+test("clients share one presence watch, and each gets a state consistent with all later diffs", async () => {
   const there = serveWithoutSockets(await shells.start("b"));
   const { processes, watches } = a.stats();
   const ann = await join("ann");
@@ -62,7 +62,7 @@ test("clients share one watch, and each gets a state that all later diffs fit", 
   expect(replay((await join("late")).transport.take())).toEqual(["late"]);
 });
 
-test("leaving twice or starting after leaving does not disturb other followers", async () => {
+test("leaving a presence feed twice, or starting after leaving, does not affect other clients", async () => {
   const calls: string[] = [];
   const left = here.services.presenceFeeds.subscribe("lobby", {
     state: () => calls.push("state"),
@@ -86,14 +86,14 @@ test("a presence that JSON cannot encode is left out and logged", async () => {
   expect(here.complaints).toHaveLength(2);
 });
 
-test("a state over outboundBytes fails the channel, but not the connection", async () => {
+test("a presence state over outboundBytes fails the channel, but not the connection", async () => {
   for (let index = 0; index < 100; index += 1) track(`k${index}`, { text: "x".repeat(100) });
   const { transport } = await join("ann");
   expect([transport.takeEvents(), transport.closes]).toEqual([["phx_reply", "phx_error"], []]);
   expect(here.complaints).toEqual([expect.stringMatching(/The frame for presence_state has 1\d{4} bytes/)]);
 });
 
-test("a diff over outboundBytes is replaced by the state", async () => {
+test("a presence diff over outboundBytes is replaced by the full state", async () => {
   const { presence } = here.services;
   const process = a.spawn();
   presence.track(process, "lobby", "long", { text: "x".repeat(5_000) });
@@ -109,7 +109,7 @@ test("a diff over outboundBytes is replaced by the state", async () => {
   expect(transport.takeEvents()).toEqual(["presence_diff", "phx_error"]);
 });
 
-test("a join over the node's limit of watches fails, and leaves nothing behind", async () => {
+test("a join beyond the node's watch limit fails without leaking anything", async () => {
   const node = await shells.start("full", { limits: { watches: 1 } });
   const full = serveWithoutSockets(node);
   full.services.presence.watch("other");

@@ -16,13 +16,13 @@ describe("presences in JSON", () => {
     Object.fromEntries(entries.map(([key, ...metas]) => [key, { metas }]));
   const read = (json: string | undefined): unknown => JSON.parse(json ?? "null");
 
-  test("presences in JSON are all there, whatever their keys are called, and then as their changes make them", () => {
+  test("the JSON presence state includes keys such as __proto__, and follows each change", () => {
     const there = of(["ann", meta("1")], ["__proto__", meta("2", { as: '"' })]);
     texts.reset(there);
     expect(read(texts.state)).toEqual(there);
     const joins = of(["ann", meta("3")]);
     const leaves = of(["ann", meta("1")], ["__proto__", meta("2")]);
-    // What left is told as it was known.
+    // A leave is reported with the metadata that was last known.
     expect(read(texts.change(joins, leaves))).toEqual({
       joins,
       leaves: of(["ann", meta("1")], ["__proto__", meta("2", { as: '"' })]),
@@ -37,7 +37,7 @@ describe("presences in JSON", () => {
     expect(texts.state).toContain('"keys":[{"0":7},{"0":7}]');
   });
 
-  test("presences in JSON keep the other metas of a key when one leaves", () => {
+  test("the JSON presence state keeps a key's other entries when one leaves", () => {
     texts.reset(of(["ann", meta("1"), meta("2")]));
     expect(read(texts.change({}, of(["ann", meta("1")])))).toEqual({
       joins: {},
@@ -46,7 +46,7 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual(of(["ann", meta("2")]));
   });
 
-  test("presences in JSON are encoded once, however many are told, until they change", () => {
+  test("the JSON presence state is encoded once for all clients until it changes", () => {
     let encoded = 0;
     const counting = {
       toJSON() {
@@ -65,7 +65,7 @@ describe("presences in JSON", () => {
     expect(encoded).toBe(1);
   });
 
-  test("presences in JSON leave out a meta that JSON cannot say, and say so once", () => {
+  test("the JSON presence state omits unserializable metadata, and reports it once", () => {
     const odd = meta("9", { n: 1n });
     texts.reset(of(["odd", odd], ["ann", meta("1"), meta("8", { n: 1n })]));
     expect(read(texts.state)).toEqual(of(["ann", meta("1")]));
@@ -80,7 +80,7 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual(of(["odd", meta("10")]));
   });
 
-  test("presences in JSON of which nothing can be said change nothing", () => {
+  test("a change that has only unserializable presences produces no diff", () => {
     texts.reset(of(["ann", meta("1")]));
     const before = texts.state;
     expect(texts.change(of(["odd", meta("2", { n: 1n })]), {})).toBeUndefined();

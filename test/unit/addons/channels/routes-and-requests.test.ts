@@ -17,7 +17,7 @@ function routesOf(byPattern: Record<string, number>): Routes<number> {
 }
 
 describe("routes", () => {
-  test("routes of several that match the one that says most counts", () => {
+  test("the most specific matching route is chosen for a topic", () => {
     const routes = routesOf({ "*": 1, "room:*": 2, "room:staff:*": 3, "room:lobby": 4 });
     expect(
       ["x", "room:1", "room:staff:1", "room:lobby", "room:lobby2"]
@@ -32,7 +32,7 @@ describe("routes", () => {
     ]);
   });
 
-  test("routes match no topic that is too long, empty, not well formed, or that of heartbeats", () => {
+  test("no route matches an empty, malformed or overlong topic, or the heartbeat topic", () => {
     const routes = routesOf({ "*": 1 });
     expect(routes.find("ä".repeat(127))?.route).toBe(1);
     expect(routes.find("__proto__")?.route).toBe(1);
@@ -41,7 +41,7 @@ describe("routes", () => {
     expect(routesOf({ room: 1 }).find("__proto__")).toBeUndefined();
   });
 
-  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])("routes may not be %j", (pattern) => {
+  test.each(["", "a*b", "**", "phoenix", "x".repeat(256)])("the route pattern %j is rejected", (pattern) => {
     expect(() => routesOf({ [pattern]: 1 })).toThrow(InvalidArgumentError);
   });
 });
@@ -69,19 +69,19 @@ describe("origins", () => {
     [["//*.a.example"], "https://a.example", false],
     [["//*.a.example"], "https://evila.example", false],
     [["https://b.example", "//a.example"], "http://a.example", true],
-  ])("checked by %j: %s is let in: %s", (check, origin, isAllowed) => {
+  ])("origin check with the list %j: %s is allowed: %s", (check, origin, isAllowed) => {
     expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
   });
 
   test.each(["null", "", "file:///page", "http://shop.example"])(
-    "origins are not those of a request that names no host: %j",
+    "the origin %j is rejected for a request without a Host header",
     (origin) => {
       for (const host of [undefined, ""]) expect(originCheck()(origin, host)).toBe(false);
     },
   );
 
   test.each(["", "a.example", "https://", "https://a.example/path", "https://*", "https://a.*.b"])(
-    "origins may not be %j",
+    "the allowed-origin pattern %j is rejected",
     (origin) => {
       expect(() => originCheck([origin])).toThrow(InvalidArgumentError);
     },
@@ -92,7 +92,7 @@ describe("requests", () => {
   const request = (query: string, authToken?: string) =>
     connectRequest({}, new URLSearchParams(query), authToken);
 
-  test("parameters are flat strings, without vsn and without a prototype", () => {
+  test("connection parameters are flat strings, without vsn and without a prototype", () => {
     const { params } = request("a=1&b%5Bc%5D=2&vsn=2.0.0&a=4&empty=&__proto__=x");
     expect(Object.entries(params)).toEqual([
       ["a", "4"],
@@ -103,7 +103,7 @@ describe("requests", () => {
     expect(params["toString"]).toBeUndefined();
   });
 
-  test("the token is authToken, or else the parameter", () => {
+  test("the client's token comes from authToken, or else from the query parameter", () => {
     expect([request("token=a", "b").token, request("token=a").token, request("").token]).toEqual([
       "b",
       "a",
@@ -111,7 +111,7 @@ describe("requests", () => {
     ]);
   });
 
-  test("requests are for a path, whatever else is in their first line", () => {
+  test("splitTarget() extracts the path from any request target, even a malformed one", () => {
     const paths = ["/a/b", "/\\a:99999/?x", "//a:99999/b?", "*", "?", "http://[", "/%", "/a?b?c=1"];
     expect(paths.map((url) => splitTarget(url)[0])).toEqual([
       "/a/b",
@@ -126,14 +126,14 @@ describe("requests", () => {
     expect(splitTarget()).toEqual(["/", ""]);
   });
 
-  test("name the version that they speak", () => {
+  test("only requests for protocol version 2.x.y are accepted", () => {
     const speaks = (query: string) => speaksVersion(new URLSearchParams(query));
     expect(["?vsn=2.0.0", "?vsn=2.1.3"].map(speaks)).toEqual([true, true]);
     for (const query of ["", "?vsn=", "?vsn=1.0.0", "?vsn=3.0.0", "?vsn=2", "?vsn=2.0.0x", "?vsn=12.0.0"])
       expect(speaks(query)).toBe(false);
   });
 
-  test("requests may have a token among their protocols", () => {
+  test("a WebSocket request may carry a token in its subprotocols", () => {
     const offer = (token: string) => `phoenix, base64url.bearer.phx.${btoa(token).replaceAll("=", "")}`;
     for (const token of ["a", "ab", "abc", "x?>~é", ""]) expect(tokenOfProtocols(offer(token))).toBe(token);
     expect(tokenOfProtocols("phoenix")).toBeUndefined();
@@ -142,7 +142,7 @@ describe("requests", () => {
 });
 
 describe("limits", () => {
-  test("limits are as they are by default, but for those that are given", () => {
+  test("channel limits that are not given keep their defaults", () => {
     expect(checkLimits({ channels: 7, sockets: undefined })).toEqual({ ...checkLimits(), channels: 7 });
     expect(checkLimits()).toMatchObject({ eventsPerSecond: 100, historyBytes: 262_144, historyMs: 300_000 });
   });
@@ -154,7 +154,7 @@ describe("limits", () => {
     { channels: 1.5 },
     { idleMs: 2 ** 31 },
     { idleMs: Number.NaN },
-  ])("limits may not be %j", (limits) => {
+  ])("the channel limits %j are rejected", (limits) => {
     expect(() => checkLimits(limits)).toThrow(InvalidArgumentError);
   });
 });

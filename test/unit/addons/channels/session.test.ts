@@ -45,13 +45,13 @@ describe("a session", () => {
     message: { kind: "closed", joinRef, topic },
   });
 
-  test("a session answers heartbeats, by their reference alone", () => {
+  test("a session answers a heartbeat with its ref and no join ref", () => {
     expect(receive("heartbeat", { joinRef: "9", ref: "7", topic: "phoenix" })).toEqual([
       reply(null, "7", "ok", {}, "phoenix"),
     ]);
   });
 
-  test("a session starts a channel, and answers when it has let the client in", () => {
+  test("a session starts a channel, and answers the join once the channel admits the client", () => {
     expect(join("1")).toEqual([start("1")]);
     expect(admit()).toEqual([reply("1", "1", "ok", {})]);
     expect(admit()).toEqual([]);
@@ -65,12 +65,12 @@ describe("a session", () => {
     expect([end(), session.channels]).toEqual([[], 0]);
   });
 
-  test("a session passes on events while the join is running", () => {
+  test("a session forwards events to a channel while its join is still running", () => {
     join("1");
     expect(receive("e", { ref: "2" })).toEqual([{ kind: "handle", message: message("e", { ref: "2" }) }]);
   });
 
-  test("a session answers a leave when the channel has done what it was given before", () => {
+  test("a session answers a leave only after the channel has handled earlier events", () => {
     join("1");
     admit();
     expect(receive("phx_leave", { ref: "3" })).toEqual([STOP]);
@@ -84,7 +84,7 @@ describe("a session", () => {
     expect(session.channels).toBe(0);
   });
 
-  test("a session starts the next channel of a topic when the one before has ended, and only the latest", () => {
+  test("a rejoin starts after the topic's previous channel ends, and only the latest rejoin runs", () => {
     join("1");
     admit();
     expect(join("2")).toEqual([closed("1"), STOP]);
@@ -93,13 +93,13 @@ describe("a session", () => {
       reply("2", "9", "error", { reason: "unmatched topic" }),
       UNMATCHED,
     ]);
-    // Whoever waits for an answer to the one between is told that there is none.
+    // The superseded join is answered with a close.
     expect(join("3")).toEqual([closed("2")]);
     expect(end()).toEqual([start("3")]);
     expect(admit()).toEqual([reply("3", "3", "ok", {})]);
   });
 
-  test("a session starts the next channel also when the one before was left, joining, or crashed meanwhile", () => {
+  test("a rejoin starts even if the previous channel was leaving, still joining, or crashed", () => {
     join("1");
     receive("phx_leave", { ref: "2" });
     expect(join("3")).toEqual([]);
@@ -109,7 +109,7 @@ describe("a session", () => {
     expect(end("room", true)).toEqual([start("4")]);
   });
 
-  test("a session forgets a join that waits, when it is left", () => {
+  test("a leave cancels a join that is still queued", () => {
     join("1");
     admit();
     join("2");
@@ -121,14 +121,14 @@ describe("a session", () => {
     expect(session.channels).toBe(0);
   });
 
-  test("a session drops a leave of an earlier join", () => {
+  test("a session ignores a leave that refers to an earlier join", () => {
     join("2");
     admit();
     expect(receive("phx_leave", { joinRef: "1", ref: "3" })).toEqual([]);
     expect(session.channels).toBe(1);
   });
 
-  test("a session tells of a crash, and of an end; both only once", () => {
+  test("a session notifies the client once when a channel crashes or closes", () => {
     join("1");
     admit();
     expect(end("room", true)).toEqual([
@@ -141,7 +141,7 @@ describe("a session", () => {
     expect(answer("1")).toEqual([]);
   });
 
-  test("a session counts all channels that it has, those that are ending too", () => {
+  test("a session counts closing channels toward its channel limit", () => {
     join("1", "a");
     join("2", "b");
     const tooMany = [
@@ -155,7 +155,7 @@ describe("a session", () => {
     expect(join("3", "c")).toEqual([start("3", "c")]);
   });
 
-  test("a session answers for topics that have no channel", () => {
+  test("a session replies to messages for topics that have no channel", () => {
     const unmatched = { reason: "unmatched topic" };
     expect(receive("phx_join", { topic: "nowhere", joinRef: null })).toEqual([
       reply(null, "1", "error", unmatched, "nowhere"),
@@ -165,7 +165,7 @@ describe("a session", () => {
     expect(receive("phx_leave", { topic: "nowhere" })).toEqual([reply("1", "1", "ok", {}, "nowhere")]);
   });
 
-  test("a session that is closed stops its channels, starts none, and says nothing more", () => {
+  test("a closed session stops its channels, starts no new ones, and sends nothing", () => {
     join("1");
     join("2", "other");
     receive("phx_join", { joinRef: "3", topic: "other" });

@@ -5,7 +5,7 @@ import type { Clients } from "../../../../src/addons/channels/clients.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketHttp } from "../../../../src/addons/channels/websocket-http.ts";
 
-describe("a WebSocket that is refused", () => {
+describe("a refused WebSocket upgrade", () => {
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
   });
@@ -22,11 +22,11 @@ describe("a WebSocket that is refused", () => {
     void http.handle(request, socket, Buffer.alloc(0), new URLSearchParams());
   }
 
-  test("by a peer that reads nothing is hung up on in time", () => {
+  test("a refused WebSocket upgrade is closed after a timeout if the peer never reads", () => {
     const written: string[] = [];
     const socket = new Duplex({
       read() {},
-      // Nobody takes it.
+      // The write never completes, because the peer does not read.
       write: (chunk: Buffer) => void written.push(chunk.toString()),
     });
     refuse(socket);
@@ -37,7 +37,7 @@ describe("a WebSocket that is refused", () => {
     expect(socket.destroyed).toBe(true);
   });
 
-  test("a WebSocket that is refused leaves no timer behind once it is hung up on", async () => {
+  test("a refused WebSocket upgrade leaves no timer after its socket closes", async () => {
     const socket = new Duplex({ read() {}, write: (_chunk, _encoding, done) => done() });
     const closed = new Promise((resolve) => socket.once("close", resolve));
     refuse(socket);

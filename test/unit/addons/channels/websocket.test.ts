@@ -6,7 +6,7 @@ import type { ClientConnection } from "../../../../src/addons/channels/connectio
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketGroup, WebSocketTransport } from "../../../../src/addons/channels/websocket.ts";
 
-/** The client answers a close frame, but the server sees that only while it reads. */
+/** A fake WebSocket whose client answers a close frame. The server sees the answer only while it is reading. */
 class FakeWebSocket extends EventEmitter {
   /** The number of frames in each write. */
   readonly writes: number[] = [];
@@ -63,7 +63,7 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-test("the frames of one turn take one write", () => {
+test("WebSocket frames from one event loop turn are sent in one write", () => {
   for (const frame of ["a", "b", "c"]) transport.send(frame);
   expect(webSocket.writes).toEqual([]);
   vi.advanceTimersByTime(1);
@@ -76,7 +76,7 @@ test("a client that pings without reading is closed as slow", () => {
   expect(closes).toEqual(["slow"]);
 });
 
-test("idle time does not count while reading is paused", () => {
+test("a WebSocket's idle timeout does not run while reading is paused", () => {
   connection.isPaused = true;
   vi.advanceTimersByTime(10_500);
   connection.isPaused = false;
@@ -87,7 +87,7 @@ test("idle time does not count while reading is paused", () => {
   expect(closes).toEqual(["idle"]);
 });
 
-test("closing resumes reading, to see the client's close frame", async () => {
+test("closing a WebSocket resumes reading, to receive the client's close frame", async () => {
   transport.pause();
   transport.close("expired");
   await Promise.resolve();
@@ -95,7 +95,7 @@ test("closing resumes reading, to see the client's close frame", async () => {
   expect(vi.getTimerCount()).toBe(0);
 });
 
-test("a client that does not answer a close is cut off after closeMs", () => {
+test("a client that does not answer a close frame is disconnected after closeMs", () => {
   webSocket.close = () => {};
   transport.close("restart");
   vi.advanceTimersByTime(99);

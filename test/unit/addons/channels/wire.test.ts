@@ -8,7 +8,7 @@ import {
   MalformedFrameError,
 } from "../../../../src/addons/channels/wire.ts";
 
-describe("frames for clients", () => {
+describe("server frames", () => {
   test.each<[ServerMessage, string]>([
     [
       { kind: "reply", joinRef: "1", ref: "2", topic: "t", status: "ok", json: '{"a":1}' },
@@ -18,13 +18,13 @@ describe("frames for clients", () => {
     [{ kind: "push", joinRef: null, topic: "t", event: "e", json: "{}" }, '[null,null,"t","e",{}]'],
     [{ kind: "closed", joinRef: "1", topic: "t" }, '["1","1","t","phx_close",{}]'],
     [{ kind: "crashed", joinRef: "1", topic: "t" }, '["1","1","t","phx_error",{"reason":"crashed"}]'],
-  ])("as text: %j", (message, frame) => {
+  ])("a server message is encoded as a Phoenix text frame: %j", (message, frame) => {
     expect(encode(message)).toBe(frame);
   });
 });
 
-describe("frames of clients", () => {
-  test("frames of clients may have a payload of any kind, and nothing they are called does harm", () => {
+describe("client frames", () => {
+  test("a client frame may have any JSON payload, and __proto__ keys are harmless", () => {
     const text = '[null,null,"__proto__","constructor",{"__proto__":{"admin":true}}]';
     const { payload, ...rest } = decodeText(text, 10);
     expect(rest).toEqual({ joinRef: null, ref: null, topic: "__proto__", event: "constructor" });
@@ -34,19 +34,19 @@ describe("frames of clients", () => {
       expect(decodeText(JSON.stringify(["1", "1", "t", "e", any]), 10).payload).toEqual(any);
   });
 
-  test("frames of clients nest as deep as they may, and no deeper", () => {
+  test("a client frame is rejected if it exceeds the nesting limit", () => {
     const nested = (depth: number) => `["1","1","t","e",${"[".repeat(depth)}${"]".repeat(depth)}]`;
     expect(() => decodeText(nested(10), 10)).not.toThrow();
     expect(() => decodeText(nested(11), 10)).toThrow(MalformedFrameError);
     expect(() => decodeText(nested(200_000), 10)).toThrow(MalformedFrameError);
   });
 
-  test("a binary frame's empty reference is null", () => {
+  test("an empty ref in a binary frame is decoded as null", () => {
     const frame = Buffer.from([0, 0, 1, 1, 1, 50, 116, 101, 9]);
     expect(decodeBinaryHeader(frame)).toEqual({ joinRef: null, ref: "2", topic: "t", event: "e" });
   });
 
-  test("whatever they are, are read or malformed", () => {
+  test("any client input is either decoded or reported as malformed", () => {
     const attempt = (read: () => unknown): void => {
       try {
         read();

@@ -15,7 +15,7 @@ interface Told {
   readonly data: unknown;
 }
 
-/** A client that takes so many writes before it has to be asked again. */
+/** A client that accepts `room` writes and then applies backpressure. */
 class Client {
   readonly told: Told[] = [];
   room = Number.POSITIVE_INFINITY;
@@ -48,7 +48,7 @@ class Client {
   }
 }
 
-describe("several feeds in one stream", () => {
+describe("the combined stream", () => {
   const clock = new VirtualClock();
   let epochs: number;
   let names: TableFeed;
@@ -93,7 +93,7 @@ describe("several feeds in one stream", () => {
     return { client, stream };
   }
 
-  test("several feeds in one stream tells the tables first, the latest of the timeline, and then what changes", () => {
+  test("the combined stream sends the tables, then recent timeline events, then changes", () => {
     for (const number of [1, 2, 3, 4]) change(events, `old${number}`);
     const { client, stream } = open();
     expect(client.words).toEqual(["hello", "names state", "events old2", "events old3", "events old4"]);
@@ -103,14 +103,14 @@ describe("several feeds in one stream", () => {
     expect(client.words.at(-1)).toBe("names registered");
   });
 
-  test("several feeds in one stream goes on where a reader was, in every table", () => {
+  test("the combined stream resumes every table from the reader's last event id", () => {
     const { client } = open();
     change(names, "one");
     change(events, "two");
     expect(open(client.lastId).client.words).toEqual(["hello", "names one", "events two"]);
   });
 
-  test("several feeds in one stream tells nothing twice to a reader that was cut off between two tables", () => {
+  test("the combined stream repeats nothing for a reader that disconnected between two tables", () => {
     const client = new Client();
     const { stream } = open(undefined, client);
     change(names, "one");
@@ -121,7 +121,7 @@ describe("several feeds in one stream", () => {
     expect(open(client.lastId).client.words).toEqual(["hello", "events two"]);
   });
 
-  test("several feeds in one stream tells a table anew when it was replaced, or its changes are not kept", () => {
+  test("the combined stream resends a table that was replaced or whose changes have expired", () => {
     const { client, stream } = open();
     rows = ["c"];
     names.restart();
@@ -132,14 +132,14 @@ describe("several feeds in one stream", () => {
     expect(client.words.slice(3)).toEqual(["names resync"]);
   });
 
-  test("several feeds in one stream tells all anew to a reader with an id of other epochs, or none of ours", () => {
+  test("the combined stream resends everything for an event id that is invalid or from another epoch", () => {
     const { client } = open();
     names.restart();
     for (const id of [client.lastId, "0.0.0.aaaaaaaaaaaa", "x", "1", "999.999.aaaaaaaaaaaa"])
       expect(open(id).client.words).toEqual(["hello", "names resync"]);
   });
 
-  test("several feeds in one stream tells a table to its end before it goes on with others", () => {
+  test("the combined stream finishes sending one table before it starts another", () => {
     const nodes = feedOf(() => []);
     const client = new Client();
     const { stream } = open(undefined, client, nodes);
@@ -153,7 +153,7 @@ describe("several feeds in one stream", () => {
     expect(client.words.slice(3)).toEqual(["names resync", "names resync", "names resync", "nodes up"]);
   });
 
-  test("several feeds in one stream gives no id until every table was told, so that a reader cut off before gets them all", () => {
+  test("the combined stream sends no event id until all tables are sent, so an early reconnect gets them all", () => {
     rows = Array.from({ length: 1_200 }, (_, index) => `n${index}`);
     const client = new Client();
     client.room = 3;

@@ -5,7 +5,7 @@ import { WriteScheduler } from "../../../../src/addons/http/feeds/write-schedule
 import { EvictingBudget } from "../../../../src/kernel/evicting-budget.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-/** A client that reads as much as it is told to. */
+/** A client that accepts only as many writes as the test allows. */
 class Sink implements FeedSink {
   text = "";
   room = Number.POSITIVE_INFINITY;
@@ -19,7 +19,7 @@ class Sink implements FeedSink {
     this.text += text;
   }
 
-  /** Event names and data, and the last id. */
+  /** The received events as pairs of name and data. */
   get events(): readonly (readonly [string, unknown])[] {
     return [...this.text.matchAll(/event: (.*)\ndata: (.*)\n/g)].map(([, event = "", data = ""]) => [
       event,
@@ -36,7 +36,7 @@ class Table {
   readonly rows = new Map<string, number>();
   readonly clock = new VirtualClock();
   readonly feed: TableFeed;
-  /** How often rows were copied, and the text of one made. */
+  /** Count how often the rows were copied, and how often a row was serialized. */
   copies = 0;
   made = 0;
   #epochs = 0;
@@ -76,7 +76,7 @@ class Table {
 }
 
 describe("a watched table", () => {
-  test("a watched table tells the rows, then every change", () => {
+  test("a table feed sends the current rows, then every change", () => {
     const table = new Table();
     table.set("a", 1);
     const sink = new Sink();
@@ -100,13 +100,13 @@ describe("a watched table", () => {
     expect(sink.events.map(([event]) => event)).toEqual(["state", "resync", "set"]);
   });
 
-  test("a watched table tells an empty table too", () => {
+  test("a table feed sends an initial state even if the table is empty", () => {
     const sink = new Sink();
     new Table().watch(sink);
     expect(sink.events).toEqual([["state", { items: [], last: true }]]);
   });
 
-  test("a watched table wakes its watchers once for what happens in one turn", () => {
+  test("a table feed wakes its watchers once per event loop turn", () => {
     const table = new Table();
     let woken = 0;
     const unwatch = table.feed.watch(
@@ -123,7 +123,7 @@ describe("a watched table", () => {
     expect(woken).toBe(1);
   });
 
-  test("a watched table goes on from an id that is kept, without rows", () => {
+  test("a table feed resumes from a retained event id without resending the rows", () => {
     const table = new Table();
     table.set("a", 1);
     const first = new Sink();
@@ -140,13 +140,13 @@ describe("a watched table", () => {
 
   test.each([
     [
-      "is not kept any more",
+      "has expired",
       (table: Table) => {
         for (const value of [1, 2, 3, 4, 5]) table.set("a", value);
       },
     ],
-    ["is of before the table was replaced", (table: Table) => table.feed.restart()],
-  ])("a watched table tells the rows anew to one whose id %s", (_what, happen) => {
+    ["predates the table's replacement", (table: Table) => table.feed.restart()],
+  ])("a table feed resends the rows to a client whose last event id %s", (_what, happen) => {
     const table = new Table();
     table.set("z", 0);
     const first = new Sink();
@@ -159,7 +159,7 @@ describe("a watched table", () => {
   });
 
   test.each(["", "nonsense", "e1.-1", "e1.99", "e9.0"])(
-    "a watched table takes %j for an id that is not kept",
+    "a table feed treats the invalid event id %j as expired",
     (lastEventId) => {
       const table = new Table();
       const sink = new Sink();
@@ -168,7 +168,7 @@ describe("a watched table", () => {
     },
   );
 
-  test("one that reads slowly is told the rows anew, and nothing is kept for it", () => {
+  test("a table feed resends the rows to a slow reader instead of buffering for it", () => {
     const table = new Table();
     const sink = new Sink();
     sink.room = 1;
@@ -181,7 +181,7 @@ describe("a watched table", () => {
     expect(sink.events.slice(1)).toEqual([["resync", { items: [["a", 5]], last: true }]]);
   });
 
-  test("a slow one within what is kept misses nothing", () => {
+  test("a slow reader misses nothing while its changes are still in the feed's log", () => {
     const table = new Table();
     const sink = new Sink();
     sink.room = 1;
@@ -192,7 +192,7 @@ describe("a watched table", () => {
     expect(sink.events.slice(1)).toEqual([1, 2, 3, 4].map((value) => ["set", ["a", value]]));
   });
 
-  test("many rows come in parts, and what changes meanwhile after them", () => {
+  test("a large table is sent in parts, followed by the changes made meanwhile", () => {
     const table = new Table(10_000);
     for (let key = 0; key < 1_200; key += 1) table.set(`k${key}`, key);
     const sink = new Sink();
@@ -209,11 +209,11 @@ describe("a watched table", () => {
       [500, false],
       [200, true],
     ]);
-    // Whoever comes back between the parts begins anew.
+    // The parts carry no id, so a client that reconnects between them starts over.
     expect([...sink.text.matchAll(/^id: /gm)]).toHaveLength(2);
   });
 
-  test("a watched table tells of what is wanted only, and its ids cover the rest", () => {
+  test("a filtered table feed sends only matching rows and changes", () => {
     const table = new Table();
     table.set("a", 1);
     table.set("b", 1);
@@ -228,7 +228,7 @@ describe("a watched table", () => {
     ]);
   });
 
-  test("a watched table makes the rows once for all who begin at the same place", () => {
+  test("a table feed serializes the rows once for all watchers that start at the same position", () => {
     const table = new Table();
     table.set("a", 1);
     table.set("b", 2);
@@ -253,7 +253,7 @@ describe("a watched table", () => {
     for (const sink of sinks) expect(sink.text).toBe(sinks[0]?.text);
   });
 
-  test("a watched table shares the rows of a large table while it changes, and tells what changed after them", () => {
+  test("watchers share one snapshot of a large table that is changing, and then get the later changes", () => {
     const table = new Table(10_000);
     for (let key = 0; key < 3_000; key += 1) table.set(`k${key}`, key);
     table.watch(new Sink());
@@ -269,7 +269,7 @@ describe("a watched table", () => {
     expect(third.events.at(-1)?.[0]).toBe("state");
   });
 
-  test("a watched table takes no rows for one who cannot be told them yet", () => {
+  test("a table feed does not copy the rows for a client that is not writable yet", () => {
     const table = new Table();
     const sink = new Sink();
     sink.room = 0;
@@ -277,7 +277,7 @@ describe("a watched table", () => {
     expect(table.copies).toBe(0);
   });
 
-  test("rows of much text come in parts of few", () => {
+  test("a table feed sends fewer rows per part when the rows are large", () => {
     const table = new Table();
     for (let count = 0; count < 4; count += 1) table.set(`${count}${"x".repeat(40_000)}`, count);
     const sink = new Sink();

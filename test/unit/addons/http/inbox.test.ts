@@ -8,8 +8,8 @@ function told(inbox: SessionInbox, after: number): readonly unknown[] {
   return inbox.takeAfter(after).map(({ text }) => JSON.parse(text));
 }
 
-describe("what waits for a session's client", () => {
-  test("what waits for a session's client comes in order, numbered from 1, and is there again for whoever says that they did not get it", () => {
+describe("a session's inbox", () => {
+  test("the inbox numbers events in order from 1, and redelivers unacknowledged ones", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", { message: "a" }, "droppable");
     inbox.push("message", { message: "b" }, "droppable");
@@ -23,7 +23,7 @@ describe("what waits for a session's client", () => {
     expect(told(inbox, 2)).toEqual([]);
   });
 
-  test("what the client has is forgotten", () => {
+  test("the inbox drops acknowledged events", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     inbox.push("message", {}, "droppable");
@@ -35,7 +35,7 @@ describe("what waits for a session's client", () => {
     expect(told(inbox, 2)).toMatchObject([{ id: 3 }]);
   });
 
-  test("without room a message is left out, and the next one that finds room says how many were", () => {
+  test("a full inbox drops messages, and the next delivered message reports how many", () => {
     const inbox = new SessionInbox(LIMITS);
     for (const message of ["a", "b", "c", "d", "e"]) inbox.push("message", { message }, "droppable", 0);
     expect(told(inbox, 0)).toMatchObject([{ message: "a" }, { message: "b" }, { message: "c" }]);
@@ -45,7 +45,7 @@ describe("what waits for a session's client", () => {
     expect(told(inbox, 4)).toEqual([{ id: 5, kind: "message", message: "g" }]);
   });
 
-  test("what was given makes room for what comes, the oldest first", () => {
+  test("a full inbox evicts already delivered events, oldest first", () => {
     const inbox = new SessionInbox(LIMITS);
     for (const message of ["a", "b", "c"]) inbox.push("message", { message }, "droppable");
     inbox.takeAfter(0);
@@ -53,7 +53,7 @@ describe("what waits for a session's client", () => {
     expect(told(inbox, 0)).toMatchObject([{ id: 2 }, { id: 3 }, { id: 4 }]);
   });
 
-  test("room is counted in bytes as well", () => {
+  test("the inbox is also limited in bytes", () => {
     const inbox = new SessionInbox(LIMITS);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(true);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(false);
@@ -62,27 +62,27 @@ describe("what waits for a session's client", () => {
     expect(told(inbox, 0)).toMatchObject([{ id: 2, missed: 1 }]);
   });
 
-  test("when far too much waits even what the session lost finds no room, and that is told", () => {
+  test("the inbox refuses even essential events beyond its hard limit", () => {
     const inbox = new SessionInbox(LIMITS);
     const pushed = Array.from({ length: 7 }, () => inbox.push("down", {}, "essential"));
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
-  test("however much is acknowledged at once, what is left is not moved about for each", () => {
+  test("acknowledging many events at once does not move the remaining ones each time", () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);
     expect(told(inbox, 0)).toEqual([{ id: 300_000, kind: "down" }]);
   });
 
-  test("what the session lost is never left out", () => {
+  test("a full inbox still accepts events about what the session has lost", () => {
     const inbox = new SessionInbox(LIMITS);
     for (let count = 0; count < 10; count += 1) inbox.push("message", {}, "droppable");
     expect(inbox.push("leaseLost", { name: "x" }, "essential")).toBe(true);
     expect(told(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
-  test("only what nobody was given is waiting", () => {
+  test("the inbox counts only undelivered events as waiting", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     expect(inbox.waiting).toBe(1);

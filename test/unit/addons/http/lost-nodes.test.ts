@@ -5,7 +5,7 @@ const NOON = "2026-01-01T12:00:00.000Z";
 const LATER = "2026-01-01T12:00:20.000Z";
 const SILENT = { kind: "nodeDown", node: "perth@1", cause: "silent" };
 
-describe("the nodes that went down lately", () => {
+describe("recently lost nodes", () => {
   let up: Map<string, string>;
   let turn: (() => void)[];
   let told: { readonly key: string; readonly event: string; readonly text: string }[];
@@ -36,7 +36,7 @@ describe("the nodes that went down lately", () => {
   const left = () => table.apply("groups", { event: "left", key: "g", data: { reason: SILENT } }, NOON);
   const rows = () => Array.from(table.rows(), (row) => JSON.parse(row.text()) as Record<string, unknown>);
 
-  test("count what was purged with them, before and after they are told to be down", () => {
+  test("a lost node's record counts names and members removed before and after its down event", () => {
     purged();
     left();
     down();
@@ -47,7 +47,7 @@ describe("the nodes that went down lately", () => {
     ]);
   });
 
-  test("the nodes that went down lately tell of a whole purge once, at the end of the turn", () => {
+  test("all removals for a lost node are reported in one update at the end of the event loop turn", () => {
     down();
     for (let count = 0; count < 1_000; count += 1) purged();
     expect(told).toEqual([]);
@@ -57,7 +57,7 @@ describe("the nodes that went down lately", () => {
     expect(JSON.parse(told[0]?.text ?? "")).toMatchObject({ names: 1_000 });
   });
 
-  test("the nodes that went down lately say when one is heard again, and count anew when it is lost again", () => {
+  test("a lost node's record shows its return, and resets its counts when it is lost again", () => {
     purged();
     down();
     comesUp("perth@1", "perth", LATER);
@@ -70,7 +70,7 @@ describe("the nodes that went down lately", () => {
     ]);
   });
 
-  test("the nodes that went down lately are back when their next incarnation is, whichever is told first", () => {
+  test("a lost node counts as back when it restarts, whichever event arrives first", () => {
     comesUp("perth@2", "perth", LATER);
     down("perth@1", "perth", LATER);
     purged();
@@ -81,7 +81,7 @@ describe("the nodes that went down lately", () => {
     expect(rows()).toMatchObject([{ id: "perth@1" }, { id: "oslo@1", backAt: LATER }]);
   });
 
-  test("the nodes that went down lately are forgotten from the oldest on", () => {
+  test("the list of lost nodes evicts the oldest first", () => {
     for (let count = 0; count < 150; count += 1) down(`n${count}@1`, `n${count}`);
     expect(rows()).toHaveLength(100);
     expect(rows()[0]).toMatchObject({ name: "n50" });

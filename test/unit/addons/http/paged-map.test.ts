@@ -20,7 +20,7 @@ function readAll(map: PagedMap<number>, between: (after: string) => void = () =>
   return keys;
 }
 
-test("a page is what a look at all keys gives, whatever has changed since the last", () => {
+test("a page of keys matches a full scan, whatever changed since the previous page", () => {
   const key = fc.string({ unit: fc.constantFrom("0", "1", "2"), maxLength: 3 });
   const query = fc.record({
     prefix: key,
@@ -41,7 +41,7 @@ test("a page is what a look at all keys gives, whatever has changed since the la
   );
 });
 
-test("pages have each key once after so many changes that they are sorted in", () => {
+test("pages contain each key once after enough changes to trigger a re-sort", () => {
   const map = filled(20_000);
   const keys = readAll(map);
   for (const key of keys.slice(0, 6_000)) map.delete(key);
@@ -49,7 +49,7 @@ test("pages have each key once after so many changes that they are sorted in", (
   expect(readAll(map)).toEqual([...map.keys()].sort());
 });
 
-test("all pages of ten times the keys take about ten times the work, although keys go meanwhile", () => {
+test("paging through ten times the keys takes about ten times the work, even while keys are deleted", () => {
   const workFor = (size: number): number => {
     const map = filled(size);
     return countCollectionWork(() => readAll(map, (after) => map.delete(after)));

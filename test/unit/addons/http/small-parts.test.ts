@@ -13,7 +13,7 @@ const WRITE = "write-token-0123456789";
 const ADMIN = "admin-token-0123456789";
 const TOKENS = parseTokens(`read=${READ},write=${WRITE},admin=${ADMIN}`);
 
-describe("who may do what", () => {
+describe("access control", () => {
   const check = (
     needed: AccessScope,
     {
@@ -47,7 +47,7 @@ describe("who may do what", () => {
   };
   const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
 
-  test("a token is good for its scope and those below", () => {
+  test("a token grants its own scope and all lower scopes", () => {
     const table = ([READ, WRITE, ADMIN] as const).map((token) =>
       (["read", "write", "admin"] as const).map((needed) => check(needed, bearer(token))),
     );
@@ -59,14 +59,14 @@ describe("who may do what", () => {
   });
 
   test.each([undefined, "", "Bearer", "Bearer x", `Basic ${ADMIN}`, `Bearer ${ADMIN}x`, ADMIN])(
-    "%j is no token of the service",
+    "the Authorization header %j is rejected",
     (authorization) => {
       const given = authorization === undefined ? {} : { authorization };
       expect(check("read", given)).toBe("UNAUTHENTICATED");
     },
   );
 
-  test("without tokens everybody on the machine may read and write, and nobody evict", () => {
+  test("without tokens, local clients may read and write but not evict", () => {
     expect(check("read", { tokens: [] })).toBe("ok");
     expect(check("write", { tokens: [] })).toBe("ok");
     expect(check("admin", { tokens: [] })).toBe("UNAUTHENTICATED");
@@ -87,7 +87,7 @@ describe("who may do what", () => {
     ["evil.example:4780", "FORBIDDEN"],
     ["localhost.evil.example", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("a request to host %j: %s", (host, result) => {
+  ])("the Host header check for %j gives %s", (host, result) => {
     expect(check("read", { tokens: [], host })).toBe(result);
   });
 
@@ -98,7 +98,7 @@ describe("who may do what", () => {
     ["http://localhost:9999", "FORBIDDEN"],
     ["null", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("a request from a page of %j: %s, also with a token", (origin, result) => {
+  ])("the origin check for %j gives %s, even with a valid token", (origin, result) => {
     expect(check("read", { tokens: [], origin })).toBe(result);
     expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
   });
@@ -108,7 +108,7 @@ describe("who may do what", () => {
     ["http://rollcall.example", "Rollcall.example:80", "ok"],
     ["https://rollcall.example:8443", "rollcall.example:8443", "ok"],
     ["https://rollcall.example", "rollcall.example:80", "FORBIDDEN"],
-  ])("a page of %j, whose requests come to host %j: %s", (origin, host, result) => {
+  ])("the origin check for %j with the Host header %j gives %s", (origin, host, result) => {
     expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
   });
 
@@ -119,7 +119,7 @@ describe("who may do what", () => {
     "a b c d e f g h i j k",
     "=0123456789abcdef",
     "",
-  ])("%j are no tokens", (text) => {
+  ])("the token list %j is rejected", (text) => {
     expect(() => parseTokens(text)).toThrow(InvalidArgumentError);
     if (text !== "") expect(() => parseTokens(text)).not.toThrow(text);
   });
@@ -133,12 +133,12 @@ describe("a token", () => {
     [`${SECRET}=`, "admin", `${SECRET}=`],
     [`write=${SECRET}\r\n`, "write", SECRET],
     [` ${SECRET}\n`, "admin", SECRET],
-  ])("a token may end as base64 and files do: %j", (text, scope, token) => {
+  ])("a token may end with base64 padding or whitespace: %j", (text, scope, token) => {
     expect(parseTokens(text)).toEqual([{ scope, token }]);
     expect(parseTokens(`admin=another-0123456789, ${text}`)[1]).toEqual({ scope, token });
   });
 
-  test("a token that a program gives with a line break is the same as without", () => {
+  test("a token passed in code matches with or without a trailing line break", () => {
     const { tokens } = parseServiceOptions({ tokens: [{ scope: "read", token: `${SECRET}\n` }] });
     const access = new AccessControl({ tokens, isLoopback: true, hosts: [], origins: [] });
     const credentials = { host: undefined, origin: undefined, authorization: `Bearer ${SECRET}` };
@@ -147,14 +147,14 @@ describe("a token", () => {
 });
 
 describe("options of the service", () => {
-  test("any address but loopback needs tokens", () => {
+  test("the HTTP service requires tokens to listen on a non-loopback address", () => {
     expect(() => parseServiceOptions({ host: "0.0.0.0" })).toThrow(/tokens/);
     expect(() => parseServiceOptions({ host: "::" })).toThrow(/tokens/);
     expect(parseServiceOptions({ host: "0.0.0.0", tokens: TOKENS }).host).toBe("0.0.0.0");
     expect(parseServiceOptions({ host: "127.0.0.2" }).port).toBe(4_780);
   });
 
-  test("a limit that is undefined has its default", () => {
+  test("an HTTP service limit set to undefined keeps its default", () => {
     const { limits } = parseServiceOptions({ limits: { sessions: undefined, holdings: 5 } });
     expect(limits).toMatchObject({ sessions: 10_000, holdings: 5, waits: 10_000 });
   });
@@ -166,16 +166,16 @@ describe("options of the service", () => {
     [{ prot: 1 }, "prot"],
     [{ origins: ["https://a.example/path"] }, "origins.0"],
     [{ tokens: [{ scope: "admin", token: "short" }] }, "token"],
-  ])("%j is refused by name", (options, path) => {
+  ])("the HTTP service options %j are rejected with an error that names the option", (options, path) => {
     expect(() => parseServiceOptions(options as never)).toThrow(expect.objectContaining({ path }));
   });
 });
 
-describe("the rate of requests", () => {
+describe("the rate limiter", () => {
   const limits = { requestsPerSecond: 10, requestBurst: 3 };
   const at = (monotonicMs: number) => ({ monotonicMs, wallMs: 0 });
 
-  test("a burst goes through, then one for each that was earned, and each address has its own", () => {
+  test("the rate limiter allows a burst and then a steady rate, separately for each address", () => {
     const buckets = new RateLimiter(limits);
     const take = (client: string, ms: number) => buckets.take(client, at(ms));
     expect([take("a", 0), take("a", 0), take("a", 0)]).toEqual([0, 0, 0]);
@@ -189,14 +189,14 @@ describe("the rate of requests", () => {
     ]);
   });
 
-  test("the rate of requests does not remember more than 10,000 addresses", () => {
+  test("the rate limiter tracks at most 10,000 addresses", () => {
     const buckets = new RateLimiter(limits);
     for (let client = 0; client < 10_100; client += 1) buckets.take(String(client), at(0));
     expect(buckets.size).toBe(10_000);
   });
 });
 
-describe("values of the cluster, as JSON", () => {
+describe("toJson", () => {
   const circle: { self?: unknown } = {};
   circle.self = circle;
 
@@ -213,11 +213,11 @@ describe("values of the cluster, as JSON", () => {
     ["\ud800", "\ufffd"],
     [circle, { self: { $deep: true } }],
     [Array(1).concat(1), [null, 1]],
-  ])("a value of the cluster is told as JSON: %s", (value, json) => {
+  ])("toJson() converts a value that JSON cannot represent: %s", (value, json) => {
     expect(toJson(value)).toEqual(json);
   });
 
-  test("what JSON can say is said as it is", () => {
+  test("toJson() leaves plain JSON values unchanged", () => {
     fc.assert(
       fc.property(fc.jsonValue({ maxDepth: 5 }), (value) => {
         const said = JSON.parse(JSON.stringify(toJson(value)));
@@ -226,7 +226,7 @@ describe("values of the cluster, as JSON", () => {
     );
   });
 
-  test("however deep it is, it can be said", () => {
+  test("toJson() handles values nested to any depth", () => {
     let deep: unknown = 1;
     for (let depth = 0; depth < 100_000; depth += 1) deep = [deep];
     expect(JSON.stringify(toJson(deep))).toContain("$deep");
@@ -246,18 +246,18 @@ describe("values of the cluster, as JSON", () => {
     ["messages of errors", doubled(6, new Error("x".repeat(100_000)))],
     ["keys", doubled(6, { ["x".repeat(100_000)]: 1 })],
     ["holes", new Array(1_000_000)],
-  ])("values that share %s are not said again in JSON without end", (_what, value) => {
+  ])("toJson() bounds its output for values that share %s", (_what, value) => {
     const said = JSON.stringify(toJson(value));
     expect(said).toContain('{"$large":true}');
     expect(said.length).toBeLessThan(3_000_000);
   });
 
-  test("a value that shares nothing is said to its end, however large", () => {
+  test("toJson() fully converts a large value without shared parts", () => {
     const value = [Array.from({ length: 200_000 }, () => [1]), "x".repeat(3_000_000)];
     expect(toJson(value)).toEqual(value);
   });
 
-  test("what is shared a little is said each time", () => {
+  test("toJson() repeats a value that is shared only a few times", () => {
     const zone = { zone: "a" };
     expect(toJson([zone, zone])).toEqual([zone, zone]);
   });
@@ -268,7 +268,7 @@ function viewsOf(buffer: ArrayBuffer, count: number): readonly Uint8Array[] {
 }
 
 describe("pages of a list", () => {
-  test("put together they are all rows that were asked for, in order", () => {
+  test("the pages of a list together contain all requested rows, in order", () => {
     const keys = fc.uniqueArray(fc.string({ maxLength: 3 }), { maxLength: 30 });
     fc.assert(
       fc.property(
@@ -292,8 +292,8 @@ describe("pages of a list", () => {
   });
 });
 
-describe("problems", () => {
-  test("problems tell code, status, and what a program can use", () => {
+describe("error responses", () => {
+  test("an error response has a code, an HTTP status and machine-readable details", () => {
     expect(problemOf(new NameTakenError("x", "n@1/2" as Pid))).toMatchObject({
       code: "NAME_TAKEN",
       status: 409,
@@ -310,7 +310,7 @@ describe("problems", () => {
     });
   });
 
-  test("nothing of other errors is told", () => {
+  test("an error response reveals nothing about unexpected errors", () => {
     expect(problemOf(new TypeError("secret"))).toBeUndefined();
   });
 });

@@ -4,7 +4,7 @@ import type { Clock } from "../../../../src/kernel/clock.ts";
 
 const CHUNK = 64 * 1024;
 
-describe("streams that write", () => {
+describe("the write scheduler", () => {
   let nowMs: number;
   let ends: (() => void)[];
   let turns: WriteScheduler;
@@ -36,12 +36,12 @@ describe("streams that write", () => {
     };
   };
 
-  test("write at once when there is room", () => {
+  test("the write scheduler writes at once while it is within its budget", () => {
     turns.schedule(stepper("a", 2));
     expect(steps).toEqual(["a", "a", "a"]);
   });
 
-  test("write no more than about a megabyte in one turn, together", () => {
+  test("the write scheduler writes at most about a megabyte per event loop turn across all streams", () => {
     turns.schedule(stepper("a", 1_000));
     turns.schedule(stepper("b", 1_000));
     expect(steps.length).toBeLessThanOrEqual(16);
@@ -50,7 +50,7 @@ describe("streams that write", () => {
     expect(steps.length).toBeLessThanOrEqual(32);
   });
 
-  test("streams that write have their steps one after the other", () => {
+  test("the write scheduler serves streams round-robin", () => {
     turns.schedule(stepper("a", 1_000));
     for (const name of ["b", "c"]) turns.schedule(stepper(name, 1_000));
     steps = [];
@@ -59,21 +59,21 @@ describe("streams that write", () => {
     expect(Math.min(...counts)).toBeGreaterThanOrEqual(Math.max(...counts) - 1);
   });
 
-  test("stop when the turn takes long, however little they write", () => {
+  test("the write scheduler yields when an event loop turn takes long, even after few bytes", () => {
     for (let count = 0; count < 10; count += 1) turns.schedule(stepper(`${count}`, 0, 0, 15));
     expect(steps).toEqual(["0", "1"]);
     endTurn();
     expect(steps).toEqual(["0", "1", "2", "3"]);
   });
 
-  test("all come to their end, and the loop rests then", () => {
+  test("the write scheduler finishes all streams, and then schedules nothing more", () => {
     for (const name of ["a", "b", "c"]) turns.schedule(stepper(name, 50));
     for (let turn = 0; turn < 20; turn += 1) endTurn();
     expect(steps).toHaveLength(153);
     expect(ends).toEqual([]);
   });
 
-  test("streams that write go on when one of them fails", () => {
+  test("the write scheduler continues with other streams when one fails", () => {
     const bad: ChunkWriter = {
       step() {
         throw new Error("no");

@@ -6,7 +6,7 @@ import { SeededRandom } from "../../../../src/kernel/random.ts";
 import type { Scope } from "../../../../src/node/types.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-/** A watch that tells what it is given until it is ended. */
+/** A fake watch that yields the events the test gives it, until it is ended. */
 class Watch {
   #wake = (): void => {};
   readonly #events: unknown[] = [];
@@ -36,7 +36,7 @@ class Watch {
   }
 }
 
-describe("the tables of a node that stops", () => {
+describe("table feeds of a stopping node", () => {
   let clock: VirtualClock;
   let watches: { readonly nodes: Watch; readonly names: Watch; readonly groups: Watch };
   let watching: TableFeeds;
@@ -73,28 +73,31 @@ describe("the tables of a node that stops", () => {
     return feed;
   };
 
-  test.each([undefined, new Error("closed")])("end their streams, and take no more (%s)", async (error) => {
-    const ended: string[] = [];
-    for (const kind of WATCH_KINDS)
-      watching.watch(
-        [feedOf(kind)],
-        () => {},
-        () => ended.push(kind),
-      );
-    watches.names.end(error);
-    await settle();
-    expect(ended.sort()).toEqual(["events", "names", "strict-names"]);
-    expect(watching.feed("nodes", "default")).toBeDefined();
-    watches.groups.end(error);
-    watches.nodes.end(error);
-    await settle();
-    expect([...new Set(ended)].sort()).toEqual([...WATCH_KINDS].sort());
-    for (const kind of WATCH_KINDS)
-      expect(() => watching.feed(kind, "default")).toThrow(expect.objectContaining({ code: "DRAINING" }));
-    expect(() => watching.all("default")).toThrow(expect.objectContaining({ code: "DRAINING" }));
-  });
+  test.each([undefined, new Error("closed")])(
+    "table feeds end their streams and refuse new ones when the node stops (%s)",
+    async (error) => {
+      const ended: string[] = [];
+      for (const kind of WATCH_KINDS)
+        watching.watch(
+          [feedOf(kind)],
+          () => {},
+          () => ended.push(kind),
+        );
+      watches.names.end(error);
+      await settle();
+      expect(ended.sort()).toEqual(["events", "names", "strict-names"]);
+      expect(watching.feed("nodes", "default")).toBeDefined();
+      watches.groups.end(error);
+      watches.nodes.end(error);
+      await settle();
+      expect([...new Set(ended)].sort()).toEqual([...WATCH_KINDS].sort());
+      for (const kind of WATCH_KINDS)
+        expect(() => watching.feed(kind, "default")).toThrow(expect.objectContaining({ code: "DRAINING" }));
+      expect(() => watching.all("default")).toThrow(expect.objectContaining({ code: "DRAINING" }));
+    },
+  );
 
-  test("the tables of a node that stops tell their last events before they end", async () => {
+  test("table feeds send their last events before they end", async () => {
     const told: string[] = [];
     const names = feedOf("names");
     watching.watch(
@@ -109,7 +112,7 @@ describe("the tables of a node that stops", () => {
     expect(told).toEqual(["woken", "ended"]);
   });
 
-  test("the tables of a node that stops take no more when the service has stopped", () => {
+  test("table feeds refuse new streams after the service has stopped", () => {
     watching.stop();
     for (const kind of WATCH_KINDS)
       expect(() => watching.feed(kind, "default")).toThrow(expect.objectContaining({ code: "DRAINING" }));

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { Journal, type Session } from "../../../../src/addons/socket-io/journal.ts";
 
-/** A journal with one session in the rooms "a" and "b", whose client has got the event at `first`. */
+/** Sets up a journal with one session in the rooms "a" and "b", whose client has received the event at `first`. */
 function setUp() {
   const journal = new Journal("here");
   const session: Session = {
@@ -28,7 +28,7 @@ function setUp() {
   return { journal, session, emit, missed, inherit };
 }
 
-test("missed events come once and in order", () => {
+test("the Socket.IO journal replays missed events once and in order", () => {
   const { emit, missed } = setUp();
   const first = emit("first");
   emit("b", ["b"]);
@@ -39,7 +39,7 @@ test("missed events come once and in order", () => {
   expect(missed(first)).toEqual(["b", "both", "all"]);
 });
 
-test("events from before a join stay hidden", () => {
+test("the Socket.IO journal does not replay a room's events from before the session joined it", () => {
   const { emit, journal, missed, session } = setUp();
   journal.join({ ...session, sid: "other", rooms: new Map() }, "c");
   const first = emit("first");
@@ -49,19 +49,22 @@ test("events from before a join stay hidden", () => {
   expect(missed(first)).toEqual(["after"]);
 });
 
-test.each(["eviction", "leaving", "loss"])("offsets from before %s are refused", (cause) => {
-  const { emit, journal, missed, session } = setUp();
-  const first = emit("first");
-  emit("second", ["a"]);
-  if (cause === "eviction") journal.evict(3, Infinity);
-  else if (cause === "leaving") journal.leave(session, "a");
-  else journal.markLoss();
-  const third = emit("third");
-  emit("fourth");
-  expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
-});
+test.each(["eviction", "leaving", "loss"])(
+  "the Socket.IO journal refuses an offset from before %s",
+  (cause) => {
+    const { emit, journal, missed, session } = setUp();
+    const first = emit("first");
+    emit("second", ["a"]);
+    if (cause === "eviction") journal.evict(3, Infinity);
+    else if (cause === "leaving") journal.leave(session, "a");
+    else journal.markLoss();
+    const third = emit("third");
+    emit("fourth");
+    expect([missed(first), missed(third)]).toEqual([undefined, ["fourth"]]);
+  },
+);
 
-test("an idle client outlasts its evicted offset", () => {
+test("an idle Socket.IO client can still recover after its last offset was evicted", () => {
   const { emit, journal, missed } = setUp();
   const first = emit("first", ["a"]);
   emit("excepted", ["c"], ["a"]);
@@ -69,7 +72,7 @@ test("an idle client outlasts its evicted offset", () => {
   expect([missed(first), journal.bytes]).toEqual([[], 0]);
 });
 
-test("inherited events replace those up to the cut", () => {
+test("journal events inherited from another node replace local copies up to the handover point", () => {
   const { emit, inherit, missed, session } = setUp();
   emit("1");
   emit("2");
@@ -78,16 +81,19 @@ test("inherited events replace those up to the cut", () => {
   expect([missed("there.0"), missed("there.1"), missed("there.2")]).toEqual([["1", "2"], ["2"], undefined]);
 });
 
-test.each(["own", "inherited"])("an interrupted replay of %s events is final", (kind) => {
-  const { emit, inherit, journal, missed, session } = setUp();
-  inherit("1");
-  const last = kind === "own" ? emit("2") : "there.1";
-  expect(journal.replay(session, "there.0")?.at(-1)?.offset).toBe(last);
-  emit("3");
-  expect([missed("there.0"), missed(last)]).toEqual([undefined, ["3"]]);
-});
+test.each(["own", "inherited"])(
+  "after a replay of %s journal events, the earlier offset cannot be used again",
+  (kind) => {
+    const { emit, inherit, journal, missed, session } = setUp();
+    inherit("1");
+    const last = kind === "own" ? emit("2") : "there.1";
+    expect(journal.replay(session, "there.0")?.at(-1)?.offset).toBe(last);
+    emit("3");
+    expect([missed("there.0"), missed(last)]).toEqual([undefined, ["3"]]);
+  },
+);
 
-test("a limited history starts where it is complete", () => {
+test("a truncated journal history starts at the offset from which it is complete", () => {
   const { emit, journal, session } = setUp();
   emit("b1", ["b"]);
   const base = emit("a1", ["a"]);

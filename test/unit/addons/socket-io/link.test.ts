@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { decode, encode } from "../../../../src/addons/socket-io/codec.ts";
 import { type Frame, PeerLink } from "../../../../src/addons/socket-io/link.ts";
 
-/** Two links over an ordered channel that loses the frames for which `lose` is true. */
+/** Connects two links over an ordered channel that drops a frame whenever `lose` returns true. */
 function pair(lose: () => boolean = () => false, skewMs = 0) {
   let nowMs = 0;
   const side = (offsetMs: number) => {
@@ -27,7 +27,7 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
     return Object.assign(state, { link, open });
   };
   const [a, b] = [side(0), side(skewMs)];
-  /** One tick, in which each frame takes 50 ms. */
+  /** Advances `count` ticks, in which each frame takes 50 ms. */
   const step = (count = 1) => {
     for (let left = count; left > 0; left -= 1)
       for (const [from, to] of [
@@ -42,7 +42,7 @@ function pair(lose: () => boolean = () => false, skewMs = 0) {
   return { a, b, step };
 }
 
-test("lines arrive once and in order, whichever frames are lost", () => {
+test("a Socket.IO adapter link delivers messages once and in order, whichever frames are lost", () => {
   const line = fc.tuple(fc.constantFrom("x", "é", "😀", "y😀"), fc.constantFrom(1, 7, 20_000, 70_000));
   fc.assert(
     fc.property(
@@ -67,7 +67,7 @@ test("lines arrive once and in order, whichever frames are lost", () => {
   );
 });
 
-test("no more than the window is in flight", () => {
+test("a Socket.IO adapter link keeps at most one window of data in flight", () => {
   const { a, b, step } = pair();
   for (let count = 0; count < 100; count += 1) a.link.write("x".repeat(100_000));
   a.link.flush(0);
@@ -76,7 +76,7 @@ test("no more than the window is in flight", () => {
   expect(b.lines.length).toBe(100);
 });
 
-test("each side learns when the other has discarded its state", () => {
+test("each side of a Socket.IO adapter link learns when the other has discarded its state", () => {
   const { a, b, step } = pair();
   a.link.write("one");
   step(2);
@@ -90,14 +90,14 @@ test("each side learns when the other has discarded its state", () => {
   expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
 });
 
-test("a peer's time converts to a lower bound despite clock skew", () => {
+test("a peer's timestamp converts to a lower bound in local time despite clock skew", () => {
   const { a, step } = pair(undefined, 3_600_000);
   step(50);
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);
   expect(a.link.peerToLocalMs).toBeGreaterThan(-3_600_060);
 });
 
-test("values are encoded as JSON, with binary kept", () => {
+test("the Socket.IO adapter encodes values as JSON, and preserves binary data", () => {
   class Point {
     x = 1;
     toJSON = () => ({ bytes: new Uint8Array([1, 2, 3]).subarray(1) });

@@ -16,7 +16,7 @@ const FULL = { description: "full", code: STORE_FAILED };
 const LAST = 90;
 const DEFAULTS = { isTrusted: true, isHanging: true, snapshotAt: 0, maxStreamBytes: 10_000, fails: false };
 
-/** A compactor, and what it does to the stream. */
+/** Sets up a compactor, and records its operations on the stream. */
 function setUp(differences: Partial<typeof DEFAULTS> = {}) {
   const { isTrusted, isHanging, snapshotAt, maxStreamBytes, fails } = { ...DEFAULTS, ...differences };
   const done: string[] = [];
@@ -43,26 +43,26 @@ function setUp(differences: Partial<typeof DEFAULTS> = {}) {
 }
 
 test.each<[string, Partial<typeof DEFAULTS>, unknown[]]>([
-  ["is cut at its snapshot", { snapshotAt: 40 }, ["purge before 40", "part"]],
-  ["without a snapshot is replaced by one", {}, [`purge before ${LAST}`, "part"]],
-  ["stays while other nodes may still be reading it", { isHanging: false }, []],
-  ["stays if the snapshot would not fit", { maxStreamBytes: 50 }, []],
-  ["stays if the stream has no limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
-  ["stays if this copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
-  ["that cannot be cut is reported", { fails: true }, [expect.stringContaining("no leader")]],
-])("a full log %s", async (_what, differences, expected) => {
+  ["is purged up to its snapshot", { snapshotAt: 40 }, ["purge before 40", "part"]],
+  ["without a snapshot is replaced by a snapshot", {}, [`purge before ${LAST}`, "part"]],
+  ["is kept while other nodes may still be reading it", { isHanging: false }, []],
+  ["is kept if the snapshot would not fit", { maxStreamBytes: 50 }, []],
+  ["is kept if the stream has no size limit of its own", { maxStreamBytes: Number.POSITIVE_INFINITY }, []],
+  ["is kept if this node's copy is not trusted", { snapshotAt: 40, isTrusted: false }, []],
+  ["that cannot be purged is reported", { fails: true }, [expect.stringContaining("no leader")]],
+])("a full lease log %s", async (_what, differences, expected) => {
   const { done, makeRoom } = setUp(differences);
   await makeRoom();
   expect(done).toEqual(expected);
 });
 
-test("a log is not replaced because its account is full", async () => {
+test("the lease log is not replaced when the JetStream account is full", async () => {
   const { done, makeRoom } = setUp();
   await makeRoom({ description: "account", code: 10_002 });
   expect(done).toEqual([]);
 });
 
-test("many refusals make room once at a time", async () => {
+test("concurrent requests to make room in the lease log share one compaction", async () => {
   const { done, makeRoom } = setUp({ snapshotAt: 40 });
   await Promise.all([makeRoom(), makeRoom()]);
   expect(done).toHaveLength(2);
@@ -70,7 +70,7 @@ test("many refusals make room once at a time", async () => {
   expect(done).toHaveLength(4);
 });
 
-test("a stream that another node has just created with other settings is used", async () => {
+test("a stream that another node has just created with different settings is accepted", async () => {
   const failure = (code: number) =>
     Promise.reject(Object.assign(new NatsError("", ""), { api_error: { description: "", err_code: code } }));
   const config = { subjects: [plan.subjects], num_replicas: 3, retention: "limits", discard: "new" };

@@ -89,13 +89,13 @@ async function open(version = "2.11.0") {
   };
 }
 
-test("an old server is refused, and one with known faults is used with a warning", async () => {
+test("a NATS server that is too old is refused, and one with known bugs causes a warning", async () => {
   expect((await open("2.8.4")).check.kind).toBe("refused");
   expect((await open("2.10.22")).check).toMatchObject({ warnings: [expect.stringContaining("2.10.22")] });
   expect((await open("2.10.23")).check).toMatchObject({ warnings: [] });
 });
 
-test("entries and snapshot parts arrive with their position and time, also from a domain", async () => {
+test("log entries and snapshot parts arrive with their sequence number and time, also from a JetStream domain", async () => {
   const { deliver, manager, read } = await open();
   deliver(5, 1);
   deliver(6, 2, "b.part", "$JS.ACK.domain.account");
@@ -104,7 +104,7 @@ test("entries and snapshot parts arrive with their position and time, also from 
   expect(manager.consumers.add.mock.calls[0]?.[1]).toMatchObject({ opt_start_seq: 1, flow_control: true });
 });
 
-test("a lost delivery ends the connection", async () => {
+test("a lost JetStream delivery closes the connection", async () => {
   const { client, deliver, ends, read } = await open();
   deliver(1, 1);
   deliver(3, 3);
@@ -113,14 +113,14 @@ test("a lost delivery ends the connection", async () => {
   expect(client.close).toHaveBeenCalled();
 });
 
-test("a gap is skipped only if the stream lists it as deleted", async () => {
+test("a sequence gap is skipped only if the stream lists it as deleted", async () => {
   const { deliver, ends, read } = await open();
   for (const [index, at] of [1, 3, 5].entries()) deliver(at, index + 1);
   await settle();
   expect([read(), ends()]).toEqual([["entry 1 7", "entry 3 7"], ["this copy of the log is incomplete"]]);
 });
 
-test("a gap that the stream does not explain ends the connection", async () => {
+test("a sequence gap that the stream does not explain closes the connection", async () => {
   const { deliver, ends, manager } = await open();
   manager.streams.info.mockRejectedValue(new Error("timeout"));
   deliver(1, 1);
@@ -129,7 +129,7 @@ test("a gap that the stream does not explain ends the connection", async () => {
   expect(ends()).toEqual([expect.stringMatching(/missing.*timeout/)]);
 });
 
-test("flow control is answered, and a heartbeat reveals a lost last delivery", async () => {
+test("JetStream flow control is answered, and a heartbeat reveals a lost last delivery", async () => {
   const { client, deliver, ends, heartbeat } = await open();
   deliver(1, 1);
   heartbeat({}, "flow");
@@ -140,7 +140,7 @@ test("flow control is answered, and a heartbeat reveals a lost last delivery", a
   expect(ends()).toEqual(["the end of the log was lost in transit"]);
 });
 
-test("silence ends the connection, counted from the last message", async () => {
+test("a JetStream connection closes after a silence, measured from the last message", async () => {
   const { clock, ends, heartbeat } = await open();
   clock.advanceBy(1_000);
   heartbeat({});
@@ -150,7 +150,7 @@ test("silence ends the connection, counted from the last message", async () => {
   expect(ends()).toEqual(["the stream stopped answering"]);
 });
 
-test("a rejected entry is reported with its id, but never during publish", async () => {
+test("a rejected log entry is reported with its id, but never synchronously during publish", async () => {
   const { acknowledge, client, clock, connection, handlers } = await open();
   const data = Uint8Array.of(1);
   connection.publish("entry", data, 0);
@@ -172,13 +172,13 @@ test("a rejected entry is reported with its id, but never during publish", async
   ]);
 });
 
-test("a purge deletes the entries before the given one", async () => {
+test("a purge deletes the log entries before the given sequence number", async () => {
   const { connection, manager } = await open();
   expect(await connection.purgeBefore(5)).toBe(4);
   expect(manager.streams.purge).toHaveBeenCalledWith("rollcall-lease-b", { seq: 5 });
 });
 
-test("closing flushes, releases everything once, and ends all traffic", async () => {
+test("closing a JetStream connection flushes it, releases its resources once, and stops all traffic", async () => {
   const { acknowledge, cleanup, client, clock, connection, handlers } = await open();
   await connection.close();
   connection.publish("entry", Uint8Array.of(1), 1);

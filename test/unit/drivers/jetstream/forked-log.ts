@@ -11,7 +11,7 @@ export const SETTINGS = { ttlMs: 6_000, clockRateBound: 0.01, serverStepMs: 0 };
 
 type Draft = Pick<LogMessage, "kind" | "data" | "writtenMs">;
 
-/** One log of which there are several copies, that a test may let differ. Places in each are counted up without gaps. */
+/** A log with several copies that a test can make diverge. Each copy numbers its messages without gaps. */
 export class ForkedLog {
   readonly copies: LogMessage[][];
   nowMs = 0;
@@ -22,7 +22,7 @@ export class ForkedLog {
     this.copies = Array.from({ length: copies }, () => []);
   }
 
-  /** @param into only these copies get it */
+  /** @param into the copies that receive the message; all by default */
   append(kind: LogMessage["kind"], data: Uint8Array, into = [...this.copies.keys()]): void {
     this.#writtenMs += 1;
     for (const copy of into) this.put(copy, { kind, data, writtenMs: this.#writtenMs });
@@ -45,13 +45,13 @@ export class ForkedLog {
   }
 }
 
-/** One node, as far as it reads the log, and writes to it what it has to. */
+/** The part of a node that reads one copy of the log, and writes requests and loss reports to it. */
 export class LogNode {
   readonly name: string;
   replica: LeaseReplica;
   reader: LogReader;
   readonly losses: LogLossTracker;
-  /** Tokens of x that it was given while it trusted what it read. */
+  /** The tokens for "x" that this node was granted while it trusted its copy of the log. */
   readonly tokens: number[] = [];
   copy: number;
   readonly #log: ForkedLog;
@@ -84,7 +84,7 @@ export class LogNode {
     return number;
   }
 
-  /** Reads up to so many messages of its copy, and says what is to be said of them. */
+  /** Reads up to `most` messages of this node's copy, and writes a loss report if one is due. */
   read(most = Number.POSITIVE_INFINITY): void {
     for (const message of this.#unread.slice(0, most)) {
       const result = this.reader.take(message);
@@ -102,7 +102,7 @@ export class LogNode {
     this.write(note);
   }
 
-  /** Writes, reads it back, and tells the answer if there is one that it trusts. */
+  /** Writes a request and reads it back. Returns the reply, unless the node does not trust the log. */
   ask(request: LogEntry["request"], into?: number[]): LeaseReply | undefined {
     const number = this.write(request, into);
     this.read();
@@ -134,7 +134,7 @@ export class LogNode {
     return from < 0 ? [] : messages.slice(from);
   }
 
-  /** What it would have gone on with has been deleted. */
+  /** Restarts reading from scratch, because the next message has been deleted. */
   #beginAnew(): void {
     this.losses.rememberHighest(this.reader);
     this.replica = new LeaseReplica(SETTINGS, () => this.#log.nowMs);

@@ -13,7 +13,7 @@ const { guardMs } = leaseTimes(SETTINGS);
 const A = makeSessionId("a", 1);
 const B = makeSessionId("b", 1);
 
-/** Two nodes, each with a session, that read a copy each; all of it alike so far. */
+/** Returns two nodes, each with a session and its own copy of the log. The copies are identical so far. */
 function makePair() {
   const log = new ForkedLog(2);
   const [a, b] = [new LogNode(log, "a", 0), new LogNode(log, "b", 1)];
@@ -22,7 +22,7 @@ function makePair() {
   return { log, a, b, nodes: [a, b] };
 }
 
-/** Everyone reads all, and says what there is to say, until there is no more. @returns how often it was said that the log was lost */
+/** Lets all nodes read and write until they agree on the log. Returns the number of loss reports written. */
 function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   const before = log.losses;
   for (let round = 0; round < 3 * LOSSES_AT_ONCE * nodes.length; round += 1) {
@@ -37,7 +37,10 @@ function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   return log.losses - before;
 }
 
-/** What each node says of one divergence, at most: that it has noticed, and that it knows of a higher token than who noticed too. */
+/**
+ * The most loss reports that a node writes per divergence: one when it notices, and more if it knows a higher token
+ * than the first reporter.
+ */
 const LOSSES_AT_ONCE = 3;
 
 function expectAlike(nodes: readonly LogNode[]): void {
@@ -54,10 +57,10 @@ function endGuard(log: ForkedLog, nodes: readonly LogNode[]): void {
   for (const node of nodes) node.read();
 }
 
-test("a message that one copy only has is noticed by both sides as soon as they read of each other, and both begin anew", () => {
+test("nodes detect diverged log copies as soon as they read each other's entries, and both reset", () => {
   const { log, a, b, nodes } = makePair();
   expect(a.acquire(A, "x", [0])).toBe(1);
-  // Another one at the same place.
+  // The other copy gets a different entry at the same position.
   expect(b.acquire(B, "x", [1])).toBe(1);
   expect([a.isTrusting, b.isTrusting]).toEqual([true, true]);
   a.write({ kind: "renew", session: A, connection: 1 });
@@ -77,10 +80,10 @@ test("a message that one copy only has is noticed by both sides as soon as they 
   expectAlike(nodes);
 });
 
-test("what was asked in a log that others do not have is not answered as if it were the same", () => {
+test("a node grants nothing once it detects that its copy of the log has diverged", () => {
   const { a, b } = makePair();
   a.ask({ kind: "status" }, [0]);
-  // It was on its way, as far as anybody can tell.
+  // As far as any node can tell, the missing entry was still in flight.
   b.ask({ kind: "status" });
   expect(a.ask({ kind: "status" })).toBeDefined();
   b.ask({ kind: "status" });
@@ -89,16 +92,16 @@ test("what was asked in a log that others do not have is not answered as if it w
 });
 
 test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
-  ["the end is missing in one copy", ({ a }) => a.ask({ kind: "status" }, [0])],
+  ["one copy loses its last entry", ({ a }) => a.ask({ kind: "status" }, [0])],
   [
-    "all that follows is one place further in one copy",
+    "one copy's entries shift by one position",
     ({ a, b }) => {
       b.write({ kind: "renew", session: A, connection: 1 }, [1]);
       for (let each = 0; each < 5; each += 1) a.ask({ kind: "status" });
     },
   ],
   [
-    "two messages stand the other way round",
+    "two messages are swapped in one copy",
     ({ a }) => {
       a.write({ kind: "renew", session: A, connection: 1 }, [0]);
       a.write({ kind: "status" });
@@ -106,7 +109,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
     },
   ],
   [
-    "the same message has two times",
+    "one message gets different timestamps in two copies",
     ({ log, a }) => {
       a.write({ kind: "status" }, [0]);
       const [message] = log.copies[0]?.slice(-1) ?? [];
@@ -114,19 +117,16 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
     },
   ],
   [
-    "a copy had more before a snapshot that both have",
+    "one copy has an extra entry before a shared snapshot",
     ({ a, b }) => {
       a.ask({ kind: "status" }, [0]);
       a.writeSnapshot();
       b.read();
     },
   ],
+  ["only one copy gets a loss report", ({ a }) => a.ask({ kind: "lost", epoch: 3, maxToken: 0 }, [0])],
   [
-    "only one copy has the word that the log was lost",
-    ({ a }) => a.ask({ kind: "lost", epoch: 3, maxToken: 0 }, [0]),
-  ],
-  [
-    "it was said twice in an order that the copies do not agree on",
+    "two loss reports reach the copies in different orders",
     ({ a, b }) => {
       a.write({ kind: "lost", epoch: 3, maxToken: 5 }, [0]);
       b.write({ kind: "lost", epoch: 4, maxToken: 2 }, [1]);
@@ -135,7 +135,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
       b.write({ kind: "lost", epoch: 4, maxToken: 2 }, [0]);
     },
   ],
-])("all are alike again when %s", (_what, diverge) => {
+])("nodes agree on the lease log again after %s", (_what, diverge) => {
   const pair = makePair();
   const { log, nodes } = pair;
   diverge(pair);
@@ -145,7 +145,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
   expectAlike(nodes);
 });
 
-test("a copy that is behind, and messages that are no entries, are no reason", () => {
+test("a lagging log copy or a malformed message is not treated as a divergence", () => {
   const { log, a, b, nodes } = makePair();
   for (let each = 0; each < 20; each += 1) a.ask({ kind: "status" });
   log.append("entry", Uint8Array.of(0xc1), [0]);
@@ -154,7 +154,7 @@ test("a copy that is behind, and messages that are no entries, are no reason", (
   expectAlike(nodes);
 });
 
-test("whoever reads later of a divergence that is over has nothing to say", () => {
+test("a node that reads about an already resolved divergence reports no loss", () => {
   const { log, a, b, nodes } = makePair();
   a.acquire(A, "x", [0]);
   b.acquire(B, "x", [1]);
@@ -166,7 +166,7 @@ test("whoever reads later of a divergence that is over has nothing to say", () =
   }
 });
 
-test("a snapshot of before the loss that comes behind it does not bring back what was lost", () => {
+test("a stale snapshot written after a log loss does not restore the lost state", () => {
   const { log, a, b, nodes } = makePair();
   expect(a.acquire(A, "x", [0])).toBe(1);
   for (let each = 0; each < 2; each += 1) b.ask({ kind: "status" });
@@ -184,7 +184,7 @@ test("a snapshot of before the loss that comes behind it does not bring back wha
   expectAlike([late, ...nodes]);
 });
 
-test("whoever knows of a higher token than the word of the loss says so, and the last word counts", () => {
+test("a node that knows a higher token than a loss report writes a new report, which takes precedence", () => {
   const { log, a, b, nodes } = makePair();
   a.ask({
     kind: "acquire",
@@ -200,10 +200,10 @@ test("whoever knows of a higher token than the word of the loss says so, and the
   expect(b.replica.maxToken).toBe(900);
 });
 
-test("a loss that goes on is not said more often than so often in a ttl", () => {
+test("reports of an ongoing log loss are rate-limited per TTL", () => {
   const { log, a } = makePair();
   for (let each = 0; each < 400; each += 1) {
-    // Somebody whose entries never fit.
+    // An author whose entries never match the log.
     const stranger = new LogNode(log, "stranger", 1);
     stranger.reader.take({ kind: "entry", data: Uint8Array.of(0xc1), at: 1, writtenMs: 0 });
     for (const message of log.copies[0] ?? []) stranger.reader.take({ ...message, writtenMs: each });
@@ -215,7 +215,7 @@ test("a loss that goes on is not said more often than so often in a ttl", () => 
   expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
-test("of two words of one loss the higher counts, whichever comes last, and what was on its way is no reason for another", () => {
+test("of two loss reports the higher epoch wins in any order, and in-flight entries cause no third", () => {
   const { log, a, b, nodes } = makePair();
   a.write({ kind: "lost", epoch: 4, maxToken: 0 });
   a.read();
@@ -229,19 +229,19 @@ test("of two words of one loss the higher counts, whichever comes last, and what
 test.each([
   [MARK_HISTORY_SIZE - 5, true],
   [MARK_HISTORY_SIZE + 5, false],
-])("an author of another log that is %d entries behind is told apart: %s", (behind, isForked) => {
+])("a divergence is detected from an author that is %d entries behind: %s", (behind, isForked) => {
   const { a, b } = makePair();
   b.ask({ kind: "status" }, [1]);
   for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
   a.read();
-  // Its own, all of which it wrote when it had read of none of them.
+  // These are the node's own entries, all written before it had read any of them.
   expect(a.reader.isForked).toBe(false);
   b.write({ kind: "status" });
   a.read();
   expect(a.reader.isForked).toBe(isForked);
 });
 
-test("whoever begins with a snapshot does not know what was before, and does not find it wrong", () => {
+test("a node that starts from a snapshot does not mistake earlier history for a divergence", () => {
   const { log, a, b, nodes } = makePair();
   b.write({ kind: "status" });
   for (let each = 0; each < 5; each += 1) a.ask({ kind: "status" });
@@ -256,7 +256,7 @@ test("whoever begins with a snapshot does not know what was before, and does not
   expectAlike([late, ...nodes]);
 });
 
-test("nothing is deleted for a snapshot of another log", () => {
+test("a snapshot of a diverged log does not trigger a purge", () => {
   const { log, a, b } = makePair();
   a.writeSnapshot();
   a.read();
@@ -270,7 +270,7 @@ test("nothing is deleted for a snapshot of another log", () => {
   expect(log.firstOf(1)).toBe(before);
 });
 
-test("a digest tells of each byte, its place, and what was before", () => {
+test("the log digest depends on every byte, its position, and all earlier entries", () => {
   const data = fc.uint8Array({ minLength: 1, maxLength: 40 });
   fc.assert(
     fc.property(data, fc.nat(), fc.integer({ min: 1, max: 255 }), fc.nat(), (bytes, index, by, start) => {
@@ -285,7 +285,7 @@ test("a digest tells of each byte, its place, and what was before", () => {
   );
 });
 
-test("whoever finds entries of an older layout in the log is told so", () => {
+test("log entries in an older layout are reported", () => {
   const { log, a } = makePair();
   const node = new LogNode(new ForkedLog(1), "n", 0);
   const old = pack(["old", 1, 1, "an older one", "open", A, 1]);
@@ -333,7 +333,7 @@ const step = fc.oneof(
 );
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
-/** What a server may do to a message that nobody has read in this copy yet. */
+/** Swaps or drops messages that no node has read from this copy yet, as a faulty server might. */
 function spoil(log: ForkedLog, nodes: readonly LogNode[], copy: number, how: "swap" | "drop"): void {
   const messages = log.copies[copy] ?? [];
   const readUpTo = Math.max(
@@ -381,13 +381,13 @@ function carryOut(log: ForkedLog, nodes: LogNode[], each: Step): void {
   }
 }
 
-test("whatever copies differ in, all are alike again after a few words, nobody has a vote on one side only, and tokens go on", () => {
+test("after any divergence, nodes converge on the same votes within a few loss reports, and tokens keep increasing", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const { log, nodes: pair } = makePair();
       const nodes = [...pair];
       for (const each of steps) carryOut(log, nodes, each);
-      // One that finds no beginning is not let in.
+      // A node that finds neither the start of the log nor a snapshot cannot take part.
       for (const node of nodes) node.read();
       const inside = nodes.filter(({ reader }) => reader.hasFullState);
       expect(settle(log, inside)).toBeLessThanOrEqual(LOSSES_AT_ONCE * inside.length);

@@ -16,7 +16,7 @@ import { ForkedLog, LogNode } from "./forked-log.ts";
 
 const message = (at: number): LogMessage => ({ kind: "entry", data: new Uint8Array(0), at, writtenMs: at });
 
-/** What is read, as `at` or `follows-at`. */
+/** Formats the messages that are ready to be read, each as `at`, or as `follows-at` after a gap. */
 function told({ next, ready }: GapResult): readonly string[] {
   const read = ready.map(({ at, follows }) => (follows === undefined ? `${at}` : `${follows}-${at}`));
   return next === "read" ? read : [...read, next];
@@ -27,7 +27,7 @@ const standing = (first: number, ...deleted: number[]): StreamContents => ({
   deleted: new Set(deleted),
 });
 
-test("a hole is passed over when the stream says that what is missing was deleted, and nothing before it", () => {
+test("a log gap is skipped only when the stream confirms that exactly those messages were deleted", () => {
   const holes = new GapHandler();
   expect(told(holes.take(message(7)))).toEqual(["7"]);
   expect(told(holes.take(message(10)))).toEqual(["ask"]);
@@ -36,7 +36,7 @@ test("a hole is passed over when the stream says that what is missing was delete
   expect(told(holes.take(message(12)))).toEqual(["12"]);
 });
 
-test("what came after the stream was asked needs another answer", () => {
+test("a log gap that appears after the stream was queried needs a new query", () => {
   const holes = new GapHandler();
   holes.take(message(1));
   expect(told(holes.take(message(3)))).toEqual(["ask"]);
@@ -45,18 +45,18 @@ test("what came after the stream was asked needs another answer", () => {
   expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["3-5"]);
 });
 
-test("a log that was shortened meanwhile is no hole, and neither is a message that only this copy lacks", () => {
+test("a purged log prefix and a message missing from only this copy are not skipped as deletions", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const holes of [shortened, lacking]) {
     holes.take(message(1));
     holes.take(message(4));
   }
-  // The reader sees for itself that 2 and 3 are missing.
+  // The log reader itself detects that messages 2 and 3 are missing.
   expect(told(shortened.onStreamState(standing(4)))).toEqual(["4"]);
   expect(told(lacking.onStreamState(standing(1, 2)))).toEqual(["lacking"]);
 });
 
-/** What happens to a stream: it takes a message, or takes it back, or is shortened; and the reader comes to the next. */
+/** Random events: the stream appends, deletes or purges messages, delivers the next one, or answers a query. */
 const event = fc.oneof(
   { weight: 5, arbitrary: fc.constant("append" as const) },
   { weight: 2, arbitrary: fc.constant("hole" as const) },
@@ -65,7 +65,7 @@ const event = fc.oneof(
   { weight: 3, arbitrary: fc.constant("answer" as const) },
 );
 
-test("whatever is deleted when, nothing is passed over that others have read", () => {
+test("with any order of deletions, a reader never skips a message that others have read", () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 120 }), (events) => {
       const holes = new GapHandler();
@@ -79,7 +79,7 @@ test("whatever is deleted when, nothing is passed over that others have read", (
           expect(follows).toBeGreaterThanOrEqual(read);
           read = at;
         }
-        // There is one copy.
+        // The log has only one copy, so the reader cannot lack a message that the stream has.
         expect(passed.next).not.toBe("lacking");
         if (passed.next === "ask") answer = { first: stream[0] ?? last + 1, deleted: new Set(deleted) };
       };
@@ -102,13 +102,13 @@ test("whatever is deleted when, nothing is passed over that others have read", (
   );
 });
 
-test("readers that pass over the same hole are in the same state, also one that begins behind it", () => {
+test("readers that skip the same log gap reach the same state, including one that starts after it", () => {
   const log = new ForkedLog(1);
   const [a, b] = [new LogNode(log, "a", 0), new LogNode(log, "b", 0)];
   const session = makeSessionId("a", 1);
   a.open(session);
   const [messages = []] = log.copies;
-  // Two that were taken back.
+  // Two entries that the stream has deleted.
   a.write({ kind: "status" });
   a.write({ kind: "status" });
   messages.splice(-2);
@@ -125,7 +125,7 @@ test("readers that pass over the same hole are in the same state, also one that 
   expect([a.isTrusting, b.isTrusting, log.losses]).toEqual([true, true, 0]);
 });
 
-test("a hole has two snapshots written soon, by which it can be deleted: earlier versions do not pass over it", () => {
+test("a log gap triggers two early snapshots so that it gets purged, since older releases cannot skip it", () => {
   const log = new ForkedLog(1);
   const node = new LogNode(log, "a", 0);
   const [messages = []] = log.copies;
@@ -147,7 +147,7 @@ test("a hole has two snapshots written soon, by which it can be deleted: earlier
   expect(until(() => log.firstOf(0) > hole)).toBeLessThanOrEqual(2 * ENTRIES_PER_URGENT_SNAPSHOT + 2);
 });
 
-test("a log without a beginning counts as lost: whoever comes says so, and everybody begins anew", () => {
+test("a log whose start is missing is reported as lost by a new node, and all nodes reset", () => {
   const log = new ForkedLog(1);
   const old = new LogNode(log, "old", 0);
   const session = makeSessionId("old", 1);
@@ -173,7 +173,7 @@ test("a log without a beginning counts as lost: whoever comes says so, and every
   expect(young.replica.maxToken).toBe(1);
 });
 
-test("a log that was shortened while it was read has a beginning, for who reads it anew", () => {
+test("a log that is purged during a read does not count as missing its start", () => {
   const log = new ForkedLog(1);
   const old = new LogNode(log, "old", 0);
   for (let each = 0; each < 4; each += 1) old.ask({ kind: "status" });
@@ -185,7 +185,7 @@ test("a log that was shortened while it was read has a beginning, for who reads 
   expect(young.reader.startWithoutHistory()).toBe(false);
 });
 
-test("a request that was both read and refused contradicts itself, in either order", () => {
+test("a request that is both delivered and refused is flagged as a contradiction, in either order", () => {
   const outcomes = new RequestOutcomes();
   expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
   expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);

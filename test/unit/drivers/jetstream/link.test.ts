@@ -24,7 +24,7 @@ async function reconnect(stream: ScriptedStream, node: StreamNode): Promise<void
   await stream.run(REDIAL_MS.last / 2);
 }
 
-describe("a connection that fails", () => {
+describe("a failing connection", () => {
   test.each<[string, (stream: ScriptedStream, node: StreamNode) => Promise<unknown>]>([
     ["is closed", (_stream, node) => node.client.close()],
     [
@@ -49,7 +49,7 @@ describe("a connection that fails", () => {
         return stream.run(SILENCE_MS);
       },
     ],
-  ])("is replaced if it %s, and the session goes on", async (_how, fail) => {
+  ])("a JetStream connection that %s is replaced, and the session survives", async (_how, fail) => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await fail(stream, node);
@@ -58,7 +58,7 @@ describe("a connection that fails", () => {
     expect(await node.renew()).toBe("kept");
   });
 
-  test("drops requests until it is replaced", async () => {
+  test("a failed JetStream connection drops requests until it is replaced", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.client.close();
@@ -68,7 +68,7 @@ describe("a connection that fails", () => {
     expect(stream.entries.map(({ request }) => request.kind)).toEqual(["open", "acquire"]);
   });
 
-  test("is given up if the log is never read to its end", async () => {
+  test("a JetStream connection is abandoned if it never catches up with the log", async () => {
     await using stream = new ScriptedStream();
     await (await holder(stream)).links.close();
     stream.last += 1;
@@ -78,10 +78,10 @@ describe("a connection that fails", () => {
   });
 });
 
-describe("a log that is not the one that was read", () => {
+describe("a log that differs from what was read", () => {
   test.each<[string, (stream: ScriptedStream, node: StreamNode) => Promise<unknown>]>([
     [
-      "is shorter",
+      "was truncated",
       (stream, node) => {
         stream.messages.pop();
         stream.last -= 1;
@@ -89,7 +89,7 @@ describe("a log that is not the one that was read", () => {
       },
     ],
     [
-      "was written again",
+      "was rewritten",
       (stream, node) => {
         for (const message of stream.messages) message.writtenMs += 1;
         return reconnect(stream, node);
@@ -97,20 +97,23 @@ describe("a log that is not the one that was read", () => {
     ],
     ["refuses an entry that it has delivered", async (_stream, node) => node.client.refuse(2)],
     ["delivers an entry that it has refused", async (_stream, node) => node.client.refuse(node.send(STATUS))],
-  ])("%s: the session ends, a guard follows, and tokens go on", async (_how, change) => {
-    await using stream = new ScriptedStream();
-    const node = await holder(stream);
-    await change(stream, node);
-    await stream.flow();
-    expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
-    expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
-    expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
-    await stream.run(1.1 * TTL_MS);
-    expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
-    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
-  });
+  ])(
+    "the session ends, a guard period follows and tokens keep increasing if the log %s",
+    async (_how, change) => {
+      await using stream = new ScriptedStream();
+      const node = await holder(stream);
+      await change(stream, node);
+      await stream.flow();
+      expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
+      expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
+      expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
+      await stream.run(1.1 * TTL_MS);
+      expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
+      expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+    },
+  );
 
-  test("lacks the last entry that was read: the session ends, and is closed for the others", async () => {
+  test("the session is closed for all nodes if the log has lost the last entry that was read", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.renew();
@@ -122,7 +125,7 @@ describe("a log that is not the one that was read", () => {
     expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
   });
 
-  test("lacks an entry that was not deleted: nothing behind it is applied", async () => {
+  test("no later entry is applied if the log lacks an entry that was not deleted", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     stream.last += 1;
@@ -131,7 +134,7 @@ describe("a log that is not the one that was read", () => {
   });
 });
 
-test("a reader that falls behind the compaction starts over from a snapshot, without its session", async () => {
+test("a reader that falls behind compaction restarts from a snapshot, and loses its session", async () => {
   await using stream = new ScriptedStream();
   const slow = await holder(stream);
   const busy = await stream.connect("b");
@@ -148,7 +151,7 @@ test("a reader that falls behind the compaction starts over from a snapshot, wit
   expect(await slow.renew()).toBe("noSession");
 });
 
-test("another node ends a session that is not renewed, and no earlier than its ttl", async () => {
+test("another node expires a session that is not renewed, but no earlier than its TTL", async () => {
   await using stream = new ScriptedStream();
   await (await holder(stream)).links.close();
   const other = await stream.connect("b");
@@ -158,7 +161,7 @@ test("another node ends a session that is not renewed, and no earlier than its t
   expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "none" }] });
 });
 
-test("an entry that comes back after the silence timeout is not trusted", async () => {
+test("a log entry that is delivered after the silence timeout is not trusted", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const id = node.send(STATUS);
@@ -171,7 +174,7 @@ test("an entry that comes back after the silence timeout is not trusted", async 
 });
 
 test.each([true, false])(
-  "a refused request fails after a backoff, unless its connection ends (%s)",
+  "a request that the stream refused fails after a backoff, unless its connection closes (%s)",
   async (ends) => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
@@ -184,20 +187,20 @@ test.each([true, false])(
   },
 );
 
-test("deliveries of a server with a JetStream domain are read", async () => {
+test("deliveries from a server with a JetStream domain are parsed", async () => {
   await using stream = new ScriptedStream();
   stream.replyPrefix = "domain.account.stream.consumer.1";
   expect(await (await holder(stream)).renew()).toBe("kept");
 });
 
-test("a heartbeat of a stalled consumer is answered", async () => {
+test("the heartbeat of a stalled JetStream consumer is answered", async () => {
   await using stream = new ScriptedStream();
   const { client } = await stream.connect("a");
   client.heartbeat({ "Nats-Consumer-Stalled": "$JS.FC.resume" });
   expect(client.published).toEqual(["$JS.FC.resume"]);
 });
 
-test("a server that is too old is reported once, and used after its upgrade", async () => {
+test("a NATS server that is too old is reported once, and used after its upgrade", async () => {
   await using stream = new ScriptedStream();
   stream.version = "2.8.4";
   const node = await stream.connect("a");
@@ -209,7 +212,7 @@ test("a server that is too old is reported once, and used after its upgrade", as
 });
 
 test.each([0, 1, 2, 4, 6, 9, 12, 16])(
-  "closing %d microtasks into connecting reports nothing and leaves nothing",
+  "closing %d microtasks into connecting reports nothing and leaks nothing",
   async (ticks) => {
     await using stream = new ScriptedStream();
     stream.store("rollcall-lease.default.entry", Buffer.from("unread"));
@@ -221,7 +224,7 @@ test.each([0, 1, 2, 4, 6, 9, 12, 16])(
   },
 );
 
-test("a copy that is found to differ gives no answer from its state", async () => {
+test("a node stops answering from a log copy that has diverged", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const before = node.send(READ);
@@ -237,14 +240,14 @@ test("a copy that is found to differ gives no answer from its state", async () =
   expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
 });
 
-test("a stream without a leader does not contradict an entry that it has delivered", async () => {
+test("a no-leader error for an already delivered entry is not treated as a contradiction", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   node.client.refuse(2, NO_RESPONDERS);
   expect([await node.renew(), node.calls]).toEqual(["kept", ["connected"]]);
 });
 
-test("a session that is renewed does not keep a younger one from expiring", async () => {
+test("renewing one session does not keep a newer session from expiring", async () => {
   await using stream = new ScriptedStream();
   const older = await holder(stream);
   const younger = await stream.connect("b");

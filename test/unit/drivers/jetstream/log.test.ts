@@ -22,12 +22,15 @@ const opened = OWNERS.map(
   (owner): LeaseRequest => ({ kind: "open", session: makeSessionId(owner, 1), connection: 1 }),
 );
 
-/** @param mark what its author has read; nothing, which whoever has read all finds right */
+/**
+ * @param mark the log position that the author had read; the default, the start of the log, is consistent with any
+ * reader
+ */
 function entryOf(request: LogEntry["request"], number: number, mark = LOG_START): LogEntry {
   return { author: "author", number, id: number, configuration: "c", mark, request };
 }
 
-/** A replica, its reader, and a clock that the test moves. */
+/** Returns a replica, its log reader, and a clock that the test controls. */
 function makeNode(first = 1) {
   const clock = { nowMs: 0 };
   const replica = new LeaseReplica(SETTINGS, () => clock.nowMs);
@@ -44,7 +47,7 @@ function applied(node: ReturnType<typeof makeNode>, entry: LogEntry, at: number)
   return result.reply;
 }
 
-test("whatever is asked, the log answers as the server in memory does", () => {
+test("the lease log answers any request sequence like the in-memory server", () => {
   fc.assert(
     fc.property(fc.array(leaseRequest, { maxLength: 60 }), (asked) => {
       const memory = new MemoryLeaseServer({ settings: SETTINGS, now: () => START_MS });
@@ -65,7 +68,7 @@ test("whatever is asked, the log answers as the server in memory does", () => {
   );
 });
 
-test("whoever begins with a snapshot answers everything after it as those who have read all", () => {
+test("a replica that starts from a snapshot answers like replicas that read the whole log", () => {
   fc.assert(
     fc.property(
       fc.array(leaseRequest, { minLength: 1, maxLength: 80 }),
@@ -102,7 +105,7 @@ test("whoever begins with a snapshot answers everything after it as those who ha
   );
 });
 
-test("a session ends when somebody has waited for a whole ttl since it was kept last, and not if it was kept meanwhile", () => {
+test("a session expires a full TTL after its last renewal, unless a renewal reaches the log first", () => {
   const [holder, rival] = [makeNode(), makeNode()];
   const session = makeSessionId("a", 1);
   const renew = { kind: "renew", session, connection: 1 } as const;
@@ -114,16 +117,16 @@ test("a session ends when somebody has waited for a whole ttl since it was kept 
   expect(note).toEqual({ kind: "expire", session, keptAt: 1 });
   expect(rival.replica.dueNotes(1_000, 10)).toEqual([]);
   if (note === undefined) return;
-  // The renewal came first.
+  // In this log, the renewal comes before the expiry entry.
   expect(applied(rival, entryOf(renew, 2), 2)).toMatchObject({ kind: "kept" });
   applied(rival, entryOf(note, 3), 3);
   expect(applied(rival, entryOf(renew, 4), 4)).toMatchObject({ kind: "kept" });
-  // The word of silence came first.
+  // In this log, the expiry entry comes before the renewal.
   applied(holder, entryOf(note, 2), 2);
   expect(applied(holder, entryOf(renew, 3), 3)).toEqual({ kind: "noSession" });
 });
 
-test("whoever reads of a session in a snapshot waits for a whole ttl from then", () => {
+test("a node that learns of a session from a snapshot waits a full TTL before expiring it", () => {
   const [old, young] = [makeNode(), makeNode(2)];
   const session = makeSessionId("a", 1);
   applied(old, entryOf({ kind: "open", session, connection: 1 }, 1), 1);
@@ -137,7 +140,7 @@ test("whoever reads of a session in a snapshot waits for a whole ttl from then",
   expect(young.replica.dueNotes(1_000, 10)).toHaveLength(1);
 });
 
-test("what comes out of order from one author is not carried out", () => {
+test("out-of-order log entries from one author are not applied", () => {
   const node = makeNode();
   const session = makeSessionId("a", 1);
   const item = { name: "x", claim: 1, proposal: 1, value: new Uint8Array(0), ticket: undefined };
@@ -149,7 +152,7 @@ test("what comes out of order from one author is not carried out", () => {
   expect(read).toEqual({ kind: "read", items: [{ kind: "none" }] });
 });
 
-test("when a part of the log is lost, everyone keeps out for the guard, and tokens go on above the highest known", () => {
+test("losing part of the log starts a guard period, after which tokens exceed the highest known one", () => {
   const node = makeNode();
   const session = makeSessionId("a", 1);
   applied(node, entryOf({ kind: "open", session, connection: 1 }, 1), 1);
@@ -171,7 +174,7 @@ test("when a part of the log is lost, everyone keeps out for the guard, and toke
   expect(note).toMatchObject({ kind: "endGuard" });
   if (note === undefined) return;
   later({ kind: "endGuard", guard: "another" }, 4);
-  // Whoever says it had not read of the loss.
+  // This entry is ignored, because its author had not yet read the loss report.
   applied(node, entryOf(note, 5), 5);
   expect(later({ kind: "status" }, 6)).toMatchObject({ kind: "guarded" });
   later(note, 7);
@@ -180,7 +183,7 @@ test("when a part of the log is lost, everyone keeps out for the guard, and toke
   expect(node.reader.isForked).toBe(false);
 });
 
-test("a message that was deleted before it was read is a gap, and one that is no entry is skipped", () => {
+test("a message deleted before it was read is a gap, and a malformed message is skipped", () => {
   const node = makeNode();
   const status = entryOf({ kind: "status" }, 1);
   expect(node.reader.take({ ...messageOf(status, 1), data: Uint8Array.of(0xc1) })).toEqual({ kind: "none" });
@@ -190,10 +193,10 @@ test("a message that was deleted before it was read is a gap, and one that is no
 });
 
 /**
- * Entries of a node that asks the same all the time, each of so many bytes at least.
+ * Appends identical entries of at least `bytes` bytes each from one node.
  *
- * @param isWritten whether the snapshots come, too
- * @returns at which of them a snapshot was due
+ * @param isWritten whether due snapshots are written to the log too
+ * @returns the entries at which a snapshot was due
  */
 function dueAt(
   entries: number,
@@ -217,18 +220,18 @@ function dueAt(
   return due;
 }
 
-test("one entry in so many has a snapshot written, the first one soon", () => {
+test("a snapshot is due at a fixed interval of log entries, and the first one early", () => {
   const first = ENTRIES_PER_URGENT_SNAPSHOT;
   expect(dueAt(3_000)).toEqual([first, first + ENTRIES_PER_SNAPSHOT, first + 2 * ENTRIES_PER_SNAPSHOT]);
 });
 
-test("while the first snapshot is on its way no other is written, by which the log would be shortened at once", () => {
+test("no second snapshot is due while the first is still in flight", () => {
   const first = ENTRIES_PER_URGENT_SNAPSHOT;
   expect(dueAt(2_000, { isWritten: false })).toEqual([first, first + ENTRIES_PER_SNAPSHOT]);
 });
 
-test("large entries have one written earlier, and so has a stream that takes little", () => {
-  // A snapshot takes a place itself.
+test("a snapshot is due earlier when entries are large or the stream is small", () => {
+  // A snapshot itself takes one position in the log.
   expect(dueAt(6, { bytes: BYTES_PER_SNAPSHOT / 2 })).toEqual([2, 5, 8]);
   expect(dueAt(1_000, { room: 65_536 }).length).toBeGreaterThan(dueAt(1_000).length + 2);
 });

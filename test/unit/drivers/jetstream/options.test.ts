@@ -9,7 +9,7 @@ import {
 } from "../../../../src/drivers/jetstream/stream.ts";
 import { InvalidArgumentError } from "../../../../src/kernel/errors.ts";
 
-test("without options it is a stream of three replicas, with a ttl that outlasts an election", () => {
+test("jetstreamLeases defaults to three replicas and a TTL that outlasts a leader election", () => {
   const store = jetstreamLeases();
   expect(store).toMatchObject({ kind: "jetstream", servers: ["JetStream default"] });
   expect(store.settings).toEqual({ ttlMs: 30_000, clockRateBound: 0.01, serverStepMs: 0 });
@@ -34,13 +34,13 @@ test.each<[object, string]>([
   [{ connection: {} }, "jetstreamLeases.connection"],
   [{ advisories: "a" }, "jetstreamLeases.advisories"],
   [{ ttl: 5 }, "jetstreamLeases.ttl"],
-])("%j is refused, by name", (options, path) => {
+])("the jetstreamLeases options %j are rejected with an error that names the option", (options, path) => {
   const act = (): unknown => jetstreamLeases(options as never);
   expect(act).toThrow(InvalidArgumentError);
   expect(act).toThrow(expect.objectContaining({ path }));
 });
 
-test("no password is shown", () => {
+test("jetstreamLeases never shows a password", () => {
   const options = [
     { servers: "nats://u:hush@a:99999" },
     { pass: "hush" },
@@ -66,7 +66,7 @@ test.each([
   ["2.9.0", true],
   ["2.12.1", true],
   ["3.0.0-beta", true],
-])("nats-server %s: %s", (version, fits) => {
+])("nats-server %s is supported: %s", (version, fits) => {
   const fault = checkVersion(version);
   expect(fault === undefined).toBe(fits);
   if (fault !== undefined) expect(fault).toMatch(/Upgrade it to 2\.9/);
@@ -82,23 +82,29 @@ test.each([
   ["2.10.23", undefined],
   ["2.11.0", undefined],
   ["2.15.1", undefined],
-])("whoever replicates a stream on nats-server %s is told of its faults", (version, expected) => {
-  const warning = warnOfVersion(version, 3);
-  if (expected === undefined) expect(warning).toBeUndefined();
-  else expect(warning).toMatch(expected);
-  expect(warnOfVersion(version, 1)).toBeUndefined();
-});
+])(
+  "replicating a stream on nats-server %s warns only if that version has known bugs",
+  (version, expected) => {
+    const warning = warnOfVersion(version, 3);
+    if (expected === undefined) expect(warning).toBeUndefined();
+    else expect(warning).toMatch(expected);
+    expect(warnOfVersion(version, 1)).toBeUndefined();
+  },
+);
 
 test.each([
   [undefined, "c1", 3],
   [undefined, undefined, 1],
   [5, undefined, 5],
   [1, "c1", 1],
-])("asked for %s replicas, on a server of cluster %s, there are %d", (asked, cluster, replicas) => {
-  expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
-});
+])(
+  "with the replicas option %s and the NATS cluster %s, the stream has %d replicas",
+  (asked, cluster, replicas) => {
+    expect(planFor(planOf("b", asked), cluster).replicas).toBe(replicas);
+  },
+);
 
-describe("a stream that is there already", () => {
+describe("an existing stream", () => {
   const plan = planOf("b", 3);
   const fit = {
     subjects: [plan.subjects],
@@ -110,7 +116,7 @@ describe("a stream that is there already", () => {
     storage: "file",
   };
 
-  test("a stream that is there already is taken if it keeps all that it is given", () => {
+  test("an existing stream is accepted if it retains all messages", () => {
     expect(checkStreamConfig(fit as never, plan)).toBeUndefined();
   });
 
@@ -121,11 +127,11 @@ describe("a stream that is there already", () => {
     [{ discard: "old" }, /discard: new/],
     [{ max_age: 1 }, /max_age: 0/],
     [{ max_msgs_per_subject: 1 }, /1 messages/],
-  ])("a stream that is there already is refused with %j, and what to do is said", (change, expected) => {
+  ])("an existing stream with %j is refused, with advice on how to fix it", (change, expected) => {
     expect(checkStreamConfig({ ...fit, ...change } as never, plan)).toMatch(expected);
   });
 
-  test("a stream that is there already is refused in the memory of one server", () => {
+  test("an existing stream is refused if it is kept in the memory of a single server", () => {
     const alone = { ...fit, num_replicas: 1, storage: "memory" };
     expect(checkStreamConfig(alone as never, planOf("b", 1))).toMatch(/memory/);
   });

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { StaleReplyFilter } from "../../../../src/drivers/jetstream/stale-reply-filter.ts";
 
-test("what was asked before nothing came back for too long is not answered, and what is asked afterwards is", () => {
+test("replies to requests sent before a long silence are stale, but replies to later requests are not", () => {
   const patience = new StaleReplyFilter(2_000);
   for (const [number, nowMs] of [
     [1, 0],
@@ -10,13 +10,13 @@ test("what was asked before nothing came back for too long is not answered, and 
   ] as const) {
     patience.onSent(number, nowMs);
   }
-  // Nobody had read anything of it meanwhile, so how long each of them took does not matter.
+  // Nothing was received during the silence, so even the recent requests from it are stale.
   expect(patience.isLate(1, 2_600)).toBe(true);
   patience.onSent(4, 2_700);
   expect([patience.isLate(3, 2_710), patience.isLate(4, 2_720)]).toEqual([true, false]);
 });
 
-test("answers that go on coming may each take as long as they like", () => {
+test("slow replies are not stale as long as replies keep arriving", () => {
   const patience = new StaleReplyFilter(2_000);
   for (let number = 1; number <= 10; number += 1) patience.onSent(number, 0);
   for (let number = 1; number <= 10; number += 1) expect(patience.isLate(number, number * 1_900)).toBe(false);

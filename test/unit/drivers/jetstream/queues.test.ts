@@ -10,7 +10,7 @@ import { type LeaseRequest, makeSessionId, type SessionId } from "../../../../sr
 const SETTINGS = { ttlMs: 10_000, clockRateBound: 0.01, serverStepMs: 0 };
 const NAMES = 5 * ITEMS_PER_REQUEST;
 
-/** A log that several read. Everyone who joins begins with a snapshot of the first. */
+/** Creates a log with several readers. Each new reader starts from a snapshot of the first. */
 function makeLog() {
   const makeNode = (first: number) => {
     const replica = new LeaseReplica(SETTINGS, () => 0);
@@ -47,7 +47,7 @@ function makeLog() {
   return { nodes, join, open, close, acquire };
 }
 
-test("queues of those who died while they waited are gone when others have come, whatever was asked for", () => {
+test("wait queues of dead sessions are swept as new sessions arrive, whatever they request", () => {
   const { nodes, acquire, close, join, open } = makeLog();
   const [first] = nodes;
   const queues = () => first?.replica.dump().data.queues.length ?? 0;
@@ -68,12 +68,12 @@ test("queues of those who died while they waited are gone when others have come,
     most.push(queues());
   }
   for (let each = 1; each <= 8 * NAMES; each += 1) open(makeSessionId("new", each));
-  // Somebody waits for those still.
+  // These queues still have a live waiter.
   const left = first?.replica.dump().data.queues ?? [];
   expect(left.length).toBe(NAMES);
   expect(left.every(([, { waiters }]) => waiters.length === 1 && waiters[0]?.session === waits)).toBe(true);
   expect(Math.max(...most)).toBeLessThanOrEqual(4 * NAMES);
-  // All have swept at the same entries.
+  // All replicas have swept at the same log entries.
   expect(nodes.length).toBe(6);
   for (const { reader, replica } of nodes) {
     expect(reader.hasFullState).toBe(true);

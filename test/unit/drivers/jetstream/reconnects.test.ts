@@ -11,7 +11,7 @@ import { RefusalBackoff } from "../../../../src/drivers/jetstream/refusal-backof
 import { ServerFinder } from "../../../../src/drivers/jetstream/server-finder.ts";
 import { ScriptedStream, SILENCE_MS, StreamNode } from "./scripted-stream.ts";
 
-test("each outage is reported, and each success resets the reconnect delay", async () => {
+test("each JetStream outage is reported, and each successful connection resets the reconnect delay", async () => {
   await using stream = new ScriptedStream();
   using failed = vi.spyOn(ServerFinder.prototype, "failed");
   const node = await stream.connect("a");
@@ -26,7 +26,7 @@ test("each outage is reported, and each success resets the reconnect delay", asy
   expect(failed.mock.calls.slice(0, 2).map(([, wasConnected]) => wasConnected)).toEqual([true, false]);
 });
 
-test("an open connection has no catch-up deadline", async () => {
+test("the catch-up deadline no longer applies once a JetStream connection is open", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   for (let ms = 0; ms < 2 * CATCH_UP_TIMEOUT_MS; ms += 1_000) {
@@ -36,7 +36,7 @@ test("an open connection has no catch-up deadline", async () => {
   expect(node.calls).toEqual(["connected"]);
 });
 
-test("a node that may not answer flow control warns, and reconnects without it", async () => {
+test("a node without permission to answer flow control warns, and reconnects without it", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   const { calls } = vi.mocked(JetstreamConnection.open).mock;
@@ -51,7 +51,7 @@ test("a node that may not answer flow control warns, and reconnects without it",
   ]);
 });
 
-test("a full stream is compacted, and an accepted entry ends the run of refusals", async () => {
+test("a full stream is compacted, and an accepted entry resets the refusal tracking", async () => {
   await using stream = new ScriptedStream();
   using makeRoom = vi.spyOn(LogCompactor.prototype, "makeRoom");
   using reset = vi.spyOn(RefusalBackoff.prototype, "reset");
@@ -76,7 +76,7 @@ test("a stream that neither accepts nor rejects entries is reported", async () =
   expect(node.warnings).toEqual([expect.stringContaining("JetStream does not answer")]);
 });
 
-test("closing during a login, a refusal or a reconnect leaves no timer and no connection", async () => {
+test("closing during a login, a refusal or a reconnect leaks no timer or connection", async () => {
   await using stream = new ScriptedStream();
   const [refused, dropped] = [await stream.connect("a"), await stream.connect("b")];
   for (const { client } of [refused, dropped]) client.refuse(1);
@@ -88,7 +88,7 @@ test("closing during a login, a refusal or a reconnect leaves no timer and no co
   expect([stream.clock.pending, loggingIn.client.isClosed(), loggingIn.calls]).toEqual([0, true, []]);
 });
 
-test("the first attempt is reported at once", async () => {
+test("the first JetStream connection attempt is reported at once", async () => {
   await using stream = new ScriptedStream();
   const node = new StreamNode(stream, "a");
   expect(node.attempts).toEqual(["connecting"]);
@@ -98,13 +98,16 @@ test("the first attempt is reported at once", async () => {
 test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
-])("after a %s connection, a failed attempt and a good one report %j", async (kind, expected) => {
-  await using stream = new ScriptedStream();
-  const node = await stream.connect("a");
-  node.attempts.length = 0;
-  vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
-  if (kind === "reset") await node.client.close();
-  else node.client.isStalled = true;
-  await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
-  expect(node.attempts).toEqual(expected);
-});
+])(
+  "after a %s JetStream connection, a failed and a successful reconnect report %j",
+  async (kind, expected) => {
+    await using stream = new ScriptedStream();
+    const node = await stream.connect("a");
+    node.attempts.length = 0;
+    vi.mocked(JetstreamConnection.open).mockRejectedValueOnce(new Error("refused"));
+    if (kind === "reset") await node.client.close();
+    else node.client.isStalled = true;
+    await stream.run(SILENCE_MS + 5 * REDIAL_MS.first);
+    expect(node.attempts).toEqual(expected);
+  },
+);

@@ -9,7 +9,7 @@ function setUp() {
   return { clock, refusals: new RefusalBackoff(clock, new SeededRandom("refusals")) };
 }
 
-test("who asks again as soon as it is refused does so a few times in a long election, and soon after it", () => {
+test("refused requests back off during a long leader election, and retry quickly after it", () => {
   const { clock, refusals } = setUp();
   let refused = 0;
   const ask = (): void => {
@@ -30,7 +30,7 @@ test("who asks again as soon as it is refused does so a few times in a long elec
   expect(refused).toBeGreaterThanOrEqual(before + 20);
 });
 
-test("nobody is told anything once it is stopped", () => {
+test("a stopped refusal backoff runs no more callbacks", () => {
   const { clock, refusals } = setUp();
   let told = 0;
   refusals.add(() => {

@@ -99,7 +99,7 @@ export class ScriptedStream implements AsyncDisposable {
 class ScriptedClient {
   /** True while the server delivers nothing to this client, not even heartbeats. */
   isStalled = false;
-  /** Number of next deliveries that get lost in transit. */
+  /** How many of the next deliveries get lost in transit. */
   losses = 0;
   readonly published: string[] = [];
   readonly #stream: ScriptedStream;
@@ -197,7 +197,7 @@ class ScriptedClient {
     });
   }
 
-  /** Rejects the request with this id, as a server does whose account is full, or with a NATS status. */
+  /** Rejects the request with this id, either as a server with a full account would or with a NATS status code. */
   refuse(id: number, code?: number): void {
     const data = Buffer.from(JSON.stringify({ error: { description: "account is full", err_code: 10_002 } }));
     for (const [subject, callback] of this.#callbacks)

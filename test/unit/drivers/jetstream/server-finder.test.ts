@@ -8,7 +8,7 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const INFO = 'INFO {"server_id":"a","version":"2.11.0","max_payload":1024}\r\n';
 
-/** A finder of three servers, numbered from 1, that stay silent until the test makes them answer. */
+/** Sets up a finder for three servers, numbered from 1, that stay silent until the test makes them answer. */
 async function setUp(settings = {}) {
   const servers = [1, 2, 3].map(() => createServer((socket) => socket.resume()).listen(0, "127.0.0.1"));
   await Promise.all(servers.map((server) => once(server, "listening")));
@@ -20,7 +20,10 @@ async function setUp(settings = {}) {
     finder.stop();
     for (const server of servers) server.close();
   });
-  /** Returns the chosen server, or the error, when the servers greet in this order. A negative one hangs up. */
+  /**
+   * Returns the chosen server, or the error, when the servers greet in this order. A negative number makes that server
+   * hang up.
+   */
   const choose = async (...order: number[]) => {
     const finding = finder.find().then(({ address }) => ports.indexOf(address.port) + 1, String);
     const sockets = await Promise.all(servers.map((server) => once(server, "connection")));
@@ -36,18 +39,18 @@ async function setUp(settings = {}) {
   return { addresses: nats.servers, choose, clock, finder };
 }
 
-test("the first server to greet is chosen, and the other dials end", async () => {
+test("the first NATS server to send a greeting is chosen, and the other connections are closed", async () => {
   const { choose, clock } = await setUp();
   expect([await choose(-1, 3), clock.pending]).toEqual([3, 0]);
 });
 
-test("failed servers come last, the oldest failure first", async () => {
+test("NATS servers that failed are tried last, the oldest failure first", async () => {
   const { addresses, choose, finder } = await setUp();
   for (const index of [0, 1, 0]) finder.failed(addresses[index], false);
   expect([await choose(1, 2, 3), await choose(1, 2, -3), await choose(-3, -2, 1)]).toEqual([3, 2, 1]);
 });
 
-test("failures are forgotten after a login, or when no server was found", async () => {
+test("NATS server failures are forgotten after a login, or when no server was found", async () => {
   const { addresses, choose, finder } = await setUp();
   finder.failed(addresses[0], false);
   finder.failed(addresses[2], true);
@@ -56,13 +59,13 @@ test("failures are forgotten after a login, or when no server was found", async 
   expect(await choose(3)).toBe(3);
 });
 
-test("if no server greets, the error names each", async () => {
+test("if no NATS server sends a greeting, the error names every server", async () => {
   const { addresses, choose } = await setUp();
   const error = await choose(-1, -2, -3);
   for (const { label } of addresses) expect(error).toContain(`${label} (`);
 });
 
-test("a search ends with the next search, and with stop", async () => {
+test("a search for a NATS server is cancelled by the next search or by stop", async () => {
   const { clock, finder } = await setUp();
   const searches = Promise.allSettled([finder.find(), finder.find()]);
   expect(clock.pending).toBe(3);
@@ -71,7 +74,7 @@ test("a search ends with the next search, and with stop", async () => {
   await searches;
 });
 
-test("servers that expect TLS first send no greeting, so any of them is tried", async () => {
+test("with TLS-first NATS servers, which send no greeting, any server is tried", async () => {
   const { addresses, finder } = await setUp({ tls: { handshakeFirst: true } });
   const found = await Promise.all(Array.from({ length: 30 }, () => finder.find()));
   expect(new Set(found.map(({ address }) => address))).toEqual(new Set(addresses));

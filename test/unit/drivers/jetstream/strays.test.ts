@@ -23,13 +23,13 @@ function makePair() {
   return { log, nodes };
 }
 
-/** One entry of somebody who writes what no node would. */
+/** Appends one entry that no correct node would write. */
 function stray(log: ForkedLog, entry: Partial<LogEntry>): void {
   const honest = { author: "s", number: 1, id: 1, configuration: "c", mark: LOG_START } as const;
   log.append("entry", encodeEntry({ ...honest, request: { kind: "status" }, ...entry }));
 }
 
-/** Until all trust what they read. @returns how often it was said that the log was lost */
+/** Runs until all nodes trust the log. Returns the number of loss reports written. */
 function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   const before = log.losses;
   for (let round = 0; round < 100; round += 1) {
@@ -41,7 +41,7 @@ function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   throw new Error("it is never trusted again");
 }
 
-/** Time passes, and a name is asked for in a new session. @returns its token */
+/** Waits out the guard period, acquires a name in a new session, and returns its token. */
 function tokenAfterGuard(log: ForkedLog, [first, ...rest]: readonly LogNode[]): number | undefined {
   log.nowMs += guardMs;
   for (const note of first?.replica.dueNotes(1_000, 10) ?? []) first?.write(note);
@@ -52,32 +52,41 @@ function tokenAfterGuard(log: ForkedLog, [first, ...rest]: readonly LogNode[]): 
 }
 
 test.each<[string, Partial<LogEntry>]>([
-  ["a mark that no number comes after", { mark: { epoch: Number.MAX_SAFE_INTEGER, count: 0, digest: 0 } }],
-  ["a count that none comes after", { mark: { epoch: 0, count: MAX_MARK + 1, digest: 0 } }],
-  ["a count below none", { mark: { epoch: 0, count: -1, digest: 0 } }],
-  ["another configuration, and a mark of its own", { configuration: "d", mark: { ...LOG_START, epoch: 9 } }],
   [
-    "another configuration, and a loss",
+    "the maximum epoch in its log position",
+    { mark: { epoch: Number.MAX_SAFE_INTEGER, count: 0, digest: 0 } },
+  ],
+  ["the maximum entry count", { mark: { epoch: 0, count: MAX_MARK + 1, digest: 0 } }],
+  ["a negative entry count", { mark: { epoch: 0, count: -1, digest: 0 } }],
+  [
+    "another configuration and its own log position",
+    { configuration: "d", mark: { ...LOG_START, epoch: 9 } },
+  ],
+  [
+    "another configuration and a loss report",
     { configuration: "d", request: { kind: "lost", epoch: 9, maxToken: 1 } },
   ],
   [
-    "a loss that none comes after",
+    "a loss report at the maximum epoch",
     { request: { kind: "lost", epoch: Number.MAX_SAFE_INTEGER, maxToken: 1 } },
   ],
-  ["a loss that is out of reach", { request: { kind: "lost", epoch: MAX_EPOCH_JUMP + 1, maxToken: 1 } }],
   [
-    "a loss of tokens that are out of reach",
+    "a loss report whose epoch jumps too far",
+    { request: { kind: "lost", epoch: MAX_EPOCH_JUMP + 1, maxToken: 1 } },
+  ],
+  [
+    "a loss report whose token jumps too far",
     { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
-  ["a loss that leaves no token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
-])("%s ends nobody's session", (_what, entry) => {
+  ["a loss report at the maximum token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
+])("a foreign log entry with %s ends no session", (_what, entry) => {
   const { log, nodes } = makePair();
   stray(log, entry);
   expect(settle(log, nodes)).toBe(0);
   expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
 });
 
-test("whatever epoch a stray entry has, names can be had again after one guard, and there are epochs left", () => {
+test("whatever epoch a foreign log entry has, names are available after one guard period, and epochs remain", () => {
   for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
     stray(log, { mark: { epoch, count: 0, digest: 0 } });
@@ -87,14 +96,14 @@ test("whatever epoch a stray entry has, names can be had again after one guard, 
   }
 });
 
-test("tokens go on one by one above the highest that is anyone's guess", () => {
+test("tokens continue one above the highest plausible token after a foreign loss report", () => {
   const { log, nodes } = makePair();
   stray(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
   settle(log, nodes);
   expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + 1);
 });
 
-test("whoever knows of an epoch and of tokens that are out of reach says so in several steps", () => {
+test("a node that knows a far higher epoch and token raises them through several loss reports", () => {
   const { log, nodes } = makePair();
   const other = new ForkedLog(1);
   const traveller = new LogNode(other, "t", 0);
@@ -105,7 +114,7 @@ test("whoever knows of an epoch and of tokens that are out of reach says so in s
   }
   traveller.read();
   expect(traveller.reader.mark.epoch).toBe(steps * MAX_EPOCH_JUMP);
-  // What it had read is gone.
+  // The nodes behave as if they had read that other log, and it was then lost.
   for (const node of nodes) node.losses.markLost(traveller.reader);
   expect(settle(log, nodes)).toBeGreaterThan(steps);
   expect(nodes[0].reader.mark.epoch).toBeGreaterThan(steps * MAX_EPOCH_JUMP);

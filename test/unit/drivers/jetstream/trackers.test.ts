@@ -27,7 +27,7 @@ const readerAt = (epoch: number, fields: Partial<LogReader> = {}) =>
     ...fields,
   }) as LogReader;
 
-test("marks differ if an entry, its time or an earlier entry differs", () => {
+test("log checksums differ if an entry, its time or an earlier entry differs", () => {
   const digestOf = (...entries: [number, number][]) => {
     const history = new MarkHistory();
     for (const [byte, writtenMs] of entries) history.extend(Uint8Array.of(byte), writtenMs);
@@ -38,7 +38,7 @@ test("marks differ if an entry, its time or an earlier entry differs", () => {
   );
 });
 
-test("a mark is compared for as long as its digest is kept", () => {
+test("a log position can be verified as long as its digest is in the history", () => {
   const history = new MarkHistory();
   for (let count = 1; count < MARK_HISTORY_SIZE; count += 1) history.extend(DATA, count);
   expect([history.compare(LOG_START), history.compare({ ...LOG_START, digest: 1 })]).toEqual([
@@ -50,7 +50,7 @@ test("a mark is compared for as long as its digest is kept", () => {
   expect(history.compare(LOG_START)).toBe("unknown");
 });
 
-test("after a snapshot, earlier marks are unknown, and a new epoch starts from its note alone", () => {
+test("earlier log positions are unknown after a snapshot, and a new epoch's digest depends only on its loss report", () => {
   const [history, fresh] = [new MarkHistory(), new MarkHistory()];
   const mark = { epoch: 1, count: 5, digest: 9 };
   history.load(mark);
@@ -86,7 +86,7 @@ test("after a loss, a log is trusted only with a later epoch and all known token
   expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
 });
 
-test("loss notes are spaced out, exceed all known epochs, and stay within what readers accept", () => {
+test("loss reports are rate-limited, exceed all known epochs, and stay within what readers accept", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   const note = (reader: LogReader, nowMs: number) => {
     const lost = losses.lostNote(reader, nowMs);
@@ -99,7 +99,7 @@ test("loss notes are spaced out, exceed all known epochs, and stay within what r
   expect(note(readerAt(MAX_MARK), 300)).toBeUndefined();
 });
 
-test("one entry can raise the epoch and the token floor only so far", () => {
+test("a single log entry can raise the epoch and the minimum token only by a limited amount", () => {
   expect([1, MAX_MARK - 1].map(maxNextEpoch)).toEqual([1 + MAX_EPOCH_JUMP, MAX_MARK]);
   expect([0, MAX_PLAUSIBLE_TOKEN].map(maxNextToken)).toEqual([
     MAX_PLAUSIBLE_TOKEN,

@@ -4,7 +4,7 @@ import { Script } from "../../lease/script.ts";
 
 const FULL = { kind: "full", reason: "OOM used memory > 'maxmemory'" } as const;
 
-test("a name that most servers have no room for is refused with what they say, once its time is up", () => {
+test("a registration times out with the servers' error when most Redis servers are out of memory", () => {
   const script = new Script();
   script.step({
     kind: "acquire",
@@ -24,7 +24,7 @@ test("a name that most servers have no room for is refused with what they say, o
   );
 });
 
-test("servers that cannot do what they are asked are told of in their own words", () => {
+test("a registration error quotes the Redis servers' own error message", () => {
   const script = new Script();
   script.advance(20_000);
   for (const server of [0, 1, 2])
@@ -35,7 +35,7 @@ test("servers that cannot do what they are asked are told of in their own words"
   );
 });
 
-test("a name that one server has no room for is granted by the others", () => {
+test("a name is granted by the other Redis servers when one is out of memory", () => {
   const script = new Script();
   script.acquire("x");
   script.vote(0, FULL);

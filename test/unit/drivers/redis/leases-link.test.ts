@@ -47,7 +47,7 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
 
 const SAVES = { save: ["save", "60 1"], "stop-writes-on-bgsave-error": ["", "yes"] };
 
-test("requests are dropped until the handshake is done, and then carry the settings and a new nonce", async () => {
+test("Redis lease requests are dropped until the handshake ends, and then carry the settings and a new nonce", async () => {
   const { accept, client, events, reply, send, warnings } = open();
   send(1);
   await accept();
@@ -63,7 +63,7 @@ test("requests are dropped until the handshake is done, and then carry the setti
   expect(warnings).toEqual([]);
 });
 
-test("each server has its own configuration digest, so that mixed-up servers are refused", async () => {
+test("each Redis server has its own configuration digest, so that mixed-up servers are refused", async () => {
   const { accept, client, send } = open();
   for (const server of [0, 1]) {
     await accept(server);
@@ -72,7 +72,7 @@ test("each server has its own configuration digest, so that mixed-up servers are
   expect(client(0).requests[0]?.args[2]).not.toBe(client(1).requests[0]?.args[2]);
 });
 
-test("the only pending request is resent with the script when the server has lost it", async () => {
+test("a single pending request is resent with the Lua script when Redis has lost the script", async () => {
   const { accept, client, events, reply, send } = open();
   await accept();
   send(1);
@@ -84,7 +84,7 @@ test("the only pending request is resent with the script when the server has los
   expect(events).toEqual(["up 0", "1 ready", "2 ready"]);
 });
 
-test("requests that later ones could overtake fail instead, and each loss reloads the script once", async () => {
+test("several pending requests fail instead of being reordered when Redis loses the Lua script", async () => {
   const { accept, client, events, reply, send } = open();
   await accept();
   for (const id of [1, 2, 3, 4]) send(id);
@@ -95,7 +95,7 @@ test("requests that later ones could overtake fail instead, and each loss reload
   expect(events.filter((event) => event.includes("lost the lease script"))).toHaveLength(3);
 });
 
-test("an error reply fails its request, and is logged once between checks", async () => {
+test("a Redis error reply fails its request, and is logged once between health checks", async () => {
   const { accept, client, events, reply, send, wait, warnings } = open();
   await accept();
   for (const id of [1, 2, 3, 4]) send(id);
@@ -109,7 +109,7 @@ test("an error reply fails its request, and is logged once between checks", asyn
   expect(client().isClosed).toBe(false);
 });
 
-test("a server that became a replica is dropped, its late replies are ignored, and it is dialed again", async () => {
+test("a Redis server that became a replica is disconnected and redialed, and its late replies are ignored", async () => {
   const { accept, events, reply, send, wait } = open();
   await accept();
   send(1);
@@ -121,7 +121,7 @@ test("a server that became a replica is dropped, its late replies are ignored, a
   expect(events).toEqual(["up 0", "1 READONLY", "down 0", "up 0"]);
 });
 
-test("an unreachable server is reported once per outage, and a success resets the backoff", async () => {
+test("an unreachable Redis server is reported once per outage, and a success resets the backoff", async () => {
   const { accept, client, clients, clock, events, wait, warnings } = open(1);
   for (let attempt = 0; attempt < 8; attempt += 1) {
     client(-1).disconnect();
@@ -138,7 +138,7 @@ test("an unreachable server is reported once per outage, and a success resets th
   expect(warnings).toEqual([warnings[0], expect.stringContaining("Only one Redis"), warnings[0]]);
 });
 
-test("the periodic check warns once of each new problem, and drops a server that became unsuitable", async () => {
+test("the periodic Redis check warns once per new problem, and drops a server that became unsuitable", async () => {
   const { accept, client, events, wait, warnings } = open();
   await accept(0, { ...SAVES, save: ["save", ""] });
   expect(warnings).toEqual([]);
@@ -151,7 +151,7 @@ test("the periodic check warns once of each new problem, and drops a server that
   expect([events, warnings[1]]).toEqual([["up 0", "down 0"], expect.stringContaining("is a replica")]);
 });
 
-test("a second address of the same server is refused", async () => {
+test("a second address for the same Redis server is refused", async () => {
   const { accept, client, events, warnings } = open();
   await accept();
   await accept(1, client().answers);
@@ -167,19 +167,19 @@ test.each([
   [{ SCRIPT: new Error("NOPERM") }, "does not allow a command"],
   [{ EVAL: new Error("ERR unknown command") }, "does not allow a command"],
   [{ EVAL: 0 }, "cannot use INFO"],
-])("the handshake refuses a server that answers %o", async (answers, warning) => {
+])("the handshake refuses a Redis server that answers %o", async (answers, warning) => {
   const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N/2");
   await accept(0, answers);
   expect([events, warnings]).toEqual([[], [expect.stringContaining(warning)]]);
 });
 
-test("a server that needs no password or forbids client names is used", async () => {
+test("a Redis server that needs no password or forbids client names is accepted", async () => {
   const { accept, events, warnings } = open(3, "redis://:secret@127.0.0.1:700N");
   await accept(0, { AUTH: new Error("no password is set"), CLIENT: new Error("NOPERM") });
   expect([events, warnings]).toEqual([["up 0"], [expect.stringContaining("does not ask for one")]]);
 });
 
-test("closing ends every connection, timer, handshake and reply", async () => {
+test("closing the Redis link ends all connections, timers, handshakes and pending replies", async () => {
   const { accept, client, clients, clock, events, links, reply, send } = open();
   await accept();
   send(1);
@@ -194,7 +194,7 @@ test("closing ends every connection, timer, handshake and reply", async () => {
   expect([events, clock.pending, clients.every(({ isClosed }) => isClosed)]).toEqual([["up 0"], 0, true]);
 });
 
-/** One server, whose open connection has a request that is not answered. */
+/** Sets up one server whose open connection has an unanswered request. */
 async function openWithRequest() {
   const stage = open(1);
   await stage.accept();
@@ -202,7 +202,7 @@ async function openWithRequest() {
   return stage;
 }
 
-test("a silent connection is replaced once a new one is ready, and its late replies are ignored", async () => {
+test("a silent Redis connection is replaced once a new one is ready, and its late replies are ignored", async () => {
   const { accept, client, clients, events, reply, send, wait } = await openWithRequest();
   await wait(1_600);
   expect(clients).toHaveLength(1);
@@ -216,7 +216,7 @@ test("a silent connection is replaced once a new one is ready, and its late repl
   expect([clients.length, client(0).isClosed, client(1).requests.length]).toEqual([2, true, 1]);
 });
 
-test("a steady flow of new requests does not hide a silent connection", async () => {
+test("a steady flow of new requests does not hide a silent Redis connection", async () => {
   const { clients, send, wait } = await openWithRequest();
   for (let id = 2; id <= 17; id += 1) {
     await wait(100);
@@ -227,21 +227,24 @@ test("a steady flow of new requests does not hide a silent connection", async ()
   expect(clients).toHaveLength(2);
 });
 
-test.each([1_000, 60_000])("an idle time of %i ms does not count as silence", async (idleMs) => {
-  const { clients, reply, send, wait } = await openWithRequest();
-  await reply(0, ["ready", 0]);
-  await wait(idleMs);
-  send(2);
-  await wait(1_600);
-  expect(clients).toHaveLength(1);
-  await wait(100);
-  expect(clients).toHaveLength(2);
-});
+test.each([1_000, 60_000])(
+  "a Redis connection that is idle for %i ms does not count as silent",
+  async (idleMs) => {
+    const { clients, reply, send, wait } = await openWithRequest();
+    await reply(0, ["ready", 0]);
+    await wait(idleMs);
+    send(2);
+    await wait(1_600);
+    expect(clients).toHaveLength(1);
+    await wait(100);
+    expect(clients).toHaveLength(2);
+  },
+);
 
 test.each([
   ["one and a half round trips", 1_400, 2_100],
   ["a third of the timeout at most", 9_000, 3_334],
-])("after a slow reply, a silence is tolerated for %s", async (_, roundTripMs, toleratedMs) => {
+])("after a slow Redis reply, silence is tolerated for %s", async (_, roundTripMs, toleratedMs) => {
   const { clients, reply, send, wait } = await openWithRequest();
   await wait(roundTripMs);
   await reply(0, ["ready", 0]);
@@ -253,7 +256,7 @@ test.each([
   expect(clients).toHaveLength(before + 1);
 });
 
-test("a fast reply after a slow one restores the short tolerance for silence", async () => {
+test("a fast Redis reply after a slow one restores the short silence timeout", async () => {
   const { clients, reply, send, wait } = await openWithRequest();
   await wait(3_000);
   await reply(0, ["ready", 0]);
@@ -267,14 +270,14 @@ test("a fast reply after a slow one restores the short tolerance for silence", a
   expect(clients).toHaveLength(before + 1);
 });
 
-test("many pending requests share one silence timer", async () => {
+test("many pending Redis requests share one silence timer", async () => {
   const { clock, send } = await openWithRequest();
   const timers = clock.pending;
   for (let id = 2; id <= 20; id += 1) send(id);
   expect(clock.pending).toBe(timers);
 });
 
-test("a connection that answers after a stall is kept, and the new ones are closed", async () => {
+test("a Redis connection that answers after a stall is kept, and its replacements are closed", async () => {
   const { accept, clients, events, reply, wait } = await openWithRequest();
   await wait(6_000);
   await reply(0, ["ready", 0]);
@@ -284,7 +287,7 @@ test("a connection that answers after a stall is kept, and the new ones are clos
   expect(clients.map(({ isClosed }) => isClosed)).toEqual([false, true, true, true]);
 });
 
-test("a replacement that is silent or refused does not hold up the next", async () => {
+test("a silent or refused replacement connection does not delay the next one", async () => {
   const { accept, client, clients, events, wait } = await openWithRequest();
   await wait(3_400);
   client(2).disconnect();
@@ -294,7 +297,7 @@ test("a replacement that is silent or refused does not hold up the next", async 
   expect(clients.map(({ isClosed }) => isClosed)).toEqual([true, true, true, false]);
 });
 
-test("a long queue that is being answered causes no new connection", async () => {
+test("a long Redis request queue that is making progress causes no new connection", async () => {
   const { clients, reply, send, wait } = await openWithRequest();
   for (let id = 2; id <= 20; id += 1) send(id);
   for (let index = 0; index < 20; index += 1) {
@@ -304,7 +307,7 @@ test("a long queue that is being answered causes no new connection", async () =>
   expect(clients).toHaveLength(1);
 });
 
-test("a server that is always slow causes only one new connection", async () => {
+test("a Redis server that is always slow causes only one new connection", async () => {
   const { clients, events, reply, send, wait } = await openWithRequest();
   for (let index = 0; index < 10; index += 1) {
     await wait(2_500);
@@ -314,14 +317,14 @@ test("a server that is always slow causes only one new connection", async () => 
   expect([clients.length, events.includes("down 0")]).toEqual([2, false]);
 });
 
-test("closing also ends a replacement that is still connecting", async () => {
+test("closing the Redis link also cancels a replacement that is still connecting", async () => {
   const { clients, clock, links, wait } = await openWithRequest();
   await wait(1_700);
   await links.close();
   expect([clock.pending, clients.map(({ isClosed }) => isClosed)]).toEqual([0, [true, true]]);
 });
 
-test("after a failure, an attempt is reported only once the server has passed the checks", async () => {
+test("after a failure, a Redis reconnect is reported only once the server has passed the checks", async () => {
   const { accept, attempts, client, wait } = open(1);
   client().disconnect();
   await wait(100);
@@ -335,7 +338,7 @@ test("after a failure, an attempt is reported only once the server has passed th
 test.each([
   ["reset", 0, ["connecting"]],
   ["silent", 2_000, []],
-])("the attempt after a %s connection (%d ms) reports %j", async (_kind, silentMs, expected) => {
+])("the reconnect after a %s Redis connection (%d ms) reports %j", async (_kind, silentMs, expected) => {
   const { accept, attempts, client, send, wait } = open(1);
   await accept();
   expect(attempts.splice(0)).toContain("connecting");

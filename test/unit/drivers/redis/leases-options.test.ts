@@ -31,7 +31,7 @@ describe("addresses", () => {
     ["redis://h:1/?family=6&db=3", { family: 6, database: 3, text: "h:1/3" }],
     ["valkeys://h", { tls: true }],
     ["//h:7000", { host: "h", port: 7000, tls: false }],
-  ])("the address %s is understood", (text, address) => {
+  ])("the Redis address %s is parsed", (text, address) => {
     expect(parseRedisAddress(text)).toMatchObject(address);
   });
 
@@ -54,14 +54,14 @@ describe("addresses", () => {
     ["a b", "host"],
     ["unix:/tmp/s", "Unix socket"],
     ["/tmp/redis.sock?db=2", "Unix socket"],
-  ])("%j is no address, and the message says why", (text, why) => {
+  ])("the Redis address %j is rejected with a reason", (text, why) => {
     expect(parseRedisAddress(text)).toBeUndefined();
     expect(refusalOf(text).message).toContain(why);
   });
 });
 
 describe("options", () => {
-  test("servers are shown without passwords, and the defaults are those that are documented", () => {
+  test("redisLeases shows servers without passwords, and has the documented defaults", () => {
     const store = redisLeases(THREE);
     expect(store.kind).toBe("redis");
     expect(store.servers).toEqual(["a:6379", "b:6380", "c:6379/2"]);
@@ -78,7 +78,7 @@ describe("options", () => {
     [["a", 7, "b"], "redisLeases.servers[1]", /must be a string/],
     ["redis://h:port", "redisLeases.servers[0]", /The port must be a number/],
     ["redis://:s3c%ret@h", "redisLeases.servers[0]", /percent sign/],
-  ])("servers %j are refused", (servers, path, message) => {
+  ])("redisLeases rejects the servers %j", (servers, path, message) => {
     const error = refusalOf(servers);
     expect(error.path).toBe(path);
     expect(error.message).toMatch(message);
@@ -102,12 +102,12 @@ describe("options", () => {
     [{ tls: {} }, "redisLeases.tls"],
     [{ ttl: 1_000 }, "redisLeases.ttl"],
     [null, "redisLeases"],
-  ])("options %j are refused", (options, path) => {
+  ])("redisLeases rejects the options %j", (options, path) => {
     expect(refusalOf("a", options).path).toBe(path);
   });
 });
 
-describe("what INFO says", () => {
+describe("checks of the INFO reply", () => {
   const fit = {
     redis_version: "7.0.15",
     redis_mode: "standalone",
@@ -127,13 +127,13 @@ describe("what INFO says", () => {
         .join("\r\n"),
     );
 
-  test("a server that is fit", () => {
+  test("a correctly configured Redis server is accepted without warnings", () => {
     expect(told({})).toEqual({ kind: "ready", process: "0a1b", warnings: [] });
     expect(told({ redis_version: "6.0.0" }).kind).toBe("ready");
     expect(told({ redis_version: "10.0" }).kind).toBe("ready");
   });
 
-  test("one whose memory is nearly used up is taken, with a warning", () => {
+  test("a Redis server that is nearly out of memory is accepted with a warning", () => {
     expect(told({ used_memory: "800", maxmemory: "1000" })).toMatchObject({ warnings: [] });
     expect(told({ used_memory: "801", maxmemory: "1000" })).toMatchObject({
       kind: "ready",
@@ -141,7 +141,7 @@ describe("what INFO says", () => {
     });
   });
 
-  test("one that does not tell whether it evicts is taken, with a warning", () => {
+  test("a Redis server that hides its eviction policy is accepted with a warning", () => {
     expect(told({ maxmemory_policy: undefined })).toMatchObject({
       kind: "ready",
       warnings: [expect.stringContaining("maxmemory-policy")],
@@ -159,7 +159,7 @@ describe("what INFO says", () => {
     [{ maxmemory_policy: "volatile-lru" }, "maxmemory-policy is volatile-lru"],
     [{ run_id: undefined }, "has no run_id"],
     [{ loading: "1" }, "still loading its data"],
-  ])("a server whose INFO says %j is refused", (fields, message) => {
+  ])("a Redis server whose INFO reply has %j is refused", (fields, message) => {
     expect(told(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
   });
 });

@@ -9,7 +9,7 @@ const double = (value: number) => Buffer.from(Float64Array.of(value).buffer).toS
 const packed = (request: Parameters<typeof argumentsOf>[0]) =>
   Buffer.from(argumentsOf(request, "")[2] as Uint8Array).toString("hex");
 
-test("requests without items become plain arguments", () => {
+test("lease requests without items are encoded as plain Redis arguments", () => {
   const recover = { kind: "recover", guard: "g", floor: 7 } as const;
   expect(argumentsOf({ ...recover, first: true }, "c")).toEqual(["g", 7, 1, "c"]);
   expect(argumentsOf({ ...recover, first: false }, "c")).toEqual(["g", 7, 0, "c"]);
@@ -17,7 +17,7 @@ test("requests without items become plain arguments", () => {
   expect(argumentsOf({ kind: "read", names: ["x", "y"] }, "c")).toEqual(["x", "y"]);
 });
 
-test("items are packed as the script reads them", () => {
+test("lease request items are packed in the format that the Lua script reads", () => {
   const valued = `${NAME_AND_CLAIM}${double(5)}01000000ff`;
   const acquire = [undefined, 0].map((ticket) => ({ ...item, proposal: 5, ticket }));
   const release = [true, false].map((leave) => ({ name: "é", claim: 12, leave }));
@@ -26,12 +26,12 @@ test("items are packed as the script reads them", () => {
   expect(packed({ kind: "release", ...from, items: release })).toBe(`${NAME_AND_CLAIM}01${NAME_AND_CLAIM}00`);
 });
 
-test("a long name of three-byte characters is packed whole", () => {
+test("a long name of three-byte characters is packed without truncation", () => {
   const items = [{ name: "€".repeat(100), claim: 1, leave: true }];
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a count in place of results means that every item had the usual result", () => {
+test("a count in place of a result list is decoded as the usual result for every item", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

@@ -6,23 +6,31 @@ const client = { pipeline: () => ({ callBuffer: () => ({ exec: async () => null 
 
 test.each<[string, () => unknown, string]>([
   [
-    "no server",
+    "a missing server",
     () => redisObjects(undefined as never),
     'redisObjects.server must be a URL such as "redis://',
   ],
-  ["an object that is no client", () => redisObjects({} as never), "or a client of ioredis"],
-  ["no URL of Redis", () => redisObjects("http://:secret@a"), "It must start with redis:// or rediss://"],
+  ["an object that is not a client", () => redisObjects({} as never), "or a client of ioredis"],
+  [
+    "a URL that is not a Redis URL",
+    () => redisObjects("http://:secret@a"),
+    "It must start with redis:// or rediss://",
+  ],
   ["an unknown option", () => redisObjects("redis://a", { ttl: 5 } as never), 'Unknown option "ttl"'],
   [
     "a namespace with a brace",
     () => redisObjects("redis://a", { namespace: "a}" }),
     "redisObjects.namespace",
   ],
-  ["half a replica", () => redisObjects("redis://a", { replicas: 0.5 }), "a whole number from 0 to 10"],
+  [
+    "a fractional replica count",
+    () => redisObjects("redis://a", { replicas: 0.5 }),
+    "a whole number from 0 to 10",
+  ],
   ["replicas with a client", () => redisObjects(client, { replicas: 1 }), "replicas only works with a URL"],
   ["TLS with a client", () => redisObjects(client, { tls: {} }), "tls only works with a URL"],
   ["TLS without rediss", () => redisObjects("redis://a", { tls: {} }), "tls has no effect"],
-])("%s is refused, without a password in the message", (_what, make, message) => {
+])("redisObjects rejects %s, without showing a password in the error", (_what, make, message) => {
   expect(make).toThrow(message);
   expect(make).not.toThrow("secret");
 });
@@ -30,19 +38,15 @@ test.each<[string, () => unknown, string]>([
 const FIT = ["redis_version:7.0.15", "maxmemory_policy:noeviction", "aof_enabled:1"];
 
 test.each<[string, string, string]>([
-  ["an old version", "redis_version:5.0.14", "Upgrade it to 6.0 or later"],
-  [
-    "one that deletes what was not used lately",
-    "maxmemory_policy:allkeys-lfu",
-    "maxmemory-policy noeviction",
-  ],
-])("%s is refused", (_what, line, message) => {
+  ["an old Redis version", "redis_version:5.0.14", "Upgrade it to 6.0 or later"],
+  ["a server with LRU eviction", "maxmemory_policy:allkeys-lfu", "maxmemory-policy noeviction"],
+])("redisObjects refuses %s", (_what, line, message) => {
   const [field = ""] = line.split(":");
   const info = [...FIT.filter((other) => !other.startsWith(field)), line].join("\r\n");
   expect(assessServer(info).refusal).toContain(message);
 });
 
-test("a fit server is used silently, and a doubtful one with a warning", () => {
+test("redisObjects accepts a suitable server silently, and a doubtful one with a warning", () => {
   expect(assessServer(FIT.join("\r\n"))).toEqual({ refusal: undefined, warnings: [] });
   const volatile = FIT.join("\n").replace("noeviction", "volatile-lru");
   expect(assessServer(volatile)).toEqual({

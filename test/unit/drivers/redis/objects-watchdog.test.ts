@@ -5,7 +5,7 @@ import { realClock } from "../../../../src/kernel/real-clock.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const TIMEOUT_MS = 1_000;
-/** A silence is counted from the first check that sees it. */
+/** Silence is measured from the first watchdog check that notices it. */
 const FIRST_CHECK_MS = 250;
 const OUR_KEY = `${KEY_PREFIX}k`;
 
@@ -62,7 +62,7 @@ test.each([
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a steady flow of new requests does not hide a silent connection", () => {
+test("a steady flow of new requests does not hide a silent Redis connection", () => {
   const { clock, isClosedAfter, send } = watch(false);
   for (let index = 0; index < 12; index += 1) {
     send();
@@ -71,7 +71,7 @@ test("a steady flow of new requests does not hide a silent connection", () => {
   expect([clock.pending, isClosedAfter(0), isClosedAfter(50)]).toEqual([1, false, true]);
 });
 
-test("a connection stays open while the bytes of a long reply arrive", () => {
+test("a Redis connection stays open while the bytes of a long reply arrive", () => {
   const { isClosedAfter, send, stream } = watch(false);
   send();
   for (let index = 0; index < 10; index += 1) {
@@ -81,7 +81,7 @@ test("a connection stays open while the bytes of a long reply arrive", () => {
   expect(isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS)).toBe(true);
 });
 
-test("an idle connection has no timer, and is watched again from its next request", () => {
+test("an idle Redis connection has no watchdog timer until its next request", () => {
   const { clock, isClosedAfter, queue, send } = watch(false);
   send();
   clock.advanceBy(500);
@@ -101,7 +101,7 @@ test("a large save gets its own timeout once the request before it has left the 
   expect([isClosedAfter(FIRST_CHECK_MS + 4_999), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a user's connection stays open while one of the user's commands is pending", () => {
+test("a user-supplied Redis client stays connected while one of the user's own commands is pending", () => {
   const { isClosedAfter, queue, send } = watch(true);
   send();
   queue.push({ command: { name: "incr", args: ["visits"] } });
@@ -114,13 +114,13 @@ test.each([
   ["is missing", null],
   ["gives up", () => null],
   ["throws", () => expect.unreachable("no retries")],
-])("a user's connection stays open if its retryStrategy %s", (_, retryStrategy) => {
+])("a user-supplied Redis client stays connected if its retryStrategy %s", (_, retryStrategy) => {
   const { isClosedAfter, send } = watch(true, fakeConnection(retryStrategy));
   send();
   expect(isClosedAfter(60_000)).toBe(false);
 });
 
-test("in a user's cluster, only the connection to the silent server is closed", () => {
+test("in a user-supplied Redis Cluster client, only the connection to the silent server is closed", () => {
   const [idle, silent] = [fakeConnection(null), fakeConnection(null)];
   const { isClosedAfter, send } = watch(true, silent, { isCluster: true, nodes: () => [idle, silent] });
   send();

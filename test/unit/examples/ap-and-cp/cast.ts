@@ -1,6 +1,6 @@
 import type { Timeline } from "../../../../examples/ap-and-cp/timeline.ts";
 
-/** Both sides ran an available ticker, from 4 to 6.5 s. */
+/** A timeline in which both sides ran the ticker under an available name, from 4 to 6.5 s. */
 export const AVAILABLE: Timeline = {
   kind: "available",
   sides: [
@@ -24,7 +24,7 @@ export const AVAILABLE: Timeline = {
   refusals: [],
 };
 
-/** The strict one moved from east to west, after 40 ms with nobody. */
+/** A timeline in which the ticker under a strict name moved from east to west, with a gap of 40 ms. */
 export const STRICT: Timeline = {
   ...AVAILABLE,
   kind: "strict",

@@ -3,28 +3,28 @@ import { describe, expect, test } from "vitest";
 import { measure, type Span, totalMs } from "../../../../examples/ap-and-cp/measure.ts";
 import { AVAILABLE, STRICT } from "./cast.ts";
 
-describe("what is measured of a timeline", () => {
-  test("when two ran, and which work was done twice", () => {
+describe("timeline measurements", () => {
+  test("measure() finds when two holders ran at once, and which work was duplicated", () => {
     const { overlaps, gaps, twice, missed, due } = measure(AVAILABLE);
     expect(overlaps).toEqual([{ fromMs: 4_000, toMs: 6_500 }]);
     expect(gaps).toEqual([]);
     expect([twice, missed, due]).toEqual([[5, 6], [], 8]);
   });
 
-  test("when nobody ran, and which work was not done", () => {
+  test("measure() finds when no holder ran, and which work was missed", () => {
     const { overlaps, gaps, twice, missed, due } = measure(STRICT);
     expect(overlaps).toEqual([]);
     expect(gaps).toEqual([{ fromMs: 3_980, toMs: 4_020 }]);
     expect([twice, missed, due]).toEqual([[], [4], 8]);
   });
 
-  test("that a third one runs beside two for a while is one time of two at once, not three", () => {
+  test("measure() reports one overlap when a third holder runs during an overlap of two", () => {
     const third = { node: "west-1", fromMs: 5_000, toMs: 6_000, end: "normal" };
     const { overlaps } = measure({ ...AVAILABLE, holdings: [...AVAILABLE.holdings, third] });
     expect(overlaps).toEqual([{ fromMs: 4_000, toMs: 6_500 }]);
   });
 
-  test("that one starts when the other stops is neither two nor nobody", () => {
+  test("measure() finds no overlap or gap when one holder starts exactly as another stops", () => {
     const holdings = [
       { node: "a", fromMs: 0, toMs: 5_000, end: "leaseLost" },
       { node: "b", fromMs: 5_000, toMs: 10_000, end: "stillRunning" },
@@ -32,17 +32,17 @@ describe("what is measured of a timeline", () => {
     expect(measure({ ...STRICT, holdings })).toMatchObject({ overlaps: [], gaps: [] });
   });
 
-  test("nobody after the last has stopped, until the end of the round", () => {
+  test("measure() reports a gap from the last holder's stop to the end of the round", () => {
     const holdings = [{ node: "a", fromMs: 1_000, toMs: 5_000, end: "leaseLost" }];
     expect(measure({ ...STRICT, holdings }).gaps).toEqual([{ fromMs: 5_000, toMs: 10_000 }]);
   });
 
-  test("nothing, where nothing was written down", () => {
+  test("measure() finds nothing in an empty timeline", () => {
     const nothing = { overlaps: [], gaps: [], twice: [], missed: [], due: 0 };
     expect(measure({ ...STRICT, holdings: [], ticks: [] })).toEqual(nothing);
   });
 
-  test("at every instant it is two, one or nobody, as counted one by one", () => {
+  test("measured overlaps and gaps match a brute-force count of holders at every instant", () => {
     const holding = record({ fromMs: nat(40), lastsMs: integer({ min: 1, max: 20 }) });
     assert(
       property(array(holding, { maxLength: 6 }), (drawn) => {

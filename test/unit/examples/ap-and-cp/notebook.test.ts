@@ -7,7 +7,7 @@ function setUp() {
   return { clock, notebook: new Notebook("strict", () => clock.ms), round: AVAILABLE };
 }
 
-test("what is written down has the times at which it happened", () => {
+test("the example's recorder keeps the time at which each event happened", () => {
   const { clock, notebook, round } = setUp();
   const a = notebook.started("a", 7n);
   notebook.ticked("a", 1);
@@ -34,7 +34,7 @@ test("what is written down has the times at which it happened", () => {
   });
 });
 
-test("what happens after the end of the round is not part of it", () => {
+test("the example's recorder ignores events after the end of the round", () => {
   const { clock, notebook, round } = setUp();
   const a = notebook.started("a", 7n);
   clock.ms = 5;

@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { readOptions, UsageError } from "../../../../examples/ap-and-cp/options.ts";
 
-test("without options it goes on and writes where it likes", () => {
+test("the AP/CP example defaults to repeated rounds and no fixed output directory", () => {
   expect(readOptions([])).toEqual({ once: false, out: undefined });
 });
 
-test("takes --once and --out, and --help before all", () => {
+test("the AP/CP example accepts --once and --out, and --help takes precedence", () => {
   expect(readOptions(["--once", "--out", "there"])).toEqual({ once: true, out: "there" });
   expect(readOptions(["--once", "-h"])).toBeUndefined();
 });
@@ -16,7 +16,7 @@ test.each([
   [["--out="], "--out must be the path of a directory."],
   [["--once=yes"], "--once"],
   [["once"], "once"],
-])("%j is a wrong call, told with the usage", (argv, words) => {
+])("the AP/CP example rejects the arguments %j, and prints its usage", (argv, words) => {
   const read = (): unknown => readOptions(argv);
   expect(read).toThrow(UsageError);
   expect(read).toThrow(words);

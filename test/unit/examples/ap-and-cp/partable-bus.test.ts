@@ -8,7 +8,7 @@ import { Subjects } from "../../../../src/wire/subjects.ts";
 
 const INCARNATION = makeIncarnation(1_700_000_000_000, [1, 2]);
 
-test("nodes of different sides hear nothing from each other until it heals, those of one side all the while", async () => {
+test("a partitioned bus delivers messages only within each side until it heals", async () => {
   const wires: BusConnectOptions[] = [];
   const inner = {} as BusConnection;
   const plain: Bus = {

@@ -10,21 +10,21 @@ test.each([
   [999.6, "1,000 ms"],
   [5_053, "5,053 ms"],
   [1_234_567, "1,234,567 ms"],
-])("%d milliseconds are written as %s", (ms, text) => {
+])("%d milliseconds are formatted as %s", (ms, text) => {
   expect(written(ms)).toBe(text);
 });
 
-test("numbers in a row are told by the first and the last", () => {
+test("consecutive numbers are formatted as a range", () => {
   expect(numbered([3, 4, 5, 9, 11, 12])).toBe("numbers 3 to 5, 9, 11 to 12");
   expect(numbered([7])).toBe("number 7");
 });
 
-test("a program that stood still for longer than a piece of work is apart says so", () => {
+test("the example's report mentions a pause longer than the interval between ticks", () => {
   expect(stallNote([AVAILABLE, STRICT])).toBeUndefined();
   expect(stallNote([AVAILABLE, { ...STRICT, stallMs: 1_234 }])).toContain("paused for up to 1,234 ms");
 });
 
-test("a round in which nobody else starts, and which is one before the heal, is told as such", () => {
+test("the example's comparison describes rounds without a failover, or with one holder before the heal", () => {
   const [east] = AVAILABLE.holdings;
   if (east === undefined) throw new Error("there are two");
   const alone = comparison([{ ...AVAILABLE, holdings: [east] }]);

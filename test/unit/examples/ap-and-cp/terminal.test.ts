@@ -3,11 +3,11 @@ import { describe, expect, test } from "vitest";
 import { drawComparison, drawTimeline } from "../../../../examples/ap-and-cp/terminal.ts";
 import { AVAILABLE, STRICT } from "./cast.ts";
 
-/** So wide that a character of a lane is a fifth of a second: the label takes 8, the note behind it 10. */
+/** At this width, one character of a lane is 200 ms. The label takes 8 columns, and the trailing note 10. */
 const PLAIN = { columns: 68, colour: false };
 
-describe("a timeline in a terminal", () => {
-  test("a timeline in a terminal shows two who run at once as X in both lanes, and how long", () => {
+describe("the terminal timeline", () => {
+  test("the terminal timeline marks overlapping holders with X in both lanes, and shows the duration", () => {
     expect(drawTimeline(AVAILABLE, PLAIN)).toEqual([
       "Available names (node.names): both sides go on",
       "",
@@ -29,7 +29,7 @@ describe("a timeline in a terminal", () => {
     ]);
   });
 
-  test("a timeline in a terminal shows tokens, refusals, and a gap however short", () => {
+  test("the terminal timeline shows tokens, refusals, and even the shortest gap", () => {
     expect(drawTimeline(STRICT, PLAIN)).toEqual([
       "Strict names (node.strictNames): the majority goes on, alone",
       "",
@@ -51,21 +51,21 @@ describe("a timeline in a terminal", () => {
     ]);
   });
 
-  test("a timeline in a terminal hides nothing of two at once behind a token", () => {
+  test("a token label never hides an overlap in the terminal timeline", () => {
     const holdings = STRICT.holdings.map((each) => ({ ...each, toMs: 10_000 }));
     const lanes = drawTimeline({ ...STRICT, holdings }, PLAIN);
     expect(lanes[4]).toBe(`west-2            ┆         ${"X".repeat(30)}`);
     expect(lanes[6]).toBe(`east-1       ${"█".repeat(15)}${"X".repeat(30)}`);
   });
 
-  test("a timeline in a terminal says the same in colour, with what ran at once in red", () => {
+  test("the coloured terminal timeline has the same text, with overlaps in red", () => {
     const coloured = drawTimeline(AVAILABLE, { ...PLAIN, colour: true });
     expect(coloured.join("\n")).toContain("\u001b[31mXXXXXXXXXXXXX\u001b[39m");
     const stripped = coloured.map((line) => stripVTControlCharacters(line).trimEnd());
     expect(stripped).toEqual(drawTimeline(AVAILABLE, PLAIN));
   });
 
-  test.each([60, 80, 120])("a timeline in a terminal keeps lanes within %d columns", (columns) => {
+  test.each([60, 80, 120])("the terminal timeline keeps its lanes within %d columns", (columns) => {
     for (const timeline of [AVAILABLE, STRICT]) {
       const lanes = drawTimeline(timeline, { columns, colour: false }).slice(2, 10);
       expect(lanes).toHaveLength(8);
@@ -73,7 +73,7 @@ describe("a timeline in a terminal", () => {
     }
   });
 
-  test("a timeline in a terminal has at its end a table of what was measured", () => {
+  test("the terminal timeline ends with a table of measurements", () => {
     expect(drawComparison([AVAILABLE, STRICT])).toEqual([
       "                                 available names           strict names",
       "two ran at once                  2,500 ms                  0 ms",

@@ -3,8 +3,8 @@ import type { Timeline } from "../../../../examples/ap-and-cp/timeline.ts";
 import { shortcomings } from "../../../../examples/ap-and-cp/verdict.ts";
 import { AVAILABLE, STRICT } from "./cast.ts";
 
-describe("the verdict on a round", () => {
-  test("the verdict on a round has nothing against one that went as it has to", () => {
+describe("the check of a round", () => {
+  test("the example's check finds no problem in a correct round", () => {
     expect(shortcomings([AVAILABLE, STRICT])).toEqual([]);
   });
 
@@ -36,7 +36,7 @@ describe("the verdict on a round", () => {
       [AVAILABLE, { ...STRICT, holdings: [east, { ...west, token: east.token ?? "" }] }],
     ],
     ["strict names: nobody ran before the cut", [AVAILABLE, { ...STRICT, holdings: [] }]],
-  ])("the verdict on a round says: %s", (sentence, timelines) => {
+  ])("the example's check of a round reports: %s", (sentence, timelines) => {
     expect(shortcomings(timelines)).toContain(sentence);
   });
 });

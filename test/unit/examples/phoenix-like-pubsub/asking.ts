@@ -11,7 +11,7 @@ export function portOf(server: Server): number {
   return (server.address() as AddressInfo).port;
 }
 
-/** The path as it is given: a browser would tidy it up first. */
+/** Sends a request with the path exactly as given. A browser would normalize it first. */
 export function ask(server: Server, path: string, method = "GET", headers = {}): Promise<Asked> {
   return new Promise((resolve, reject) => {
     const asked = request({ host: "127.0.0.1", port: portOf(server), path, method, headers }, (response) => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 
-/** It is the page's, which has no types. */
+/** The module belongs to the browser page, and has no type declarations. */
 const PAGE = new URL("../../../../examples/phoenix-like-pubsub/page/latest.js", import.meta.url);
 const { latest } = (await import(PAGE.href)) as { latest(metas: readonly Meta[]): Meta };
 
@@ -9,7 +9,7 @@ interface Meta {
   readonly phx_ref: string;
 }
 
-test("of a visitor's metas that of the highest revision counts, wherever it stands", () => {
+test("a visitor's metadata with the highest revision wins, regardless of order", () => {
   const [first, second, third] = [
     { revision: 9, phx_ref: "z" },
     { revision: 10, phx_ref: "a" },
@@ -21,7 +21,7 @@ test("of a visitor's metas that of the highest revision counts, wherever it stan
   expect(latest([third])).toBe(third);
 });
 
-test("of two of one revision all pages choose the same", () => {
+test("all pages choose the same metadata when two entries have the same revision", () => {
   const [left, right] = [
     { revision: 3, phx_ref: "a" },
     { revision: 3, phx_ref: "b" },

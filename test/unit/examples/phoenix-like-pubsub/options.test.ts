@@ -8,7 +8,7 @@ import {
 
 const DEFAULTS = { port: 4300, host: "127.0.0.1", busPort: 4229, cluster: "talk", only: undefined };
 
-test("without options there are three ports from 4300 on, on this machine only", () => {
+test("the pub-sub example defaults to three local ports starting at 4300", () => {
   expect(readOptions([], 3)).toEqual(DEFAULTS);
   const all = ["--port", "0", "--host", "0.0.0.0", "--bus-port", "5000", "--cluster", "ann's"];
   expect(readOptions(all, 3)).toEqual({
@@ -32,14 +32,14 @@ test.each<[string[], string]>([
   [["--only", "2", "--port", "0"], "--only needs the port of the first node"],
   [["--hots", "x"], "--hots"],
   [["x"], "x"],
-])("%j is refused, with the usage", (argv, said) => {
+])("the pub-sub example rejects the arguments %j, and prints its usage", (argv, said) => {
   const read = () => readOptions(argv, 3);
   expect(read).toThrow(UsageError);
   expect(read).toThrow(said);
   expect(read).toThrow(USAGE);
 });
 
-test("one is started again by a command that a shell understands, unless nobody can know its port", () => {
+test("the pub-sub example builds a shell-quoted restart command, unless its port is random", () => {
   expect(commandFor(DEFAULTS, 2)).toBe("npm run example:pubsub -- --only 2");
   expect(commandFor({ ...DEFAULTS, port: 0 }, 2)).toBeUndefined();
   const all = { port: 5000, host: "0.0.0.0", busPort: 5100, cluster: "ann's", only: undefined };

@@ -29,16 +29,19 @@ test.each([
   ["/visitor.js", "text/javascript; charset=utf-8", "export function remembered"],
   ["/phoenix.mjs", "text/javascript; charset=utf-8", "longpoll"],
   ["/site.json", "application/json", JSON.stringify(SITE)],
-])("%s is served as %s, with a policy that lets nothing in from elsewhere", async (path, type, beginning) => {
-  const got = await ask(server, path);
-  expect(got).toMatchObject({ status: 200, headers: { ...HEADERS, "content-type": type } });
-  expect(got.body).toContain(beginning);
-  const head = await ask(server, path, "HEAD");
-  expect(head).toMatchObject({ status: 200, body: "", headers: { ...HEADERS, "content-type": type } });
-  expect(head.headers["content-length"]).toBe(String(Buffer.byteLength(got.body)));
-});
+])(
+  "%s is served as %s, with a content security policy that blocks other origins",
+  async (path, type, beginning) => {
+    const got = await ask(server, path);
+    expect(got).toMatchObject({ status: 200, headers: { ...HEADERS, "content-type": type } });
+    expect(got.body).toContain(beginning);
+    const head = await ask(server, path, "HEAD");
+    expect(head).toMatchObject({ status: 200, body: "", headers: { ...HEADERS, "content-type": type } });
+    expect(head.headers["content-length"]).toBe(String(Buffer.byteLength(got.body)));
+  },
+);
 
-test("whatever the page and its scripts name is there, and none of it elsewhere", async () => {
+test("every file that the page and its scripts reference is served locally", async () => {
   const { body } = await ask(server, "/");
   const parts = [...body.matchAll(/(?:src|href)="([^":]+)"/g)].map(([, part = ""]) => `/${part}`);
   expect(parts.sort()).toEqual(["/style.css", "/talk.js"]);
@@ -65,13 +68,16 @@ test.each([
   "/__proto__",
   "/toString",
   "http://elsewhere.example/style.css",
-])("there is no %s", async (path) => {
+])("the example's server answers 404 for %s", async (path) => {
   expect(await ask(server, path)).toMatchObject({ status: 404, body: "not found\n", headers: HEADERS });
   expect(await ask(server, path, "HEAD")).toMatchObject({ status: 404, body: "" });
 });
 
-test.each(["POST", "PUT", "DELETE", "OPTIONS"])("%s is not for a page", async (method) => {
-  const refused = { status: 405, body: "", headers: { ...HEADERS, allow: "GET, HEAD" } };
-  expect(await ask(server, "/", method)).toMatchObject(refused);
-  expect(await ask(server, "/nothing", method)).toMatchObject(refused);
-});
+test.each(["POST", "PUT", "DELETE", "OPTIONS"])(
+  "the example's server refuses %s requests for pages",
+  async (method) => {
+    const refused = { status: 405, body: "", headers: { ...HEADERS, allow: "GET, HEAD" } };
+    expect(await ask(server, "/", method)).toMatchObject(refused);
+    expect(await ask(server, "/nothing", method)).toMatchObject(refused);
+  },
+);

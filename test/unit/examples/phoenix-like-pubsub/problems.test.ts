@@ -43,20 +43,20 @@ test.each<[unknown, Plan, string]>([
     ON_NATS,
     "The cluster talk already has a node called talk-2. Stop it, or choose your own cluster with --cluster.",
   ],
-])("%s is told in one line, with what to do", (error, plan, line) => {
+])("the startup error %s is reported in one line, with advice", (error, plan, line) => {
   expect(problemOf(error, plan)).toBe(line);
 });
 
-test("an address that is none is told as what it is: NATS_URL", () => {
+test("an invalid NATS address is reported as an error in NATS_URL", () => {
   expect(problemOf(new InvalidArgumentError("servers", "x y", "addresses"), ON_NATS)).toMatch(/^NATS_URL: /);
 });
 
-test("what nobody can mend by an option is left as it is", () => {
+test("a startup error that no option can fix is passed on unchanged", () => {
   for (const error of [new TypeError("x"), failed("EMFILE"), undefined, "text"])
     expect(problemOf(error, PLAN)).toBeUndefined();
 });
 
-test("a node that was closed while it ran is told in one line", () => {
+test("a node that is closed while running is reported in one line", () => {
   const error = new DuplicateNodeError("talk-2.1" as NodeId);
   expect(lossOf({ kind: "duplicateNode", error }, PLAN)).toBe(
     "talk-2 stops, because the cluster talk has another node called talk-2.",

@@ -21,7 +21,7 @@ async function listening(): Promise<Server> {
   return server;
 }
 
-/** Two nodes of one cluster. */
+/** Starts two nodes of one cluster. */
 async function openTwo() {
   const servers = [await listening(), await listening()] as const;
   const bus = embeddedBus({ port: await freePort() });
@@ -47,7 +47,7 @@ async function openTwo() {
   return { servers, first, ports, origins };
 }
 
-test("a site serves the page, which may speak to all nodes of its talk and to nobody else", async () => {
+test("the example's page may connect to all nodes of its cluster, and to no other server", async () => {
   const { origins, ports, servers } = await openTwo();
   const policy = String((await ask(servers[1], "/")).headers["content-security-policy"]);
   const [, sources = ""] = /connect-src ([^;]*)/.exec(policy) ?? [];
@@ -61,14 +61,14 @@ test("a site serves the page, which may speak to all nodes of its talk and to no
   expect(await ask(servers[0], "/", "POST")).toMatchObject({ status: 405 });
 });
 
-test("visitors connect from pages of any node, with an id; others do not", async () => {
+test("the example accepts only visitors with a valid id from one of its nodes' origins", async () => {
   const { ports, servers } = await openTwo();
   const status = async (query: string, origin: string): Promise<unknown> => {
     const { body } = await ask(servers[0], `/socket/longpoll?vsn=2.0.0${query}`, "GET", { origin });
     return (JSON.parse(body) as { readonly status: number }).status;
   };
   const known = `http://localhost:${ports[1]}`;
-  // 410 begins a session.
+  // In Phoenix long polling, status 410 starts a new session.
   expect(await status(`&id=${VISITOR.id}`, known)).toBe(410);
   expect(await status(`&id=${VISITOR.id}`, "http://evil.example")).toBe(403);
   expect(await status(`&id=${VISITOR.id}`, `http://evil.example:${ports[0]}`)).toBe(403);
@@ -76,7 +76,7 @@ test("visitors connect from pages of any node, with an id; others do not", async
   expect(await status("", known)).toBe(403);
 });
 
-test("both nodes are present until they go, and a closed site takes nobody", async () => {
+test("both example nodes are present until they leave, and a closed site accepts no visitors", async () => {
   const { first, ports, servers } = await openTwo();
   const urls = ports.map((port) => `ws://127.0.0.1:${port}/socket`);
   using ann = new PhoenixClient(urls[1] ?? "", "websocket", { params: VISITOR });
@@ -88,7 +88,7 @@ test("both nodes are present until they go, and a closed site takes nobody", asy
   following.join();
   await ann.join("talk:main", JOINING);
   await eventually(() => nodes.sort().join() === "talk-1,talk-2");
-  // There is one talk, and nobody opens another.
+  // The example has a single talk, and clients cannot open another.
   for (const topic of ["other", "talk:other"])
     await expect(ann.join(topic, JOINING)).rejects.toThrow("unmatched topic");
   await first[Symbol.asyncDispose]();

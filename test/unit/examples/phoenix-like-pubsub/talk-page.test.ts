@@ -8,12 +8,12 @@ afterEach(() => {
   vi.useRealTimers();
 });
 
-/** Lets everything happen that the page has put off, and is not waiting for an answer to. */
+/** Runs the page's pending timers, without answering its requests. */
 function putOff(): void {
   vi.advanceTimersByTime(3_000);
 }
 
-test("what a visitor does while a join is under way is said when they are in", async () => {
+test("a visitor's actions during a join are sent once the join succeeds", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.doings.rate(9);
@@ -27,7 +27,7 @@ test("what a visitor does while a join is under way is said when they are in", a
   expect([page.shown, page.remembered]).toMatchObject([{ name: "Ann" }, { name: "Ann", rating: 9 }]);
 });
 
-test("what the join has said is not said again", async () => {
+test("the page does not resend values that were already in the join", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
@@ -35,7 +35,7 @@ test("what the join has said is not said again", async () => {
   expect([page.said, page.shown?.name]).toEqual([[], "Fig 1"]);
 });
 
-test("what a visitor does between two nodes is said at the second", async () => {
+test("a visitor's actions during a failover are sent to the next node", async () => {
   using page = await TalkPage.open();
   const first = await page.says("phx_join");
   page.welcome(first, { name: "Fig 1" });
@@ -50,7 +50,7 @@ test("what a visitor does between two nodes is said at the second", async () => 
   expect(page.said).toEqual([]);
 });
 
-test("what was not answered before the channel crashed is said by the join that follows", async () => {
+test("changes left unanswered by a channel crash are sent with the next join", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
@@ -64,7 +64,7 @@ test("what was not answered before the channel crashed is said by the join that 
   expect([page.said, page.shown?.name]).toEqual([[], "Ann"]);
 });
 
-test("a late refusal takes away no name that was chosen after it", async () => {
+test("a late refusal does not revert a name that the visitor chose afterwards", async () => {
   using page = await TalkPage.open();
   page.welcome(await page.says("phx_join"), { name: "Fig 1" });
   page.doings.rename("\u200b");
@@ -76,7 +76,7 @@ test("a late refusal takes away no name that was chosen after it", async () => {
   expect([page.shown?.name, page.remembered.name, page.hints]).toEqual(["Ann", "Ann", []]);
 });
 
-test("a name that is refused gives way to the last that was taken, also if that was not the last chosen then", async () => {
+test("a refused visitor name reverts to the last name that the server accepted", async () => {
   using page = await TalkPage.open();
   page.welcome(await page.says("phx_join"), { name: "Fig 1" });
   page.doings.rename("Ann");

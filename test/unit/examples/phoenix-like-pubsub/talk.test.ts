@@ -49,19 +49,22 @@ test("a visitor's name and rating are the metadata of their presence", async () 
   expect(metas()).toMatchObject([{ name: "Anna", rating: 7.5, revision: 3 }]);
 });
 
-test("a revision is above those of the visitor's other presences", async () => {
+test("a new presence gets a higher revision than the visitor's other presences", async () => {
   for (const revision of [41, 7, "none"])
     served.services.presence.track(node.spawn(), TALK, "visitor1", { revision });
   await (await join()).push("rate", { rating: 1 });
   expect(metas().map(({ revision }) => revision)).toContain(43);
 });
 
-test.each([null, 7, {}, { name: "Ann", rating: 11 }])("a join with %j is refused", async (params) => {
-  expect([(await join(params)).reply, metas()]).toMatchObject([{ status: "error" }, []]);
-});
+test.each([null, 7, {}, { name: "Ann", rating: 11 }])(
+  "a visitor's join with %j is refused",
+  async (params) => {
+    expect([(await join(params)).reply, metas()]).toMatchObject([{ status: "error" }, []]);
+  },
+);
 
 test.each(["", "\u200b", "\ud800", "x".repeat(25)])(
-  "the invalid name %j is replaced, with a reason",
+  "the invalid visitor name %j is replaced, with a reason",
   async (name) => {
     const { welcome } = await join({ name, rating: 1 });
     expect([welcome, metas()]).toMatchObject([
@@ -79,31 +82,34 @@ test.each<[string, unknown]>([
   ["rename", { name: 7 }],
   ["emoji", { emoji: "<script>" }],
   ["emoji", {}],
-])("%s with %j is refused", async (event, input) => {
+])("the event %s with the payload %j is refused", async (event, input) => {
   expect(await (await join()).push(event, input)).toMatchObject({ response: { code: "INVALID_ARGUMENT" } });
   expect(metas()).toMatchObject([{ revision: 1 }]);
 });
 
-test("emoji go to the other visitors", async () => {
+test("emoji are broadcast to the other visitors", async () => {
   const [ann, bob] = [await join(), await join(ANN, "visitor2")];
   await ann.push("emoji", { emoji: EMOJI[0] });
   expect(bob.transport.take()).toEqual([[null, null, TALK, "emoji", { emoji: EMOJI[0], from: "visitor1" }]]);
 });
 
-test.each(ACTIONS)("%s has its own rate limit, which a rejoin does not reset", async (event, input) => {
-  const { burst, refillMs } = ALLOWANCES[event];
-  expect(await (await join()).countAccepted(event, input)).toBe(burst);
-  const { countAccepted, push } = await join();
-  expect(await push(event, input)).toMatchObject({ response: { message: "slow down" } });
-  nowMs += 2 * refillMs;
-  // Invalid input costs nothing.
-  await push(event, {});
-  expect(await countAccepted(event, input)).toBe(2);
-  for (const [other, otherInput] of ACTIONS)
-    if (other !== event) expect(await push(other, otherInput)).toMatchObject({ status: "ok" });
-});
+test.each(ACTIONS)(
+  "the event %s has its own rate limit, which a rejoin does not reset",
+  async (event, input) => {
+    const { burst, refillMs } = ALLOWANCES[event];
+    expect(await (await join()).countAccepted(event, input)).toBe(burst);
+    const { countAccepted, push } = await join();
+    expect(await push(event, input)).toMatchObject({ response: { message: "slow down" } });
+    nowMs += 2 * refillMs;
+    // Invalid input does not count against the rate limit.
+    await push(event, {});
+    expect(await countAccepted(event, input)).toBe(2);
+    for (const [other, otherInput] of ACTIONS)
+      if (other !== event) expect(await push(other, otherInput)).toMatchObject({ status: "ok" });
+  },
+);
 
-test("joins are limited per visitor", async () => {
+test("joins are rate-limited per visitor", async () => {
   const { burst, refillMs } = ALLOWANCES.join;
   for (let count = 0; count <= burst; count += 1) await join();
   expect(metas()).toHaveLength(burst);

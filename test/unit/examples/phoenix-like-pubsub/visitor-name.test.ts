@@ -12,7 +12,7 @@ test.each([
   ["שרה", "שרה"],
   ["👩\u200d💻", "👩💻"],
   [`${"x".repeat(24)}\u200b`, "x".repeat(24)],
-])("%j is the name %j", (given, name) => {
+])("the visitor name %j is normalized to %j", (given, name) => {
   expect(VisitorName.parse(given)).toBe(name);
 });
 
@@ -23,6 +23,6 @@ test.each([
   ["x".repeat(25), "at most 24 characters"],
   ["\ud800", "well-formed text"],
   [7, ""],
-])("%j is none", (given, why) => {
+])("the visitor name %j is rejected", (given, why) => {
   expect(VisitorName.safeParse(given).error?.issues[0]?.message).toContain(why);
 });

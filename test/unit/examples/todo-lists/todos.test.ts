@@ -4,7 +4,7 @@ import { failureOf, startStage } from "../../features/objects/stage.ts";
 
 const [ann, eve] = [{ id: "ann" }, { id: "eve" }];
 
-test("a list that is shared while the friend's node is killed is shared by the next try", async () => {
+test("sharing a todo list succeeds on retry after the friend's node crashed during the first attempt", async () => {
   const { nodes, shells, store } = await startStage("todo friends", "a", "b", "c");
   const [a, b, c] = nodes;
   a.host(List);
@@ -14,7 +14,7 @@ test("a list that is shared while the friend's node is killed is shared by the n
   store.stall();
   const failure = failureOf(party.share({ friend: "bob" }, ann));
   await shells.run(100);
-  // Bob's page must not be refused once he has the list.
+  // Bob must be able to read the list as soon as it can appear on his page.
   expect(await shells.until(party.all("bob"))).toMatchObject({ title: "Party" });
   shells.network.kill("b");
   await shells.run(2_000);
@@ -26,7 +26,7 @@ test("a list that is shared while the friend's node is killed is shared by the n
   expect(await shells.until(c.object(Person, "bob").lists())).toEqual(["party"]);
 });
 
-test("only members can see or change a list", async () => {
+test("only members can see or change a todo list", async () => {
   const { nodes, shells } = await startStage("todo strangers", "a");
   const [a] = nodes;
   for (const type of [Person, List]) a.host(type);

@@ -6,7 +6,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("the bundle is at most 13 kB gzipped and imports nothing", async () => {
+test("the browser client's bundle is at most 13 kB gzipped and imports nothing", async () => {
   const input = new URL("../../../../../src/channels-client.ts", import.meta.url).pathname;
   const { output } = (await build({
     configFile: false,
@@ -23,14 +23,14 @@ test.each([
   ["socket/", "wss://localhost/app/socket/websocket?team=a&vsn=2.0.0"],
   ["http://127.0.0.1:81/s?b=1", "ws://127.0.0.1:81/s/websocket?b=1&team=a&vsn=2.0.0"],
   ["wss://127.0.0.1", "wss://127.0.0.1/websocket?team=a&vsn=2.0.0"],
-])("the URL %s is resolved", async (url, endpoint) => {
+])("the client resolves %s to a WebSocket URL", async (url, endpoint) => {
   const { client, attempt } = scripted({ params: { team: "a" } }, url);
   vi.stubGlobal("location", { href: "https://localhost/app/" });
   client.live("a").subscribe(ignore);
   expect((await attempt()).url).toBe(endpoint);
 });
 
-test("invalid URLs throw", () => {
+test("the client throws for an invalid URL", () => {
   for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
 });
 
@@ -41,7 +41,7 @@ test("server-side rendering opens no socket and sets no timer", () => {
   expect([sockets.length, vi.getTimerCount()]).toEqual([0, 0]);
 });
 
-test("each attempt gets a fresh token, also after one throws or hangs", async () => {
+test("each connection attempt gets a fresh token, even after token() throws or hangs", async () => {
   const token = vi
     .fn<() => string | Promise<string>>()
     .mockRejectedValueOnce(new Error("offline"))
@@ -69,7 +69,7 @@ test("close() during token() leaves no socket and no timer", async () => {
   expect(await failure(client.channel("a").push("say", {}))).toMatchObject({ code: "CLOSED" });
 });
 
-test("reconnects are spread over half a second, and over two in an outage", async () => {
+test("client reconnects are spread over half a second, and over two seconds in an outage", async () => {
   const { client, accept, attempt } = scripted();
   client.live("a").subscribe(ignore);
   const delays = async (before: () => Promise<{ close(): void }>) => {
@@ -90,7 +90,7 @@ test("reconnects are spread over half a second, and over two in an outage", asyn
   expect(inOutage.max).toBeLessThanOrEqual(2_010);
 });
 
-test("URLs are tried in turn, also when one never answers", async () => {
+test("the client tries its URLs in turn, even if one never answers", async () => {
   const { client, sockets, attempt, accept } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.live("a").subscribe(ignore);
   await attempt();
@@ -100,7 +100,7 @@ test("URLs are tried in turn, also when one never answers", async () => {
   expect(sockets.map(({ url }) => new URL(url).port)).toEqual(["1", "2", "1"]);
 });
 
-test("an error without a close event ends an attempt", async () => {
+test("a WebSocket error without a close event ends the connection attempt", async () => {
   const { client, sockets, attempt } = scripted({}, ["ws://127.0.0.1:1", "ws://127.0.0.1:2"]);
   client.live("a").subscribe(ignore);
   (await attempt()).onerror();
@@ -108,7 +108,7 @@ test("an error without a close event ends an attempt", async () => {
   expect(sockets).toHaveLength(2);
 });
 
-test("a silent connection turns stale and is replaced", async () => {
+test("the client marks a silent connection as stale and replaces it", async () => {
   const { client, sockets, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -117,7 +117,7 @@ test("a silent connection turns stale and is replaced", async () => {
   expect([room.get().status, sockets.length]).toEqual(["stale", 2]);
 });
 
-test("long polling is used only while WebSockets fail", async () => {
+test("the client uses long polling only while WebSockets fail", async () => {
   const { client, fetch, attempt } = scripted();
   const serve = async (url: string) =>
     url.includes("token=t") ? new Promise<never>(ignore) : { text: () => '{"status":410,"token":"t"}' };

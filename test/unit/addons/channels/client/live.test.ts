@@ -14,7 +14,7 @@ async function liveList() {
   return { ...stage, list, shown, socket, add: (input: unknown) => failure(list.calls["add"]?.(input)) };
 }
 
-test("patches make new values, and a new listener gets the present one", async () => {
+test("a patch creates a new value, and a new listener gets the current value", async () => {
   const { list, shown, socket } = await liveList();
   const before = list.get();
   expect(list.get()).toBe(before);
@@ -31,7 +31,7 @@ test("patches make new values, and a new listener gets the present one", async (
   expect(socket.sent("phx_join")).toHaveLength(1);
 });
 
-test("the server's patches turn one value into the other", () => {
+test("the client rebuilds each new value from the server's patches", () => {
   const key = fc.constantFrom("a", "", "0", "-", "~1", "a/b", "length");
   const { json } = fc.letrec((tie) => ({
     json: fc.oneof({ maxDepth: 3 }, fc.constantFrom(null, 0, "a"), tie("array"), tie("object")),
@@ -51,14 +51,14 @@ test.each([
   { op: "replace", path: "/5", value: 0 },
   { op: "remove", path: "/5" },
   { op: "add", path: "/5/text", value: 0 },
-])("a patch whose $op does not apply causes a rejoin", async (operation) => {
+])("the client rejoins when a patch's $op cannot be applied", async (operation) => {
   const { shown, socket } = await liveList();
   socket.push("patch", { ops: [operation], version: "9.10" });
   await advance(500);
   expect([shown, socket.sent("phx_join").length]).toEqual([["live [1]", "stale [1]"], 2]);
 });
 
-test.each(["9.8", "8.100"])("the older version %s is held back until a rejoin", async (version) => {
+test.each(["9.8", "8.100"])("the client ignores the older version %s until it rejoins", async (version) => {
   const { shown, socket } = await liveList();
   socket.push("value", { value: [], version });
   await advance(600);
@@ -70,7 +70,7 @@ test.each(["9.8", "8.100"])("the older version %s is held back until a rejoin", 
   expect(shown).toEqual(["live [1]", "stale [1]", "live [3]"]);
 });
 
-test("calls are repeated in order, with their id and age", async () => {
+test("the client resends calls in order, with their id and age", async () => {
   const { socket, accept, add } = await liveList();
   const input = { text: "a" };
   const results = [add(input), add("b")];
@@ -94,7 +94,7 @@ test("calls are repeated in order, with their id and age", async () => {
   expect(await Promise.all(results)).toMatchObject([1, { outcome: "unknown" }, { outcome: "unsaved" }]);
 });
 
-test.each(["timer", "sleep"])("a call that timed out (%s) is never sent later", async (cause) => {
+test.each(["timer", "sleep"])("the client never sends a call after it has timed out (%s)", async (cause) => {
   const { socket, accept, add } = await liveList();
   const sent = add("a");
   socket.close();
@@ -108,7 +108,7 @@ test.each(["timer", "sleep"])("a call that timed out (%s) is never sent later", 
   ]);
 });
 
-test("a call that is too large is not repeated", async () => {
+test("the client does not resend a call that is too large", async () => {
   const { socket, accept, add } = await liveList();
   void add("small");
   const large = add("x".repeat(1_000));
@@ -117,7 +117,7 @@ test("a call that is too large is not repeated", async () => {
   expect((await accept()).sent("call")).toMatchObject([{ payload: { input: "small" } }]);
 });
 
-test("awaiting or printing `calls` calls nothing", async () => {
+test("awaiting or printing the `calls` proxy sends no call", async () => {
   const { list, socket } = await liveList();
   expect(await list.calls).toBe(list.calls);
   expect([JSON.stringify(list.calls), String(list.calls)]).toEqual(["{}", "[object Object]"]);
@@ -125,7 +125,7 @@ test("awaiting or printing `calls` calls nothing", async () => {
   expect(socket.sent("call")).toEqual([]);
 });
 
-test("a saved call ends the wait for a version that the store has lost", async () => {
+test("after a successful call, the client accepts an older version from a store that lost data", async () => {
   const { list, shown, socket } = await liveList();
   socket.push("value", { value: [], version: "1.0" });
   const added = list.calls["add"]?.(2);

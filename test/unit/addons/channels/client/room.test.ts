@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("a shared handle joins once and leaves a second after its last user", async () => {
+test("a shared channel handle joins once, and leaves a second after its last listener is removed", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { colour: "red" });
   expect(client.channel("a")).toBe(room);
@@ -26,7 +26,7 @@ test("a shared handle joins once and leaves a second after its last user", async
   expect(get().status).toBe("stale");
 });
 
-test("only messages and resets of the current join advance the cursor", async () => {
+test("only messages and resets of the current join advance the history cursor", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -57,7 +57,7 @@ test("only messages and resets of the current join advance the cursor", async ()
   expect(logged).toHaveBeenCalledTimes(2);
 });
 
-test("a message between two listeners is fetched again", async () => {
+test("a message that arrives while a channel has no listener is fetched again", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   const stop = room.on("said", ignore);
@@ -71,7 +71,7 @@ test("a message between two listeners is fetched again", async () => {
   expect(socket.sent("phx_join").map(({ payload }) => payload)).toEqual([{}, { since: "c0" }, {}]);
 });
 
-test("presence changes make new values and leave old ones alone", async () => {
+test("the client creates a new presence value on each change, without mutating the old one", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);
@@ -89,30 +89,33 @@ test("presence changes make new values and leave old ones alone", async () => {
   expect(room.get()).toEqual({ status: "live", value: {} });
 });
 
-test.each(["refused", "unmatched topic"])("a join answered %s is not repeated", async (reason) => {
-  const { client, attempt, accept } = scripted();
-  const room = client.channel("a");
-  const stop = room.subscribe(ignore);
-  const pushed = failure(room.push("say", {}));
-  const socket = await attempt();
-  socket.open();
-  socket.admit({ reason: "join crashed" }, "error");
-  await advance(500);
-  socket.admit({ reason }, "error");
-  expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED" });
-  socket.close();
-  const next = await accept();
-  await advance(5_000);
-  const late = vi.fn();
-  room.subscribe(late)();
-  expect([late.mock.calls, next.frames]).toEqual([[[{ status: "refused" }]], []]);
-  stop();
-  await advance(1_000);
-  room.subscribe(ignore);
-  expect([room.get().status, next.frames.length]).toEqual(["stale", 1]);
-});
+test.each(["refused", "unmatched topic"])(
+  "the client does not retry a join that is answered with %s",
+  async (reason) => {
+    const { client, attempt, accept } = scripted();
+    const room = client.channel("a");
+    const stop = room.subscribe(ignore);
+    const pushed = failure(room.push("say", {}));
+    const socket = await attempt();
+    socket.open();
+    socket.admit({ reason: "join crashed" }, "error");
+    await advance(500);
+    socket.admit({ reason }, "error");
+    expect(await pushed).toMatchObject({ outcome: "none", code: "REFUSED" });
+    socket.close();
+    const next = await accept();
+    await advance(5_000);
+    const late = vi.fn();
+    room.subscribe(late)();
+    expect([late.mock.calls, next.frames]).toEqual([[[{ status: "refused" }]], []]);
+    stop();
+    await advance(1_000);
+    room.subscribe(ignore);
+    expect([room.get().status, next.frames.length]).toEqual(["stale", 1]);
+  },
+);
 
-test("pushes report their outcome and are never repeated", async () => {
+test("client pushes report their outcome and are never resent", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);

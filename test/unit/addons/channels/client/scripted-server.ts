@@ -10,7 +10,7 @@ export interface Sent {
   readonly payload: Payload;
 }
 
-/** A WebSocket whose server side the test plays. */
+/** A fake WebSocket whose server side is controlled by the test. */
 export class ScriptedSocket {
   readyState = 0;
   readonly frames: Sent[] = [];
@@ -64,7 +64,7 @@ export const advance = (ms: number) => vi.advanceTimersByTimeAsync(ms);
 /** Resolves with the error, so that a rejection is handled before the test advances the clock. */
 export const failure = (request: Promise<unknown> | undefined) => request?.catch((error: unknown) => error);
 
-/** A client on a virtual clock. Its long polls fail unless the test gives `fetch` an implementation. */
+/** Creates a client on a virtual clock. Its long polls fail unless the test implements `fetch`. */
 export function scripted(options: ConnectOptions = {}, url: string | string[] = "http://127.0.0.1/socket") {
   vi.useFakeTimers();
   const fetch = vi.fn<(url: string) => Promise<{ text(): string }>>(() => Promise.reject(new Error("down")));

@@ -14,8 +14,8 @@ const sizes = fc.record({
 });
 const HEIGHT = 384;
 
-describe("the picture", () => {
-  test("the picture has a place for every node, each inside of it", () => {
+describe("the cluster diagram", () => {
+  test("the cluster diagram places every node within its bounds", () => {
     fc.assert(
       fc.property(sizes, ({ reachable, lost, width }) => {
         const places = layout(reachable, lost, width, HEIGHT);
@@ -30,7 +30,7 @@ describe("the picture", () => {
     );
   });
 
-  test("the picture has those that are heard on one side of a rift, and the others on the other", () => {
+  test("the cluster diagram puts reachable and lost nodes on opposite sides of a divider", () => {
     fc.assert(
       fc.property(sizes, ({ reachable, lost, width }) => {
         const { reachable: near, lost: far, divider, self } = layout(reachable, lost, width, HEIGHT);
@@ -45,7 +45,7 @@ describe("the picture", () => {
     );
   });
 
-  test("the picture has the rift beside them on a desktop, and between them on a phone", () => {
+  test("the cluster diagram's divider is vertical on a desktop and horizontal on a phone", () => {
     const desktop = layout(3, 2, 900, HEIGHT).divider;
     expect(desktop?.from.x).toBe(desktop?.to.x);
     const phone = layout(3, 2, 358, HEIGHT).divider;
@@ -53,7 +53,7 @@ describe("the picture", () => {
     expect(phone && zigzagPath(phone)).toMatch(/^M8\.0,(\d+\.\d)L.*L350\.0,\1$/);
   });
 
-  test("the picture leaves names out where there is no room for them", () => {
+  test("the cluster diagram omits labels when there is no room for them", () => {
     expect(layout(4, 1, 900, HEIGHT).reachable).toMatchObject({ isLabelled: true, showsCounts: true });
     expect(layout(40, 30, 900, HEIGHT)).toMatchObject({
       reachable: { isLabelled: false, showsCounts: false },

@@ -2,7 +2,7 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { LiveStream, type Status } from "../../../../../src/addons/http/page/live.js";
 import { eventually } from "../../../../support/eventually.ts";
 
-/** One request of the page, and what it is answered. */
+/** One request from the dashboard, with a response that the test controls. */
 class Asked {
   readonly headers: Headers;
   readonly signal: AbortSignal;
@@ -41,7 +41,7 @@ class Asked {
   }
 }
 
-describe("a stream that is followed", () => {
+describe("the dashboard's event stream", () => {
   let asked: Asked[];
   let timers: Map<() => void, number>;
   let statuses: Status[];
@@ -96,7 +96,7 @@ describe("a stream that is followed", () => {
     await settle("live");
   };
 
-  test("a stream that is followed is live when it is answered, and tells what comes", async () => {
+  test("the dashboard's event stream turns live on a response, and delivers events", async () => {
     live.start();
     await accepted();
     last().say("id: 1\ndata: one\n\ndata: tw");
@@ -107,7 +107,7 @@ describe("a stream that is followed", () => {
     expect(last().headers.has("authorization")).toBe(false);
   });
 
-  test("a stream that is followed comes back to where it was, with the token of the moment", async () => {
+  test("the dashboard's event stream resumes from its last event id, with the current token", async () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");
@@ -121,7 +121,7 @@ describe("a stream that is followed", () => {
     expect(last().headers.get("authorization")).toBe("Bearer secret");
   });
 
-  test("a stream that is followed asks anew for what could not be taken", async () => {
+  test("the dashboard's event stream starts from scratch after its handler throws", async () => {
     live.start();
     await accepted();
     takes = () => {
@@ -134,7 +134,7 @@ describe("a stream that is followed", () => {
     expect(last().headers.has("last-event-id")).toBe(false);
   });
 
-  test("a stream that is followed waits longer each time, up to a limit, and from the beginning once something came", async () => {
+  test("the dashboard's event stream backs off up to a limit, and resets the delay after receiving data", async () => {
     const waits: number[] = [];
     live.start();
     for (let tries = 0; tries < 6; tries += 1) {
@@ -152,7 +152,7 @@ describe("a stream that is followed", () => {
     expect([...timers.values()]).toEqual([300]);
   });
 
-  test("a stream that is followed does not ask again when it is refused, until it is told to", async () => {
+  test("the dashboard's event stream does not reconnect after a refusal until it is restarted", async () => {
     live.start();
     last().refuse(401, "this takes a token");
     await settle("refused");
@@ -163,12 +163,12 @@ describe("a stream that is followed", () => {
     expect(kinds()).toEqual(["connecting", "refused", "connecting", "live"]);
   });
 
-  test("a stream that is followed gives up a connection on which nothing comes, not even a comment", async () => {
+  test("the dashboard's event stream drops a connection that sends nothing, not even a comment", async () => {
     live.start();
     await accepted();
     const [before] = timers.keys();
     last().say(": still here\n\n");
-    // It has longer each time that something came.
+    // Any received data restarts the silence timer.
     await eventually(() => timers.size === 1 && [...timers.keys()][0] !== before);
     fire();
     await settle("waiting");
@@ -176,7 +176,7 @@ describe("a stream that is followed", () => {
     expect(statuses.at(-1)).toMatchObject({ why: "the server stopped answering" });
   });
 
-  test("a stream that is followed rests while it is paused, and goes on where it was", async () => {
+  test("the dashboard's event stream disconnects while paused, and resumes where it left off", async () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");

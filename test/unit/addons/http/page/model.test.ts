@@ -16,7 +16,7 @@ const HELLO = {
   timeline: "one",
 };
 
-describe("what the page knows", () => {
+describe("the dashboard model", () => {
   let model: Model;
 
   beforeEach(() => {
@@ -66,7 +66,7 @@ describe("what the page knows", () => {
     expect(["oslo", "lima"].map((city) => model.holdings(nodeOf(city)).strict)).toEqual([0, 1]);
   });
 
-  test("hidden groups and nodes are not counted, and raise no alarm", () => {
+  test("the dashboard does not count or warn about hidden groups and nodes", () => {
     state("nodes", [node("oslo"), node("lima"), node("rollcall-cli-a")]);
     state("lost-nodes", [lost("rollcall-cli-b")]);
     state(
@@ -81,11 +81,11 @@ describe("what the page knows", () => {
     expect(summarizeHealth(model, START_MS).headline).toBe("3 of 4 nodes are reachable");
   });
 
-  test("the model of the page reads the clock of the node off its own", () => {
+  test("the dashboard computes the clock skew between the node and the browser", () => {
     expect(model.skewMs).toBe(5_000);
   });
 
-  test("the model of the page shows a table when it was told to its end, and the former until then", () => {
+  test("the dashboard keeps showing the old table until the new one is fully received", () => {
     state("names", [name("a", "oslo")]);
     state("names", [name("b", "oslo")], "resync", false);
     expect([...model.names.keys()]).toEqual(["a"]);
@@ -94,14 +94,14 @@ describe("what the page knows", () => {
     expect(model.holdings(nodeOf("oslo"))).toEqual({ names: 2, strict: 0, members: 0 });
   });
 
-  test("the model of the page forgets what was half told when it is told anew", () => {
+  test("the dashboard discards a partly received table when the table is resent", () => {
     state("names", [name("a", "oslo")], "state", false);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
     state("names", [name("b", "oslo")]);
     expect([...model.names.keys()]).toEqual(["b"]);
   });
 
-  test("the model of the page says that it was resynced, and not for its first words, nor for the timeline", () => {
+  test("the dashboard reports a resync of a table, but not an initial state or a timeline resync", () => {
     state("names", []);
     state("events", [], "resync");
     expect(model.resyncedAtMs).toBe(Number.NEGATIVE_INFINITY);
@@ -109,7 +109,7 @@ describe("what the page knows", () => {
     expect(model.resyncedAtMs).toBe(START_MS);
   });
 
-  test("the model of the page counts what each node holds, through every change", () => {
+  test("the dashboard keeps per-node counts correct through every change", () => {
     applyEvent("names", "registered", name("a", "oslo"));
     applyEvent("names", "registered", name("a", "lima"));
     applyEvent("names", "updated", name("a", "lima"));
@@ -128,7 +128,7 @@ describe("what the page knows", () => {
     expect([model.members, model.groups.size]).toEqual([0, 0]);
   });
 
-  test("the model of the page keeps a lease that was granted anew when the end of the former is told late", () => {
+  test("the dashboard keeps a newly granted lease when the previous lease's end arrives late", () => {
     applyEvent("strict-names", "registered", { ...name("s", "lima"), token: "1" });
     applyEvent("strict-names", "registered", { ...name("s", "oslo"), token: "2" });
     applyEvent("strict-names", "unregistered", { ...name("s", "lima"), token: "1" });
@@ -136,7 +136,7 @@ describe("what the page knows", () => {
     expect(model.holdings(nodeOf("lima")).strict).toBe(0);
   });
 
-  test("the model of the page takes the timeline of another service from its beginning, and of the same from where it was", () => {
+  test("the dashboard restarts the timeline for a new service instance, and resumes it for the same one", () => {
     const timelineEvent = new Stories().registered("a", "oslo");
     applyEvent("events", "registered", timelineEvent);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
@@ -147,11 +147,11 @@ describe("what the page knows", () => {
     expect(model.timeline.entries[0]?.count).toBe(2);
   });
 
-  test("the model of the page waits for the first word", () => {
+  test("the dashboard's health summary is unknown until the first event arrives", () => {
     expect(summarizeHealth(new Model(), START_MS).tone).toBe("unknown");
   });
 
-  test("the model of the page says who is heard", () => {
+  test("the dashboard's health summary shows how many nodes are reachable", () => {
     state("nodes", [node("oslo")]);
     expect(now(0)).toMatchObject({ tone: "alone", headline: "This node is alone" });
     state("nodes", [node("oslo"), node("lima")]);
@@ -164,7 +164,7 @@ describe("what the page knows", () => {
     });
   });
 
-  test("the model of the page says who was lost, since when, with what; and that it is back, after how long, with which clashes", () => {
+  test("the dashboard's health summary shows a node's loss and return, with times and name conflicts", () => {
     state("nodes", [node("oslo"), node("lima"), node("cairo")]);
     state("lost-nodes", [
       lost("perth"),
@@ -191,7 +191,7 @@ describe("what the page knows", () => {
     expect(now(200_000).headline).toBe("All 5 nodes are reachable");
   });
 
-  test("the model of the page is not alarmed by a goodbye, nor by a restart, nor for ever", () => {
+  test("the dashboard's health summary ignores graceful stops and restarts, and its alerts expire", () => {
     state("nodes", [node("oslo"), node("lima")]);
     state("lost-nodes", [lost("perth", { reason: { ...silent("perth"), cause: "left" } })]);
     expect(now(1_000).tone).toBe("good");
@@ -208,8 +208,8 @@ describe("what the page knows", () => {
   });
 });
 
-describe("the first of many", () => {
-  test("the first of many are those that would stand first if all were sorted, and all are counted", () => {
+describe("topMatches", () => {
+  test("topMatches() returns the first matches in sorted order, and counts all matches", () => {
     const numbers = Array.from({ length: 10_000 }, (_, index) => (index * 7_919) % 10_007);
     const isEven = (number: number) => number % 2 === 0;
     const { count, first } = topMatches(numbers, isEven, (one, other) => one < other, 50);

@@ -2,7 +2,7 @@ import fc from "fast-check";
 import { describe, expect, test } from "vitest";
 import { escapeInvisible, nodeName, truncate } from "../../../../../src/addons/http/page/safe-text.js";
 
-describe("text from outside", () => {
+describe("untrusted text", () => {
   test.each([
     ["plain/name:1", "plain/name:1"],
     ["<img onerror=x>", "<img onerror=x>"],
@@ -15,16 +15,16 @@ describe("text from outside", () => {
     ["a\ufe0f", "a\\u{fe0f}"],
     ["Zürich 東京 عمان", "Zürich 東京 عمان"],
     ["❤️ 👩‍💻 👍🏽", "❤️ 👩‍💻 👍🏽"],
-  ])("%j is shown as it is, or what cannot be seen of it by number", (text, shown) => {
+  ])("the dashboard shows %j with any invisible characters escaped", (text, shown) => {
     expect(escapeInvisible(text)).toBe(shown);
   });
 
-  test("text from outside has a beginning and an end where there is no room for all of it", () => {
+  test("long text is shortened in the middle, keeping its start and end", () => {
     expect(truncate("0123456789", 10)).toBe("0123456789");
     expect(truncate("0123456789ab", 10)).toBe("012345…9ab");
   });
 
-  test("text from outside stays well-formed wherever it is cut", () => {
+  test("shortened text stays valid Unicode wherever it is cut", () => {
     fc.assert(
       fc.property(
         fc.string({ unit: "binary", maxLength: 60 }),
@@ -38,7 +38,7 @@ describe("text from outside", () => {
     );
   });
 
-  test("text from outside tells the name of a node by the id of it or of its process, also one with an at sign", () => {
+  test("nodeName() extracts the name from a node id or pid, even if the name contains @", () => {
     expect(nodeName("web-1@0mwqi6o6xhqrpxhn5/3")).toBe("web-1");
     expect(nodeName("a@b@0mwqi6o6xhqrpxhn5")).toBe("a@b");
     expect(nodeName("none")).toBe("none");

@@ -8,25 +8,25 @@ function parsed(...texts: readonly string[]): readonly SseEvent[] {
 }
 
 describe("server-sent events", () => {
-  test("server-sent events have a name, data in lines, and the last id that was given", () => {
+  test("the SSE parser returns each event's name, multi-line data and last id", () => {
     expect(parsed("id: 7\nevent: state\ndata: one\ndata:two\n\ndata: three\n\n")).toEqual([
       { event: "state", data: "one\ntwo", id: "7" },
       { event: "message", data: "three", id: "7" },
     ]);
   });
 
-  test("server-sent events do not come of comments, of what has no data, or before their end", () => {
+  test("the SSE parser emits nothing for comments, events without data, or unfinished events", () => {
     expect(parsed(": still here\n\n", "event: a\n\n", "id: 3\n\n", "unknown: x\ndata: yes\n")).toEqual([]);
     expect(parsed("event: a\n\ndata\n\n")).toEqual([{ event: "message", data: "", id: "" }]);
   });
 
-  test("server-sent events take an id only when they are told, and none with a null in it", () => {
+  test("the SSE parser applies an id only when its event is complete, and ignores ids containing NUL", () => {
     const parser = new SseParser();
     expect(parser.push("id: 1\ndata: a\n\nid: 2\ndata: b\n").at(-1)?.id).toBe("1");
     expect(parser.push("\nid: 3\0\ndata: c\n\n").map(({ id }) => id)).toEqual(["2", "2"]);
   });
 
-  test("server-sent events can tell for how long to wait", () => {
+  test("the SSE parser reads the retry delay", () => {
     const parser = new SseParser();
     parser.push("retry: soon\n\n");
     expect(parser.retryMs).toBeUndefined();
@@ -34,7 +34,7 @@ describe("server-sent events", () => {
     expect(parser.retryMs).toBe(1_500);
   });
 
-  test("server-sent events are the same wherever the stream is cut, and whatever ends its lines", () => {
+  test("the SSE parser gives the same events for any chunking and any line ending", () => {
     const lines = [": first", "event: état", 'data: {"a":1}', "data:  two", "id: e.1", "", "data: x", "", ""];
     const whole = parsed(lines.join("\n"));
     expect(whole).toHaveLength(2);
@@ -46,14 +46,14 @@ describe("server-sent events", () => {
           const text = lines.join(end);
           const places = [0, ...cuts.sort((a, b) => a - b), text.length];
           const parts = places.slice(1).map((to, index) => text.slice(places[index], to));
-          // A return at the very end may be half of a line end.
+          // A trailing CR may be the first half of a CRLF.
           expect(parsed(...parts, end === "\r" ? "\n" : "")).toEqual(whole);
         },
       ),
     );
   });
 
-  test("server-sent events have an end, or the stream is given up", () => {
+  test("the SSE parser throws when an event is too long", () => {
     const parser = new SseParser();
     const much = "x".repeat(16 * 1024 * 1024);
     parser.push("data: ");

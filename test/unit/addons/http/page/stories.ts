@@ -10,7 +10,7 @@ export function nodeOf(city: string): string {
   return `${city}@0mwqi6o6xhqrpxhn5`;
 }
 
-/** Stories as the service numbers them. */
+/** Builds timeline events, numbered as the service numbers them. */
 export class Stories {
   #number = 0;
   atMs = START_MS;

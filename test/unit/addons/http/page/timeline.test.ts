@@ -15,7 +15,7 @@ describe("the timeline", () => {
   const words = () => timeline.entries.map(({ parts }) => toPlainText(parts));
   const tones = () => timeline.entries.map(({ tone }) => tone);
 
-  test("the timeline tells the latest first, each in its tone", () => {
+  test("the timeline lists the newest events first, each with its severity", () => {
     timeline.add(stories.tell("nodes", "up", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(stories.tell("nodes", "suspect", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(stories.tell("nodes", "down", { id: nodeOf("oslo"), name: "oslo", reason: silent("oslo") }));
@@ -31,7 +31,7 @@ describe("the timeline", () => {
     expect(tones()).toEqual(["calm", "bad", "warn", "good"]);
   });
 
-  test("the timeline tells what comes in turns from a lost node as two things", () => {
+  test("the timeline groups a lost node's interleaved name and membership removals into two entries", () => {
     for (let index = 0; index < 1_000; index += 1) {
       timeline.add(stories.unregistered(`shard/${index}`, "perth", silent("perth"), index));
       timeline.add(
@@ -44,7 +44,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the timeline keeps apart what is of other nodes, for other reasons, or from another time", () => {
+  test("the timeline does not group events with different nodes, reasons or times", () => {
     timeline.add(stories.registered("a", "oslo"));
     timeline.add(stories.registered("b", "lima"));
     timeline.add(stories.unregistered("c", "oslo", { kind: "released" }));
@@ -54,7 +54,7 @@ describe("the timeline", () => {
     expect(timeline.entries).toHaveLength(5);
   });
 
-  test("the timeline tells of a failover: a name that had to find another holder", () => {
+  test("the timeline reports a failover when a lost name gets a new holder", () => {
     timeline.add(stories.unregistered("billing", "delhi", silent("delhi")));
     stories.atMs += 1_200;
     timeline.add(stories.registered("billing", "cairo"));
@@ -62,7 +62,7 @@ describe("the timeline", () => {
     expect(tones()[0]).toBe("moved");
   });
 
-  test("the timeline does not take for a failover what was given up, comes back, or comes late", () => {
+  test("the timeline reports no failover for a name that was released, returned, or re-registered much later", () => {
     timeline.add(stories.unregistered("a", "delhi", { kind: "released" }));
     timeline.add(stories.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");
@@ -75,7 +75,7 @@ describe("the timeline", () => {
     expect(words()[0]).toBe("c (AP) registered by cairo");
   });
 
-  test("the timeline tells who holds a lease now, and with which token", () => {
+  test("the timeline shows a lease's current holder and token", () => {
     const lease = (event: string, city: string, token: string) =>
       stories.tell("strict-names", event, { name: "ledger", node: nodeOf(city), pid: pidOf(city), token });
     timeline.add(lease("granted", "perth", "17"));
@@ -95,14 +95,14 @@ describe("the timeline", () => {
       "cairo keeps it, delhi loses it, and its process keeps running",
     ],
     [{ keep: "none", notify: true }, "no process keeps it. It was held by delhi and cairo"],
-  ])("the timeline tells how a clash was decided, and keeps it (%#)", (verdict, told) => {
+  ])("the timeline records how a name conflict was resolved (%#)", (verdict, told) => {
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     timeline.add(stories.tell("names", "clash", { name: "billing", contenders, verdict }));
     expect(words()).toEqual([`Clash over billing: ${told}`]);
     expect(timeline.clashes).toHaveLength(1);
   });
 
-  test("the timeline knows of a clash by its outcome alone, and once when it is told both", () => {
+  test("the timeline infers a name conflict from its outcome, and does not list it twice", () => {
     const clashes = () =>
       timeline.clashes.map(
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
@@ -133,7 +133,7 @@ describe("the timeline", () => {
     expect(timeline.clashes).toHaveLength(3);
   });
 
-  test("the timeline counts what happened in each second, what was lost by itself", () => {
+  test("the timeline counts gained, lost and other events per second", () => {
     timeline.add(stories.registered("a", "oslo"));
     timeline.add(stories.unregistered("b", "lima", silent("lima")));
     stories.atMs += 1_000;
@@ -148,7 +148,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the timeline knows what it was not told, and does not when the numbers begin anew", () => {
+  test("the timeline counts missed events from gaps in their numbers, except after a restart", () => {
     timeline.add(stories.registered("a", "oslo"));
     stories.skip(5_000);
     timeline.add(stories.registered("b", "oslo"));
@@ -160,14 +160,14 @@ describe("the timeline", () => {
     expect(timeline.missed).toBe(5_000);
   });
 
-  test("the timeline takes nothing twice", () => {
+  test("the timeline ignores duplicate events", () => {
     const timelineEvent = stories.registered("a", "oslo");
     timeline.add(timelineEvent);
     timeline.add(timelineEvent);
     expect(timeline.entries.map(({ count }) => count)).toEqual([1]);
   });
 
-  test("the timeline forgets what is long past, however much happens", () => {
+  test("the timeline drops old entries, however many events arrive", () => {
     for (let second = 0; second < 2_000; second += 1) {
       timeline.add(stories.unregistered(`n${second}`, "oslo", { kind: "normal" }));
       stories.atMs += 3_000;

@@ -3,7 +3,7 @@ import { type DestinationStream, destination, pino, stdSerializers } from "pino"
 import { busOf } from "../api/environment.ts";
 import { makeName } from "../api/launch.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
-import { SystemRandom } from "../runtime/system-random.ts";
+import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";
 

@@ -12,6 +12,7 @@ import { checkNodeName } from "../kernel/ids.ts";
 import { type Logger, warningsToStderr } from "../kernel/logger.ts";
 import { invalidOption, type OptionRules } from "../kernel/options.ts";
 import { strictObject, withoutPollution } from "../kernel/strict-object.ts";
+import type { Telemetry } from "../kernel/telemetry.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { isRecord } from "../kernel/unknown-fields.ts";
 import { MAX_COMMANDS, MAX_SERVERS } from "../lease/limits.ts";
@@ -24,7 +25,6 @@ import { LOG_BYTES } from "../replication/limits.ts";
 import { keepOldest } from "../resolve/resolvers.ts";
 import type { Resolver } from "../resolve/types.ts";
 import { isAbortSignal } from "../runtime/option-checks.ts";
-import type { Telemetry } from "../runtime/telemetry.ts";
 
 /** The reason why a valid message could not be sent. */
 export type Refusal = LimitExceededError | BusClosedError;

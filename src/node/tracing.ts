@@ -1,9 +1,9 @@
 import { isPid } from "../kernel/ids.ts";
 import { isInternal } from "../kernel/internal.ts";
 import { attachSpan } from "../kernel/span-context.ts";
+import type { Operation } from "../kernel/telemetry.ts";
 import type { Delivery } from "../runtime/delivery.ts";
 import { codeOf } from "../runtime/metrics.ts";
-import type { Operation } from "../runtime/telemetry.ts";
 import type { Span, Tracer } from "../runtime/tracer.ts";
 import type { Handler, HandlerContext } from "../runtime/types.ts";
 

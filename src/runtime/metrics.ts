@@ -1,5 +1,5 @@
 import { RollcallError } from "../kernel/errors.ts";
-import type { MetricName } from "./telemetry.ts";
+import type { MetricName } from "../kernel/telemetry.ts";
 
 /** The upper bounds of the buckets of every `Histogram`, in milliseconds. A bound belongs to its bucket. */
 export const LATENCY_BUCKETS_MS: readonly number[] = Object.freeze([

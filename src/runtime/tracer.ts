@@ -1,8 +1,5 @@
 import type { Logger } from "../kernel/logger.ts";
 import { attachSpan, type TracePosition, type WorkSpan } from "../kernel/span-context.ts";
-import { isThenable } from "../kernel/user-code.ts";
-import { isTraceContext } from "../wire/trace-context.ts";
-import { callerCodeOf, codeOf, type MetricSink } from "./metrics.ts";
 import type {
   MetricName,
   NodeTelemetry,
@@ -10,7 +7,10 @@ import type {
   Telemetry,
   TelemetryNode,
   TelemetrySpan,
-} from "./telemetry.ts";
+} from "../kernel/telemetry.ts";
+import { isThenable } from "../kernel/user-code.ts";
+import { isTraceContext } from "../wire/trace-context.ts";
+import { callerCodeOf, codeOf, type MetricSink } from "./metrics.ts";
 
 const HOOK_FAILED = "The option telemetry threw an error. Spans or measurements are missing.";
 

@@ -4,10 +4,10 @@ import { checkNodeId, type NodeId } from "../kernel/ids.ts";
 import { checkKeys } from "../kernel/options.ts";
 import type { Random } from "../kernel/random.ts";
 import { realClock } from "../kernel/real-clock.ts";
+import { SystemRandom } from "../kernel/system-random.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
-import { SystemRandom } from "../runtime/system-random.ts";
 import { checkCount } from "./arguments.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 

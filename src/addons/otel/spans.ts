@@ -14,8 +14,8 @@ import {
   trace,
 } from "@opentelemetry/api";
 import { messageOf } from "../../kernel/errors.ts";
+import type { Operation, TelemetryNode, TelemetrySpan } from "../../kernel/telemetry.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import type { Operation, TelemetryNode, TelemetrySpan } from "../../runtime/telemetry.ts";
 import { isTraceContext } from "../../wire/trace-context.ts";
 
 const SYSTEM = "rollcall";

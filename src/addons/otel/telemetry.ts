@@ -1,7 +1,7 @@
 import { type MeterProvider, metrics, type TracerProvider, trace } from "@opentelemetry/api";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import type { Telemetry } from "../../kernel/telemetry.ts";
 import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
-import type { Telemetry } from "../../runtime/telemetry.ts";
 import { observeMailboxes, openSeries } from "./metrics.ts";
 import { resume, startSpan } from "./spans.ts";
 

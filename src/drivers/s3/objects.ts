@@ -2,8 +2,8 @@ import type { S3Client } from "@aws-sdk/client-s3";
 import { z } from "zod";
 import { checkBusOptions } from "../../clients/options.ts";
 import type { ObjectStore } from "../../features/objects/store.ts";
+import { SystemRandom } from "../../kernel/system-random.ts";
 import { hasMethod } from "../../kernel/unknown-fields.ts";
-import { SystemRandom } from "../../runtime/system-random.ts";
 import { BucketFiles } from "./bucket.ts";
 import { S3ObjectStore } from "./store.ts";
 

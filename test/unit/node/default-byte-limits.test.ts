@@ -5,9 +5,9 @@ import { describe, expect, onTestFinished, test } from "vitest";
 import { launch } from "../../../src/api/launch.ts";
 import { type ClusterNode, defineObject, memoryObjects, type NodeOptions } from "../../../src/index.ts";
 import { MemoryGauge, type MemorySource, type MemoryUse } from "../../../src/kernel/memory-gauge.ts";
+import { containerBytes, oldGenerationLimit } from "../../../src/kernel/process-memory.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { parseOptions } from "../../../src/node/options.ts";
-import { containerBytes, oldGenerationLimit } from "../../../src/runtime/process-memory.ts";
 import { Shells } from "../../support/shells.ts";
 
 const MIB = 2 ** 20;

@@ -1,6 +1,6 @@
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
-import { type Operation, UNKNOWN_NAME } from "../../../runtime/telemetry.ts";
+import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
 import type { Span, Tracer } from "../../../runtime/tracer.ts";
 import { textOfKey } from "../shards.ts";
 import type { Key } from "../store.ts";

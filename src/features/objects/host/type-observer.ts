@@ -2,7 +2,7 @@ import { monotonicNow } from "../../../kernel/clock.ts";
 import { messageOf } from "../../../kernel/errors.ts";
 import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import type { TracePosition } from "../../../kernel/span-context.ts";
-import { type Operation, UNKNOWN_NAME } from "../../../runtime/telemetry.ts";
+import { type Operation, UNKNOWN_NAME } from "../../../kernel/telemetry.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import { isTraceContext } from "../../../wire/trace-context.ts";
 import type { Cluster } from "../cluster.ts";

@@ -1,5 +1,5 @@
 import { randomFillSync } from "node:crypto";
-import type { Random } from "../kernel/random.ts";
+import type { Random } from "./random.ts";
 
 /** How many random numbers are fetched from the operating system at once. */
 const POOL_SIZE = 256;

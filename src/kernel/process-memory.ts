@@ -2,10 +2,10 @@ import { readFileSync } from "node:fs";
 import { freemem, totalmem } from "node:os";
 import { getHeapSpaceStatistics, getHeapStatistics, type HeapInfo } from "node:v8";
 import { resourceLimits } from "node:worker_threads";
-import { monotonicNow } from "../kernel/clock.ts";
-import { sumOf } from "../kernel/gauges.ts";
-import type { MemorySource, MemoryUse } from "../kernel/memory-gauge.ts";
-import { realClock } from "../kernel/real-clock.ts";
+import { monotonicNow } from "./clock.ts";
+import { sumOf } from "./gauges.ts";
+import type { MemorySource, MemoryUse } from "./memory-gauge.ts";
+import { realClock } from "./real-clock.ts";
 
 /** A reading takes some tens of microseconds, and is reused for this long. */
 const REUSE_MS = 4;

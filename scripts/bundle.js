@@ -30,7 +30,7 @@ await build({
   // Tree-shaking takes a call such as `decodeURIComponent(text)` for pure and removes it, although it may be there to throw. It does so
   // even in modules that are marked "no-treeshake".
   treeshake: false,
-  plugins: [provide(INLINED, await usedPartsOfZod()), keepModuleUrls()],
+  plugins: [provide(INLINED, await usedPartsOfZod()), skipInside(), keepModuleUrls()],
   output: {
     dir: DIST,
     chunkFileNames: "chunks/[name].js",
@@ -76,6 +76,34 @@ function provide(name, code) {
     name: `provide-${name}`,
     resolveId: (id) => (id === name ? name : null),
     load: (id) => (id === name ? code : null),
+  };
+}
+
+/**
+ * Points each import from `api/inside.js` at the module that has the name. Without tree-shaking, one name would load all modules of
+ * that list, and `rollcall --help` would load the whole library.
+ *
+ * @returns {import("rolldown").Plugin}
+ */
+function skipInside() {
+  const list = readFileSync(join(MODULES, "api", "inside.js"), "utf8");
+  const namesIn = (/** @type {string} */ text) => text.match(/\w+(?: as \w+)?/g) ?? [];
+  const modules = new Map(
+    [...list.matchAll(/^export \{(.*)\} from "(.+)";$/gm)].flatMap(([, names = "", path]) =>
+      namesIn(names).map((name) => [name, path]),
+    ),
+  );
+  return {
+    name: "skip-inside",
+    transform: {
+      filter: { code: "/api/inside.js" },
+      handler: (code) =>
+        code.replaceAll(/^import \{(.*)\} from "(.+\/api\/)inside\.js";$/gm, (_, names, api) =>
+          namesIn(names)
+            .map((name) => `import { ${name} } from "${api}${modules.get(name.replace(/ as .*/, ""))}";`)
+            .join(" "),
+        ),
+    },
   };
 }
 

@@ -111,6 +111,7 @@ export type {
   TopicSchemas,
 } from "./kernel/schema.ts";
 export type { Telemetry } from "./kernel/telemetry.ts";
+export { LATENCY_BUCKETS_MS } from "./kernel/telemetry.ts";
 export type { LeaseStore } from "./lease/port.ts";
 export type { FailureDetection } from "./machine/types.ts";
 export type { Down, NodeEvent, NodeView } from "./monitor/types.ts";
@@ -159,7 +160,6 @@ export {
 } from "./resolve/resolvers.ts";
 export type { Clash, Contender, Registration, Resolver, Verdict } from "./resolve/types.ts";
 export type { CallStats, Histogram } from "./runtime/metrics.ts";
-export { LATENCY_BUCKETS_MS } from "./runtime/metrics.ts";
 export type {
   Handler,
   HandlerContext,

@@ -5,6 +5,7 @@ import { natsBus } from "../bus/nats.ts";
 import type { Bus } from "../bus/port.ts";
 import { parseAddress, splitServers } from "../clients/nats/address.ts";
 import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
+import { commaList, parseVariables, type ReadValue, wholeNumber } from "../kernel/parse-variables.ts";
 import { isText, MAX_NAME_BYTES } from "../kernel/text.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
 import { MIN_SECRET_CHARS } from "../node/options.ts";
@@ -42,15 +43,6 @@ export interface ClusterVariables {
   readonly busPort: number | undefined;
 }
 
-export const wholeNumber = (min: number, max: number) =>
-  z
-    .string()
-    .regex(/^\d+$/)
-    .transform(Number)
-    .refine((value) => value >= min && value <= max);
-
-export const commaList = z.string().transform((text) => text.split(",").map((part) => part.trim()));
-
 const EXPECTED_VALUES = {
   ROLLCALL_CLUSTER: `a non-empty string of at most ${MAX_NAME_BYTES} bytes (valid Unicode)`,
   ROLLCALL_SECRET: `one or more secrets of at least ${MIN_SECRET_CHARS} characters, separated by commas, with the current one first`,
@@ -76,9 +68,6 @@ const schema = z.object({
   NATS_CREDS: z.string().optional(),
 } satisfies Record<keyof typeof EXPECTED_VALUES, z.ZodType>);
 
-/** Returns the value of an environment variable, or of the command-line flag that overrides it. */
-type ReadValue = (name: string) => string | undefined;
-
 /** @throws InvalidArgumentError */
 export function readClusterVariables(read: ReadValue): ClusterVariables {
   const parsed = parseVariables(schema, EXPECTED_VALUES, read);
@@ -89,23 +78,6 @@ export function readClusterVariables(read: ReadValue): ClusterVariables {
     natsCredentials: parsed.NATS_CREDS,
     busPort: parsed.ROLLCALL_BUS_PORT,
   };
-}
-
-/**
- * @param expectation describes the valid values of each variable, for error messages
- * @throws InvalidArgumentError for the first invalid variable
- */
-export function parseVariables<T>(
-  variables: z.ZodType<T>,
-  expectation: Readonly<Record<string, string>>,
-  read: ReadValue,
-): T {
-  const result = variables.safeParse(
-    Object.fromEntries(Object.keys(expectation).map((name) => [name, read(name)])),
-  );
-  if (result.success) return result.data;
-  const name = String(result.error.issues[0]?.path[0]);
-  throw invalidSetting(name, read(name), expectation[name] ?? "");
 }
 
 /**

@@ -6,7 +6,7 @@ import type { Bus, BusConnection, BusConnectOptions, BusStatus, PingServers } fr
 import { ObjectMetrics } from "../features/objects/metrics.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
-import { makeIncarnation, makeNodeId, type NodeId } from "../kernel/ids.ts";
+import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/ids.ts";
 import { safeLogger } from "../kernel/logger.ts";
 import type { MemorySource } from "../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../kernel/process-memory.ts";
@@ -33,9 +33,6 @@ export interface Environment {
   /** Default: the memory of this OS process, which a simulated node can run out of too. */
   readonly memory?: MemorySource | undefined;
 }
-
-const SUFFIX_CHARS = 6;
-const MAX_HOST_CHARS = 100;
 
 /** Starts a node in the given environment. `startNode` calls this with the real environment. */
 export async function launch(settings: NodeSettings, environment: Environment): Promise<ClusterNode> {
@@ -137,16 +134,6 @@ class DeferredBusCallbacks {
     if (this.#target === undefined) this.#bufferedStatuses.push(status);
     else this.#target.onStatus(status);
   };
-}
-
-/** Builds a default node name from the sanitized host name and a random suffix, which separates nodes on the same host. */
-export function makeName(host: string, random: Random): string {
-  const clean =
-    host
-      .replace(/[^A-Za-z0-9._-]/g, "-")
-      .replace(/^[^A-Za-z0-9]+/, "")
-      .slice(0, MAX_HOST_CHARS) || "node";
-  return `${clean}-${random.u32().toString(36).padStart(7, "0").slice(-SUFFIX_CHARS)}`;
 }
 
 /**

@@ -1,4 +1,3 @@
-import { UNHOSTED_GROUP } from "../features/objects/caller/unhosted-types.ts";
 import { hostMetaOf, typeOfGroup } from "../features/objects/host-meta.ts";
 import {
   type FailingObject,
@@ -11,7 +10,7 @@ import { REPORT } from "../features/objects/messages.ts";
 import { hasBit, SHARDS } from "../features/objects/shards.ts";
 import { type CandidateStatus, singletonOfGroup } from "../features/singleton/singleton.ts";
 import { compareText, type NodeId } from "../kernel/ids.ts";
-import { asInternal } from "../kernel/internal.ts";
+import { asInternal, UNHOSTED_GROUP } from "../kernel/internal.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { reportTimeoutMs } from "./running-node.ts";
 

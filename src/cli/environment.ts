@@ -1,17 +1,11 @@
 import { z } from "zod";
-import {
-  type ClusterVariables,
-  commaList,
-  parseVariables,
-  readClusterVariables,
-  wholeNumber,
-} from "../api/environment.ts";
+import { type ClusterVariables, MAX_SERVERS, readClusterVariables } from "../api/inside.ts";
 import { MIN_STREAM_BYTES } from "../drivers/jetstream/limits.ts";
 import { readRedisAddress } from "../drivers/redis/client/address.ts";
 import { InvalidArgumentError, invalidSetting } from "../kernel/errors.ts";
 import { checkNodeName } from "../kernel/ids.ts";
+import { commaList, parseVariables, wholeNumber } from "../kernel/parse-variables.ts";
 import { type EnvVariables, readVariable } from "../kernel/variables.ts";
-import { MAX_SERVERS } from "../lease/limits.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 
 /** The validated configuration of the CLI and the service, read from environment variables. */

@@ -1,6 +1,6 @@
+import { EMBEDDED_TTL_MS } from "../api/inside.ts";
 import { InvalidArgumentError, type LeaseStore } from "../index.ts";
 import { invalidSetting } from "../kernel/errors.ts";
-import { EMBEDDED_TTL_MS } from "../lease/embedded.ts";
 import type { Environment, LeaseKind } from "./environment.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 

@@ -1,4 +1,4 @@
-import { groupOf } from "../features/objects/host-meta.ts";
+import { groupOf } from "../api/inside.ts";
 import type { ClusterNode, Key, ObjectAddress } from "../index.ts";
 import { CommandError, EXIT } from "./exit-codes.ts";
 import { looksLikeJson } from "./message.ts";

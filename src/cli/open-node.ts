@@ -1,8 +1,8 @@
 import { hostname } from "node:os";
 import { type DestinationStream, destination, pino, stdSerializers } from "pino";
-import { busOf } from "../api/environment.ts";
-import { makeName } from "../api/launch.ts";
+import { busOf } from "../api/inside.ts";
 import { type ClusterNode, type Logger, startNode } from "../index.ts";
+import { makeName } from "../kernel/ids.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import type { Environment, LogLevel } from "./environment.ts";
 import { openLeases } from "./leases.ts";

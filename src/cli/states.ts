@@ -1,6 +1,5 @@
 import { addAbortSignal } from "node:stream";
-import { keyOfInput, textOfKey } from "../features/objects/shards.ts";
-import { EMPTY_INPUT, isEmptyImport } from "../features/objects/states/import.ts";
+import { EMPTY_INPUT, isEmptyImport, keyOfInput, textOfKey } from "../api/inside.ts";
 import type { Key, States, WaitingOptions } from "../index.ts";
 import { monotonicNow } from "../kernel/clock.ts";
 import { quote } from "../kernel/quote.ts";

@@ -1,13 +1,8 @@
+import { SHARD_SCOPE } from "../kernel/internal.ts";
 import type { Value } from "../kernel/value.ts";
 import type { NameContext } from "./context.ts";
 import type { Outcome } from "./messages.ts";
 import { memoryOfName } from "./name-entry.ts";
-
-/**
- * Scope of the names that record who owns each object shard. Exempt from `limits.tableBytes`: they are few, and shards must be
- * able to move while the tables are full.
- */
-export const SHARD_SCOPE = "rollcall:objects";
 
 /**
  * Returns the limit that this node would exceed by writing the name, if any. Replacing an entry with one that is no larger is

@@ -1,5 +1,6 @@
 import { readBase36 } from "./base36.ts";
 import { InvalidArgumentError } from "./errors.ts";
+import type { Random } from "./random.ts";
 
 declare const brand: unique symbol;
 
@@ -102,4 +103,17 @@ export function isPrivatePid(pid: Pid): boolean {
 /** Orders strings by UTF-16 code unit: the same on every machine, whatever its locale. */
 export function compareText(left: string, right: string): number {
   return left < right ? -1 : left > right ? 1 : 0;
+}
+
+const SUFFIX_CHARS = 6;
+const MAX_HOST_CHARS = 100;
+
+/** Builds a default node name from the sanitized host name and a random suffix, which separates nodes on the same host. */
+export function makeName(host: string, random: Random): string {
+  const clean =
+    host
+      .replace(/[^A-Za-z0-9._-]/g, "-")
+      .replace(/^[^A-Za-z0-9]+/, "")
+      .slice(0, MAX_HOST_CHARS) || "node";
+  return `${clean}-${random.u32().toString(36).padStart(7, "0").slice(-SUFFIX_CHARS)}`;
 }

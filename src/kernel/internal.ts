@@ -8,6 +8,15 @@ const FILTER = Symbol.for("rollcall.filter");
 export const CHANNELS_GROUP_PREFIX = "rollcall.channels:";
 
 /**
+ * Scope of the names that record who owns each object shard. Exempt from `limits.tableBytes`: they are few, and shards must be
+ * able to move while the tables are full.
+ */
+export const SHARD_SCOPE = "rollcall:objects";
+
+/** Members of this group list the object types that their node has called but that no node hosts. */
+export const UNHOSTED_GROUP = "objects-missed";
+
+/**
  * Marks the options of something that Rollcall does for itself. A call, send or registration gets no span. A process or listener
  * gets a private pid, which HTTP clients cannot send to.
  */

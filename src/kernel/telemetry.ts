@@ -73,3 +73,15 @@ export interface Operation {
 
 /** Replaces an unknown method or type in span names and labels, as OpenTelemetry's conventions for RPC require. */
 export const UNKNOWN_NAME = "_OTHER";
+
+/** The upper bounds of the buckets of every `Histogram`, in milliseconds. A bound belongs to its bucket. */
+export const LATENCY_BUCKETS_MS: readonly number[] = Object.freeze([
+  0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000,
+]);
+
+/** Printable ASCII, as in HTTP headers. The limit leaves room for a `tracestate` after the 55 characters of a `traceparent`. */
+const TRACE_CONTEXT = /^[ -~]{1,512}$/;
+
+export function isTraceContext(value: unknown): value is string {
+  return typeof value === "string" && TRACE_CONTEXT.test(value);
+}

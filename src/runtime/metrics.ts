@@ -1,10 +1,7 @@
 import { RollcallError } from "../kernel/errors.ts";
 import type { MetricName } from "../kernel/telemetry.ts";
+import { LATENCY_BUCKETS_MS } from "../kernel/telemetry.ts";
 
-/** The upper bounds of the buckets of every `Histogram`, in milliseconds. A bound belongs to its bucket. */
-export const LATENCY_BUCKETS_MS: readonly number[] = Object.freeze([
-  0.1, 0.25, 0.5, 1, 2.5, 5, 10, 25, 50, 100, 250, 500, 1_000, 2_500, 5_000, 10_000,
-]);
 /** A copy for the hot path: V8 reads frozen arrays slowly. */
 const BOUNDS_MS = Float64Array.from(LATENCY_BUCKETS_MS);
 

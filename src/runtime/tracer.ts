@@ -8,8 +8,8 @@ import type {
   TelemetryNode,
   TelemetrySpan,
 } from "../kernel/telemetry.ts";
+import { isTraceContext } from "../kernel/telemetry.ts";
 import { isThenable } from "../kernel/user-code.ts";
-import { isTraceContext } from "../wire/trace-context.ts";
 import { callerCodeOf, codeOf, type MetricSink } from "./metrics.ts";
 
 const HOOK_FAILED = "The option telemetry threw an error. Spans or measurements are missing.";

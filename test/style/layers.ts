@@ -51,3 +51,22 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
     reason: "the host of the embedded bus keeps leases, and nodes reach them over that bus",
   },
 ];
+
+/** The list of what add-ons may use beyond the public API. */
+export const INSIDE = "src/api/inside.ts";
+
+/** Never meet this limit by putting names into an object. Use a public name, or move a general helper to `kernel`. */
+export const MAX_INSIDE_NAMES = 30;
+
+/** What add-ons and the command line may import from outside their own folder. Both paths are prefixes. */
+export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: readonly string[] }[] = [
+  { from: "src/", to: ["src/index.ts", INSIDE, "src/kernel/", "src/addons/web/"] },
+  { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts"] },
+  // The doctor examines servers with the code that connects to them.
+  { from: "src/cli/doctor/", to: ["src/drivers/", "src/clients/"] },
+  // Variables are checked before a driver is loaded, whose package may be missing.
+  {
+    from: "src/cli/environment.ts",
+    to: ["src/drivers/jetstream/limits.ts", "src/drivers/redis/client/address.ts"],
+  },
+];

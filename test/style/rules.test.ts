@@ -1,9 +1,10 @@
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path/posix";
+import { parseSync } from "vite";
 import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
 import { importCircles } from "./circles.ts";
-import { SIDEWAYS } from "./layers.ts";
+import { INSIDE, MAX_INSIDE_NAMES, SIDEWAYS } from "./layers.ts";
 import { type Breach, FILE_LINES, FUNCTION_LINES, findBreaches, packagesImported } from "./rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
@@ -41,6 +42,15 @@ describe("the code keeps its rules", () => {
     const isNeeded = (file: string, what: string) =>
       breaches.some((breach) => breach.file === file && breach.what === what);
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
+  });
+
+  test("api/inside.ts offers add-ons a limited number of names, and each is in use", () => {
+    const { staticExports } = parseSync(INSIDE, readFileSync(join(root, INSIDE), "utf8")).module;
+    const names = staticExports.flatMap(({ entries }) => entries.map(({ exportName }) => exportName.name));
+    const importing = library.filter(({ source }) => source.includes("/api/inside.ts"));
+    const words = new Set<unknown>(importing.flatMap(({ source }) => source.split(/\W+/)));
+    expect(names.filter((name) => !words.has(name))).toEqual([]);
+    expect(names.length).toBeLessThanOrEqual(MAX_INSIDE_NAMES);
   });
 
   // Types as well: files that need each other are read together.
@@ -164,6 +174,23 @@ describe("the check sees what it should", () => {
     ["import sideways, groups -> global", "src/groups/a.ts", 'import { a } from "../global/a.ts";'],
     ["import from outside src", "src/cli/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
     ["import of an add-on, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
+    [
+      "import of internals, addons/http -> node",
+      "src/addons/http/a.ts",
+      'import type { A } from "../../node/a.ts";',
+    ],
+    [
+      "import of internals, addons/otel -> api",
+      "src/addons/otel/a.ts",
+      'import { a } from "../../api/a.ts";',
+    ],
+    [
+      "import of internals, addons/otel -> (top)",
+      "src/addons/otel/a.ts",
+      'import { a } from "../../http.ts";',
+    ],
+    ["import of internals, cli -> drivers/s3", "src/cli/a.ts", 'await import("../drivers/s3/a.ts");'],
+    ["import of internals, cli -> lease", "src/cli/doctor/a.ts", 'import { a } from "../../lease/a.ts";'],
     ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
   ])("%s", (what, file, source) => {

@@ -1,6 +1,6 @@
 import { dirname, join } from "node:path/posix";
 import { parseSync } from "vite";
-import { ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
+import { ADDON_IMPORTS, ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
 
 /** One place that breaks one rule. */
 export interface Breach {
@@ -159,8 +159,11 @@ function breachesOfLayers(file: string, imported: string): readonly string[] {
   if (SIDEWAYS.some((allowed) => allowed.from === from && allowed.to === to)) return [];
   const fromLayer = LAYERS.get(from) ?? 0;
   const toLayer = LAYERS.get(to) ?? 0;
+  if (fromLayer === ADDONS || from === "addons/web") {
+    const allowed = ADDON_IMPORTS.flatMap((rule) => (file.startsWith(rule.from) ? rule.to : []));
+    return allowed.some((path) => imported.startsWith(path)) ? [] : [`import of internals, ${from} -> ${to}`];
+  }
   // Add-ons import entry points, so an entry point may import only the add-on that it is named after.
-  if (to === TOP && fromLayer === ADDONS) return [];
   if (from === TOP && toLayer === ADDONS && !file.startsWith(`src/${to.replace("addons/", "")}`))
     return [`import of an add-on, ${from} -> ${to}`];
   if (toLayer > fromLayer) return [`import upward, ${from} -> ${to}`];

@@ -3,7 +3,7 @@ import { OpenAPIHono } from "@hono/zod-openapi";
 import type { Context, MiddlewareHandler } from "hono";
 import { cors } from "hono/cors";
 import type { Registry } from "prom-client";
-import { tracerOf } from "../../api/running-node.ts";
+import { tracerOf } from "../../api/inside.ts";
 import { requiredScope } from "./access.ts";
 import { readBody } from "./body.ts";
 import type { ServiceEnv, ServiceParts } from "./context.ts";

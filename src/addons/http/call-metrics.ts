@@ -1,6 +1,6 @@
 import type { Metric, Registry } from "prom-client";
-import type { NodeStats } from "../../api/stats.ts";
-import { type CallStats, type Histogram, LATENCY_BUCKETS_MS } from "../../runtime/metrics.ts";
+import type { CallStats, Histogram, NodeStats } from "../../index.ts";
+import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry.ts";
 
 type Labels = Readonly<Record<string, string>>;
 type Series<T> = readonly (readonly [labels: Labels, value: T])[];

@@ -1,5 +1,5 @@
 import type { HttpBindings } from "@hono/node-server";
-import type { ClusterNode } from "../../api/cluster-node.ts";
+import type { ClusterNode } from "../../index.ts";
 import type { Clock } from "../../kernel/clock.ts";
 import type { TracingLogger } from "../../kernel/logger.ts";
 import type { AccessControl } from "./access.ts";

@@ -1,12 +1,10 @@
-import type { ClusterNode } from "../../api/cluster-node.ts";
-import { groupOf, hostMetaOf } from "../../features/objects/host-meta.ts";
+import { groupOf, hostMetaOf } from "../../api/inside.ts";
+import type { ClusterNode, Process, Scope } from "../../index.ts";
 import { type Clock, monotonicNow, pause, waitAtMost } from "../../kernel/clock.ts";
 import { messageOf, TimeoutError } from "../../kernel/errors.ts";
 import { asInternal } from "../../kernel/internal.ts";
 import { quote } from "../../kernel/quote.ts";
 import { MAX_RETRY_MS, retryDelayMs } from "../../kernel/retry-delay.ts";
-import type { Scope } from "../../node/types.ts";
-import type { Process } from "../../runtime/types.ts";
 
 /** The result of one readiness check. */
 interface Check {

@@ -1,4 +1,4 @@
-import type { ClusterNode } from "../../api/cluster-node.ts";
+import type { ClusterNode } from "../../index.ts";
 import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { createMetrics } from "./metrics.ts";
 import { type ProbeOptions, parseProbeOptions, parseServiceOptions } from "./options.ts";

@@ -1,12 +1,11 @@
 import { z } from "@hono/zod-openapi";
-import type { ClusterNode } from "../../api/cluster-node.ts";
-import type { NodeLoad, ReportRequest } from "../../api/node-report.ts";
-import { askNode } from "../../api/running-node.ts";
-import { groupOf, hostMetaOf } from "../../features/objects/host-meta.ts";
+import type { NodeLoad, ReportRequest } from "../../api/inside.ts";
+import { askNode, groupOf, hostMetaOf } from "../../api/inside.ts";
+import type { ClusterNode } from "../../index.ts";
 import { NoSuchProcessError } from "../../kernel/errors.ts";
 import { compareText, type NodeId } from "../../kernel/ids.ts";
+import { LATENCY_BUCKETS_MS } from "../../kernel/telemetry.ts";
 import { isText } from "../../kernel/text.ts";
-import { LATENCY_BUCKETS_MS } from "../../runtime/metrics.ts";
 import { ServiceError } from "./problem.ts";
 
 /* Collects other nodes' reports on their load and on their objects' calls. */

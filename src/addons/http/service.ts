@@ -2,7 +2,7 @@ import { createServer, type IncomingMessage, type Server, ServerResponse } from 
 import type { Socket } from "node:net";
 import type { Duplex } from "node:stream";
 import { getRequestListener } from "@hono/node-server";
-import type { ClusterNode } from "../../api/cluster-node.ts";
+import type { ClusterNode, Scope } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
@@ -10,7 +10,6 @@ import { MemoryGauge } from "../../kernel/memory-gauge.ts";
 import { ProcessMemory } from "../../kernel/process-memory.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { SystemRandom } from "../../kernel/system-random.ts";
-import type { Scope } from "../../node/types.ts";
 import { AccessControl } from "./access.ts";
 import { createApp } from "./app.ts";
 import type { ServiceParts } from "./context.ts";

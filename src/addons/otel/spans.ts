@@ -15,8 +15,8 @@ import {
 } from "@opentelemetry/api";
 import { messageOf } from "../../kernel/errors.ts";
 import type { Operation, TelemetryNode, TelemetrySpan } from "../../kernel/telemetry.ts";
+import { isTraceContext } from "../../kernel/telemetry.ts";
 import { looseFields } from "../../kernel/unknown-fields.ts";
-import { isTraceContext } from "../../wire/trace-context.ts";
 
 const SYSTEM = "rollcall";
 

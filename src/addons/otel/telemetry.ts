@@ -1,7 +1,7 @@
 import { type MeterProvider, metrics, type TracerProvider, trace } from "@opentelemetry/api";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { checkKeys } from "../../kernel/options.ts";
 import type { Telemetry } from "../../kernel/telemetry.ts";
-import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import { observeMailboxes, openSeries } from "./metrics.ts";
 import { resume, startSpan } from "./spans.ts";
 
@@ -13,7 +13,7 @@ export interface OpenTelemetryOptions {
   readonly meterProvider?: MeterProvider | undefined;
 }
 
-const OPTIONS = keysOf<OpenTelemetryOptions>({ tracerProvider: true, meterProvider: true });
+const OPTIONS = new Set<keyof OpenTelemetryOptions>(["tracerProvider", "meterProvider"]);
 
 /** The name of the instrumentation scope. */
 const SCOPE = "rollcall";
@@ -25,7 +25,8 @@ const SCOPE = "rollcall";
  * @throws InvalidArgumentError
  */
 export function openTelemetry(options?: OpenTelemetryOptions): Telemetry {
-  const { meterProvider, tracerProvider } = checkMethodOptions(options, "openTelemetry", OPTIONS) ?? {};
+  if (options !== undefined) checkKeys(options, OPTIONS, "openTelemetry()", "options.");
+  const { meterProvider, tracerProvider } = options ?? {};
   if (tracerProvider !== undefined && typeof tracerProvider?.getTracer !== "function")
     throw new InvalidArgumentError("tracerProvider", tracerProvider, "a TracerProvider of OpenTelemetry");
   if (meterProvider !== undefined && typeof meterProvider?.getMeter !== "function")

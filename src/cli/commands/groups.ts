@@ -1,4 +1,4 @@
-import { displayHostMeta } from "../../features/objects/host-meta.ts";
+import { displayHostMeta } from "../../api/inside.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withCommonFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
 import { escapeText, formatValue } from "../format-values.ts";

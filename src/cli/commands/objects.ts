@@ -1,4 +1,4 @@
-import type { ObjectTypeView } from "../../api/overview.ts";
+import type { ObjectTypeView } from "../../api/inside.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
 import { type AddCommand, addExamples, flagsOf, runInCluster, withClusterFlags } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";
@@ -12,7 +12,7 @@ export const addObjects: AddCommand = (program, done) => {
     .option("--json", "print one JSON document")
     .action(async (type?: string) => {
       const work = runInCluster(flagsOf(command), {}, async ({ json, node, output }) => {
-        const { objectTypesOf } = await import("../../api/overview.ts");
+        const { objectTypesOf } = await import("../../api/inside.ts");
         const all = await objectTypesOf(node);
         const types = type === undefined ? all : all.filter((view) => view.type === type);
         if (json) output.document(types);

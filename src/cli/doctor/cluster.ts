@@ -1,6 +1,4 @@
-import { busOf } from "../../api/environment.ts";
-import { objectTypesOf } from "../../api/overview.ts";
-import { type CandidateStatus, singletonOfGroup } from "../../features/singleton/singleton.ts";
+import { busOf, objectTypesOf, singletonsOf } from "../../api/inside.ts";
 import { type ClusterNode, startNode } from "../../index.ts";
 import { pause } from "../../kernel/clock.ts";
 import { messageOf } from "../../kernel/errors.ts";
@@ -106,15 +104,12 @@ function findingOf(details: Readonly<Record<string, unknown>>, message: string):
 }
 
 /** Reports singletons that failed to start on every node. */
-function checkSingletons({ groups }: ClusterNode): readonly Finding[] {
-  return groups.list().flatMap((group) => {
-    const name = singletonOfGroup(group);
-    if (name === undefined) return [];
-    const faults = groups.members<CandidateStatus | undefined>(group).map(({ meta }) => meta?.failed);
-    if (faults.includes(undefined)) return [];
+function checkSingletons(node: ClusterNode): readonly Finding[] {
+  return singletonsOf(node).flatMap(({ failures, name, running, standingBy }) => {
+    if (failures.length < running.length + standingBy.length) return [];
     return fail(
       "singletons",
-      `No node can start the singleton ${JSON.stringify(name)}: ${faults[0]}`,
+      `No node can start the singleton ${JSON.stringify(name)}: ${failures[0]?.reason}`,
       SINGLETON_REMEDY,
     );
   });

@@ -1,4 +1,4 @@
-import type { ObjectHostView, ObjectTypeView } from "../../api/overview.ts";
+import type { ObjectHostView, ObjectTypeView } from "../../api/inside.ts";
 import { nameOfNode } from "../../kernel/ids.ts";
 import { type Finding, fail, warn } from "./finding.ts";
 

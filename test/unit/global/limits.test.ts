@@ -8,8 +8,8 @@ import {
 } from "../../../src/global/limits.ts";
 import { LookupCache } from "../../../src/global/lookup-cache.ts";
 import { memoryOfName } from "../../../src/global/name-entry.ts";
-import { SHARD_SCOPE } from "../../../src/global/table-limits.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
+import { SHARD_SCOPE } from "../../../src/kernel/internal.ts";
 import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
 import { NameCluster } from "./name-cluster.ts";

@@ -1,5 +1,5 @@
-import type { ClusterNode } from "../../../api/cluster-node.ts";
-import { exposeWithNode, tableBudgetOf } from "../../../api/running-node.ts";
+import { exposeWithNode, tableBudgetOf } from "../../../api/inside.ts";
+import type { ClusterNode, Scope, Verdict, WatchIterator } from "../../../index.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { NoLeasesError } from "../../../kernel/errors.ts";
 import { EvictingBudget } from "../../../kernel/evicting-budget.ts";
@@ -7,9 +7,6 @@ import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { Logger } from "../../../kernel/logger.ts";
 import type { Random } from "../../../kernel/random.ts";
-import type { Scope } from "../../../node/types.ts";
-import type { Verdict } from "../../../resolve/types.ts";
-import type { WatchIterator } from "../../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";

@@ -1,8 +1,13 @@
-import type { NameEvent } from "../../../global/types.ts";
-import type { GroupEvent, Member } from "../../../groups/types.ts";
-import type { NodeEvent, NodeView } from "../../../monitor/types.ts";
-import type { StrictHolder, StrictNameEvent } from "../../../node/strict/types.ts";
-import type { Registration } from "../../../resolve/types.ts";
+import type {
+  GroupEvent,
+  Member,
+  NameEvent,
+  NodeEvent,
+  NodeView,
+  Registration,
+  StrictHolder,
+  StrictNameEvent,
+} from "../../../index.ts";
 import { toJson } from "../json.ts";
 import type { Row, TableFeed } from "./feed.ts";
 import { type Page, PagedMap, type PageQuery } from "./paged-map.ts";

@@ -1,14 +1,14 @@
-import type { ClusterNode } from "../../../api/cluster-node.ts";
-import { UNHOSTED_GROUP } from "../../../features/objects/caller/unhosted-types.ts";
-import { hostMetaOf, typeOfGroup } from "../../../features/objects/host-meta.ts";
-import { isCandidateStatus, singletonOfGroup } from "../../../features/singleton/singleton.ts";
-import { SHARD_SCOPE } from "../../../global/table-limits.ts";
-import type { Member } from "../../../index.ts";
+import { hostMetaOf, isCandidateStatus, singletonOfGroup, typeOfGroup } from "../../../api/inside.ts";
+import type { ClusterNode, Member, Scope } from "../../../index.ts";
 import { isPid, isPrivatePid, type Pid } from "../../../kernel/ids.ts";
-import { CHANNELS_GROUP_PREFIX, type MessageFilter } from "../../../kernel/internal.ts";
+import {
+  CHANNELS_GROUP_PREFIX,
+  type MessageFilter,
+  SHARD_SCOPE,
+  UNHOSTED_GROUP,
+} from "../../../kernel/internal.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { looseFields } from "../../../kernel/unknown-fields.ts";
-import type { Scope } from "../../../node/types.ts";
 import { SERVICE_SCOPE } from "../health.ts";
 import { ServiceError } from "../problem.ts";
 

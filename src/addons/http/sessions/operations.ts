@@ -1,17 +1,17 @@
 import type { z } from "@hono/zod-openapi";
-import type { ClusterNode } from "../../../api/cluster-node.ts";
 import {
+  keyOf,
+  nameOfKey,
   type ObjectTypeView,
   objectTypesOf,
   type SingletonView,
   singletonsOf,
-} from "../../../api/overview.ts";
+} from "../../../api/inside.ts";
+import type { Address, ClusterNode, MonitorTarget, ObjectAddress, Scope } from "../../../index.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { LimitExceededError, NoSuchNameError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { NodeId, Pid } from "../../../kernel/ids.ts";
-import { keyOf, nameOfKey } from "../../../node/strict/key.ts";
-import type { Address, MonitorTarget, ObjectAddress, Scope } from "../../../node/types.ts";
 import { holderJson, registrationJson } from "../feeds/tables.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";

@@ -1,13 +1,12 @@
 import type { IncomingMessage } from "node:http";
 import { z } from "zod";
-import type { ClusterNode } from "../../../api/cluster-node.ts";
+import type { ClusterNode, HandlerContext, Process } from "../../../index.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { LimitExceededError, NodeDownError, NoSuchProcessError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { asInternal } from "../../../kernel/internal.ts";
 import type { Random } from "../../../kernel/random.ts";
-import type { HandlerContext, Process } from "../../../runtime/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";

@@ -1,15 +1,11 @@
-import type { ClusterNode } from "../../../api/cluster-node.ts";
-import type { Notice } from "../../../global/types.ts";
+import { keyOf } from "../../../api/inside.ts";
+import type { ClusterNode, HandlerContext, Lease, Monitor, Notice, Process, Scope } from "../../../index.ts";
 import type { Cancel, Clock } from "../../../kernel/clock.ts";
 import { LimitExceededError, TimeoutError } from "../../../kernel/errors.ts";
 import type { ExitReason } from "../../../kernel/exit-reason.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { withFilter } from "../../../kernel/internal.ts";
-import { keyOf } from "../../../node/strict/key.ts";
-import type { Lease } from "../../../node/strict/types.ts";
-import type { Monitor, Scope } from "../../../node/types.ts";
-import type { HandlerContext, Process } from "../../../runtime/types.ts";
 import { toJson } from "../json.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";

@@ -1,4 +1,4 @@
-import type { ClusterNode } from "../../../api/cluster-node.ts";
+import type { ClusterNode, Scope } from "../../../index.ts";
 import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
@@ -7,7 +7,6 @@ import type { Pid } from "../../../kernel/ids.ts";
 import type { Logger } from "../../../kernel/logger.ts";
 import type { MemoryGauge } from "../../../kernel/memory-gauge.ts";
 import type { Random } from "../../../kernel/random.ts";
-import type { Scope } from "../../../node/types.ts";
 import type { ServiceLimits } from "../limits.ts";
 import { ServiceError } from "../problem.ts";
 import { secretId } from "../secrets.ts";

@@ -1,10 +1,8 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { evictOldest } from "../../../kernel/evict-oldest.ts";
+import { UNHOSTED_GROUP } from "../../../kernel/internal.ts";
 import type { Process } from "../../../runtime/types.ts";
 import type { Cluster } from "../cluster.ts";
-
-/** Members of this group list the object types that their node has called but that no node hosts. */
-export const UNHOSTED_GROUP = "objects-missed";
 
 const REFRESH_MS = 1_000;
 /** How long a type stays listed, and how many are listed. Both are bounded because type names may come from outside input. */

@@ -1,13 +1,13 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { plainView } from "../../../kernel/msgpack.ts";
 import { attachSpan } from "../../../kernel/span-context.ts";
+import { isTraceContext } from "../../../kernel/telemetry.ts";
 import { Envelope, Value } from "../../../kernel/value.ts";
 import type { BlockedCall } from "../../../runtime/callbacks.ts";
 import { callerOf, discardMessage } from "../../../runtime/handler-context.ts";
 import { runForOnStop } from "../../../runtime/on-stop-context.ts";
 import type { Span } from "../../../runtime/tracer.ts";
 import type { HandlerContext } from "../../../runtime/types.ts";
-import { isTraceContext } from "../../../wire/trace-context.ts";
 import { digestArguments, readArguments } from "../arguments.ts";
 import type { Cluster } from "../cluster.ts";
 import {

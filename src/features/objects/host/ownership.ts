@@ -1,9 +1,8 @@
-import { SHARD_SCOPE } from "../../../global/table-limits.ts";
 import type { Notice } from "../../../global/types.ts";
 import { type Cancel, monotonicNow, pause } from "../../../kernel/clock.ts";
 import { LimitExceededError, messageOf } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
-import { asInternal } from "../../../kernel/internal.ts";
+import { asInternal, SHARD_SCOPE } from "../../../kernel/internal.ts";
 import type { ImmediateResolver } from "../../../resolve/resolvers.ts";
 import type { Process } from "../../../runtime/types.ts";
 import type { Cluster, ShardLease, ShardLeases, ShardNames } from "../cluster.ts";

@@ -47,7 +47,7 @@ const LONG_UNIT = [
   "unit/sim/",
   "unit/features/objects/store-overload",
   "unit/features/objects/moving",
-  "unit/features/objects/neighbours",
+  "unit/features/objects/drain-shards",
   "unit/node/load-shedding",
   "unit/monitor/detection",
   "style/rules",

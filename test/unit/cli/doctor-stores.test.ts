@@ -4,13 +4,13 @@ import { checkObjects } from "../../../src/cli/doctor/objects.ts";
 import { defineObject } from "../../../src/features/objects/define.ts";
 import type { ObjectStore } from "../../../src/features/objects/store.ts";
 import { damaged } from "../../../src/features/objects/stores/damage.ts";
-import { failureOf, startStage } from "../features/objects/stage.ts";
+import { failureOf, startCluster } from "../features/objects/cluster.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => ++self.state } });
 
 /** Starts two hosts, and a third node that calls them and runs the doctor's check. */
 async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
-  const { nodes, shells, store } = await startStage(seed, "a", "b", "doctor");
+  const { nodes, shells, store } = await startCluster(seed, "a", "b", "doctor");
   const [a, b, doctor] = nodes;
   const wrapped: ObjectStore = {
     claim: (...args) => store.claim(...args),

@@ -9,7 +9,7 @@ const at = (monotonicMs: number, wallMs = WALL_MS + monotonicMs): Now => ({ mono
 const signal = (name: NodeJS.Signals): GuardEffect => ({ kind: "signal", signal: name });
 
 /** Returns a watchdog state machine whose command has started, with a deadline in 10 s, and a function that steps it. */
-function begun(times = TIMES): {
+function startGuard(times = TIMES): {
   step(input: GuardInput | GuardInput["kind"], now: Now): readonly GuardEffect[];
   guard: Guard;
 } {
@@ -22,13 +22,13 @@ function begun(times = TIMES): {
 
 describe("the command watchdog", () => {
   test("the watchdog leaves a command running while its lease deadline is far away", () => {
-    const { step, guard } = begun();
+    const { step, guard } = startGuard();
     expect(step("tick", at(7_999))).toStrictEqual([]);
     expect(guard.nextTickMs(at(7_999))).toBe(1);
   });
 
   test("the watchdog sends one SIGTERM ahead of the lease deadline, and one SIGKILL just before it", () => {
-    const { step } = begun();
+    const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     expect(step("tick", at(9_899))).toStrictEqual([]);
     expect(step("tick", at(9_900))).toStrictEqual([signal("SIGKILL")]);
@@ -36,14 +36,14 @@ describe("the command watchdog", () => {
   });
 
   test("the watchdog follows the latest deadline, however late it arrives", () => {
-    const { step } = begun();
+    const { step } = startGuard();
     expect(step({ kind: "deadline", deadline: at(15_000) }, at(12_000))).toStrictEqual([]);
     expect(step("tick", at(12_000))).toStrictEqual([]);
     expect(step("tick", at(14_900))).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
   test("a new deadline does not cancel the watchdog's SIGTERM, but the command gets its grace period", () => {
-    const { step } = begun();
+    const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     step({ kind: "deadline", deadline: at(60_000) }, at(8_001));
     expect(step("tick", at(12_999))).toStrictEqual([]);
@@ -51,23 +51,23 @@ describe("the command watchdog", () => {
   });
 
   test("the watchdog sends SIGTERM when the name is lost, and SIGKILL by the grace period or the deadline", () => {
-    const early = begun();
+    const early = startGuard();
     expect(early.step("lost", at(1_000))).toStrictEqual([signal("SIGTERM")]);
     expect(early.step("tick", at(5_999))).toStrictEqual([]);
     expect(early.step("tick", at(6_000))).toStrictEqual([signal("SIGKILL")]);
-    const late = begun();
+    const late = startGuard();
     expect(late.step("lost", at(7_000))).toStrictEqual([signal("SIGTERM")]);
     expect(late.step("tick", at(9_900))).toStrictEqual([signal("SIGKILL")]);
   });
 
   test("the watchdog also kills by the wall clock, because the monotonic clock stops during suspend", () => {
-    const { step } = begun();
+    const { step } = startGuard();
     const woken = at(1_000, WALL_MS + 3_600_000);
     expect(step("tick", woken)).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
   test("setting the wall clock back does not extend the watchdog's deadline", () => {
-    const { step } = begun();
+    const { step } = startGuard();
     expect(step("tick", at(9_900, WALL_MS - 3_600_000))).toStrictEqual([
       signal("SIGTERM"),
       signal("SIGKILL"),
@@ -75,19 +75,19 @@ describe("the command watchdog", () => {
   });
 
   test("an idle watchdog checks the wall clock every 250 ms", () => {
-    expect(begun().guard.nextTickMs(at(0))).toBe(250);
+    expect(startGuard().guard.nextTickMs(at(0))).toBe(250);
   });
 
   test("the watchdog kills the command at once when the runner process is gone", () => {
-    expect(begun().step("runnerGone", at(1))).toStrictEqual([signal("SIGKILL")]);
+    expect(startGuard().step("runnerGone", at(1))).toStrictEqual([signal("SIGKILL")]);
   });
 
   test("the watchdog forwards signals to the command", () => {
-    expect(begun().step({ kind: "pass", signal: "SIGINT" }, at(1))).toStrictEqual([signal("SIGINT")]);
+    expect(startGuard().step({ kind: "pass", signal: "SIGINT" }, at(1))).toStrictEqual([signal("SIGINT")]);
   });
 
   test("the watchdog ends the rest of the process group when the command exits, and reports no lost lease", () => {
-    const { step, guard } = begun();
+    const { step, guard } = startGuard();
     expect(step({ kind: "ended", code: 3, signal: null }, at(1))).toStrictEqual([
       signal("SIGKILL"),
       { kind: "report", end: { code: 3, signal: null, isLost: false } },
@@ -100,7 +100,7 @@ describe("the command watchdog", () => {
     ["the deadline", "tick", 8_000],
     ["a lost name", "lost", 1],
   ])("the watchdog reports that %s ended the command, whatever its exit code", (_what, input, ms) => {
-    const { step } = begun();
+    const { step } = startGuard();
     step(input, at(ms));
     expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
       kind: "report",

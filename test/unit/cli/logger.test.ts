@@ -7,8 +7,8 @@ test("the CLI logs a library error with its stack and its cause", () => {
   const logger = loggerOf(readEnvironment({}, {}), "warn", { write: (line) => void lines.push(line) });
   const error = new TypeError("the request failed", { cause: new Error("the socket is gone") });
   logger.error({ error, path: "/v1/names" }, "a request failed");
-  const told = JSON.parse(lines.join(""));
-  expect(told).toMatchObject({ msg: "a request failed", path: "/v1/names", error: { type: "TypeError" } });
-  expect(told.error.stack).toMatch(/^TypeError: the request failed\n +at /);
-  expect(told.error.stack).toContain("\ncaused by: Error: the socket is gone\n");
+  const logged = JSON.parse(lines.join(""));
+  expect(logged).toMatchObject({ msg: "a request failed", path: "/v1/names", error: { type: "TypeError" } });
+  expect(logged.error.stack).toMatch(/^TypeError: the request failed\n +at /);
+  expect(logged.error.stack).toContain("\ncaused by: Error: the socket is gone\n");
 });

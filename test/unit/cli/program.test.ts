@@ -9,8 +9,8 @@ import { BusClosedError, InvalidArgumentError, LeaseLostError, NoSuchNameError }
 const REFERENCE = readFileSync("docs/cli.md", "utf8");
 const program = makeProgram(() => undefined);
 /** These commands parse their own arguments and print their own help. */
-const OTHERS = new Set(["sim", "demo"]);
-const commands = program.commands.filter((command) => !OTHERS.has(command.name()));
+const SELF_PARSING_COMMANDS = new Set(["sim", "demo"]);
+const commands = program.commands.filter((command) => !SELF_PARSING_COMMANDS.has(command.name()));
 
 function helpOf(command: Command): string {
   let text = "";
@@ -20,9 +20,9 @@ function helpOf(command: Command): string {
 }
 
 test("the CLI has exactly the commands that its reference documents", () => {
-  const told = [...REFERENCE.matchAll(/^(?:- )?`rollcall (\w+)[^`]*` /gm)].map(([, name]) => name);
-  expect(told.toSorted()).toStrictEqual(program.commands.map((command) => command.name()).toSorted());
-  expect(told.length).toBeGreaterThan(12);
+  const documented = [...REFERENCE.matchAll(/^(?:- )?`rollcall (\w+)[^`]*` /gm)].map(([, name]) => name);
+  expect(documented.toSorted()).toStrictEqual(program.commands.map((command) => command.name()).toSorted());
+  expect(documented.length).toBeGreaterThan(12);
 });
 
 describe.each(commands.map((command) => [command.name(), command] as const))("%s", (name, command) => {

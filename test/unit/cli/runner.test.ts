@@ -13,7 +13,7 @@ const tell = (message: Extract<RunnerEffect, { kind: "tell" }>["message"]): Runn
 });
 const exit = (exitCode: number, isAbrupt = false): RunnerEffect => ({ kind: "exit", exitCode, isAbrupt });
 
-class Play {
+class RunnerHarness {
   readonly runner: Runner;
 
   constructor(goesBack = false) {
@@ -42,135 +42,135 @@ class Play {
 
 describe("the singleton runner", () => {
   test("the singleton runner exits with its command's exit code after releasing the name", () => {
-    const play = new Play().running();
-    expect(play.ended(5, 7)).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(6, { kind: "released" })).toStrictEqual([exit(7)]);
+    const harness = new RunnerHarness().running();
+    expect(harness.ended(5, 7)).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(6, { kind: "released" })).toStrictEqual([exit(7)]);
   });
 
   test("the singleton runner exits with 128 plus the number of the signal that ended its command", () => {
-    const play = new Play().running();
-    play.ended(5, null, "SIGTERM");
-    expect(play.at(6, { kind: "released" })).toStrictEqual([exit(143)]);
+    const harness = new RunnerHarness().running();
+    harness.ended(5, null, "SIGTERM");
+    expect(harness.at(6, { kind: "released" })).toStrictEqual([exit(143)]);
   });
 
   test("the singleton runner forwards a signal, and releases the name only after the command exits", () => {
-    const play = new Play().running();
-    expect(play.at(5, { kind: "signal", signal: "SIGINT" })).toStrictEqual([
+    const harness = new RunnerHarness().running();
+    expect(harness.at(5, { kind: "signal", signal: "SIGINT" })).toStrictEqual([
       tell({ kind: "pass", signal: "SIGINT" }),
     ]);
-    expect(play.ended(4_000, 0)).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(4_001, { kind: "released" })).toStrictEqual([exit(0)]);
+    expect(harness.ended(4_000, 0)).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(4_001, { kind: "released" })).toStrictEqual([exit(0)]);
   });
 
   test("the singleton runner stops waiting for the name when it receives a signal", () => {
-    const play = new Play();
-    expect(play.at(5, { kind: "signal", signal: "SIGTERM" })).toStrictEqual([{ kind: "withdraw" }]);
-    expect(play.at(6, { kind: "withdrawn" })).toStrictEqual([exit(143)]);
+    const harness = new RunnerHarness();
+    expect(harness.at(5, { kind: "signal", signal: "SIGTERM" })).toStrictEqual([{ kind: "withdraw" }]);
+    expect(harness.at(6, { kind: "withdrawn" })).toStrictEqual([exit(143)]);
   });
 
   test("the singleton runner releases a name granted during cancellation, and starts nothing", () => {
-    const play = new Play();
-    play.at(5, { kind: "signal", signal: "SIGINT" });
-    expect(play.at(6, { kind: "granted", deadline })).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(7, { kind: "released" })).toStrictEqual([exit(130)]);
+    const harness = new RunnerHarness();
+    harness.at(5, { kind: "signal", signal: "SIGINT" });
+    expect(harness.at(6, { kind: "granted", deadline })).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(130)]);
   });
 
   test("the singleton runner exits with the exit code of a refused registration", () => {
-    expect(new Play().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
+    expect(new RunnerHarness().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
   });
 
   test("the singleton runner reports a lost name once, and exits with 5 after the command ends", () => {
-    const play = new Play().running();
-    expect(play.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
-    expect(play.at(6, { kind: "lost" })).toStrictEqual([]);
-    expect(play.ended(7, 0, null, true)).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
+    const harness = new RunnerHarness().running();
+    expect(harness.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
+    expect(harness.at(6, { kind: "lost" })).toStrictEqual([]);
+    expect(harness.ended(7, 0, null, true)).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
   test("the singleton runner reports a lost name that the watchdog detected first", () => {
-    const play = new Play().running();
-    expect(play.ended(7, null, "SIGKILL", true)).toStrictEqual([{ kind: "sayLost" }, { kind: "release" }]);
-    expect(play.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
+    const harness = new RunnerHarness().running();
+    expect(harness.ended(7, null, "SIGKILL", true)).toStrictEqual([{ kind: "sayLost" }, { kind: "release" }]);
+    expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
   test("the singleton runner waits for a lost name again if configured to, but not after a signal", () => {
-    const goesBack = new Play(true).running();
+    const goesBack = new RunnerHarness(true).running();
     goesBack.at(5, { kind: "lost" });
     goesBack.ended(6, 0);
     expect(goesBack.at(7, { kind: "released" })).toStrictEqual([{ kind: "stand" }]);
     goesBack.running().ended(9, 4);
     expect(goesBack.at(10, { kind: "released" })).toStrictEqual([exit(4)]);
 
-    const asked = new Play(true).running();
+    const asked = new RunnerHarness(true).running();
     asked.at(5, { kind: "lost" });
     asked.at(6, { kind: "signal", signal: "SIGTERM" });
     asked.ended(7, 0);
     expect(asked.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
 
-    const askedLate = new Play(true).running();
+    const askedLate = new RunnerHarness(true).running();
     askedLate.ended(7, null, "SIGKILL", true);
     askedLate.at(8, { kind: "signal", signal: "SIGTERM" });
     expect(askedLate.at(9, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
   test("the singleton runner forwards each new lease deadline to the watchdog", () => {
-    const play = new Play().running();
+    const harness = new RunnerHarness().running();
     const next = { kind: "deadline", deadline: at(13_000) } as const;
-    expect(play.at(3_000, next)).toStrictEqual([tell(next)]);
-    expect(play.at(9_999, { kind: "tick" })).toStrictEqual([]);
+    expect(harness.at(3_000, next)).toStrictEqual([tell(next)]);
+    expect(harness.at(9_999, { kind: "tick" })).toStrictEqual([]);
   });
 
   test("the singleton runner kills the process group and the watchdog if the watchdog misses the deadline", () => {
-    const play = new Play().running();
-    expect(play.at(9_949, { kind: "tick" })).toStrictEqual([]);
-    expect(play.runner.nextTickMs(at(9_949))).toBe(1);
-    expect(play.at(9_950, { kind: "tick" })).toStrictEqual([
+    const harness = new RunnerHarness().running();
+    expect(harness.at(9_949, { kind: "tick" })).toStrictEqual([]);
+    expect(harness.runner.nextTickMs(at(9_949))).toBe(1);
+    expect(harness.at(9_950, { kind: "tick" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
       { kind: "sayLost" },
     ]);
-    expect(play.at(10_449, { kind: "tick" })).toStrictEqual([]);
-    expect(play.at(10_450, { kind: "tick" })).toStrictEqual([{ kind: "killWatchdog" }]);
-    expect(play.at(10_460, { kind: "watchdogGone" })).toStrictEqual([
+    expect(harness.at(10_449, { kind: "tick" })).toStrictEqual([]);
+    expect(harness.at(10_450, { kind: "tick" })).toStrictEqual([{ kind: "killWatchdog" }]);
+    expect(harness.at(10_460, { kind: "watchdogGone" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
       { kind: "lookForGroup", group: GROUP },
     ]);
-    play.at(10_461, { kind: "groupLookedFor", isGone: true });
-    expect(play.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
+    harness.at(10_461, { kind: "groupLookedFor", isGone: true });
+    expect(harness.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
   test("the singleton runner kills the process group if the watchdog misses the grace period after a lost name", () => {
-    const play = new Play().running();
-    play.at(1_000, { kind: "lost" });
-    expect(play.at(6_499, { kind: "tick" })).toStrictEqual([]);
-    expect(play.at(6_500, { kind: "tick" })).toStrictEqual([{ kind: "killGroup", group: GROUP }]);
+    const harness = new RunnerHarness().running();
+    harness.at(1_000, { kind: "lost" });
+    expect(harness.at(6_499, { kind: "tick" })).toStrictEqual([]);
+    expect(harness.at(6_500, { kind: "tick" })).toStrictEqual([{ kind: "killGroup", group: GROUP }]);
   });
 
   test("the singleton runner kills the process group if the watchdog dies, and releases the name once it is gone", () => {
-    const play = new Play().running();
-    expect(play.at(5, { kind: "watchdogGone" })).toStrictEqual([
+    const harness = new RunnerHarness().running();
+    expect(harness.at(5, { kind: "watchdogGone" })).toStrictEqual([
       { kind: "killGroup", group: GROUP },
       { kind: "lookForGroup", group: GROUP },
     ]);
-    expect(play.at(6, { kind: "groupLookedFor", isGone: true })).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(7, { kind: "released" })).toStrictEqual([exit(137)]);
+    expect(harness.at(6, { kind: "groupLookedFor", isGone: true })).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(137)]);
   });
 
   test("the singleton runner does not release the name while a process of the group may still be running", () => {
-    const play = new Play().running();
-    play.at(5, { kind: "watchdogGone" });
-    expect(play.at(6, { kind: "groupLookedFor", isGone: false })).toStrictEqual([exit(137, true)]);
+    const harness = new RunnerHarness().running();
+    harness.at(5, { kind: "watchdogGone" });
+    expect(harness.at(6, { kind: "groupLookedFor", isGone: false })).toStrictEqual([exit(137, true)]);
   });
 
   test("the singleton runner exits without killing anything if the watchdog dies before the command starts", () => {
-    const play = new Play();
-    play.at(0, { kind: "granted", deadline });
-    expect(play.at(1, { kind: "watchdogGone" })).toStrictEqual([{ kind: "release" }]);
-    expect(play.at(2, { kind: "released" })).toStrictEqual([exit(1)]);
+    const harness = new RunnerHarness();
+    harness.at(0, { kind: "granted", deadline });
+    expect(harness.at(1, { kind: "watchdogGone" })).toStrictEqual([{ kind: "release" }]);
+    expect(harness.at(2, { kind: "released" })).toStrictEqual([exit(1)]);
   });
 
   test("the singleton runner ignores the watchdog's exit after its final report", () => {
-    const play = new Play().running();
-    play.ended(5, 0);
-    expect(play.at(6, { kind: "watchdogGone" })).toStrictEqual([]);
+    const harness = new RunnerHarness().running();
+    harness.ended(5, 0);
+    expect(harness.at(6, { kind: "watchdogGone" })).toStrictEqual([]);
   });
 });

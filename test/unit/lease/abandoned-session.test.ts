@@ -1,29 +1,29 @@
 import { expect, test } from "vitest";
 import { MAX_PENDING_RELEASES } from "../../../src/lease/limits.ts";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
-import { Script } from "./script.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const TOKEN = 7;
 const STORED: LeaseReply = { kind: "confirmed", items: [{ kind: "stored" }] };
 
 /** Returns a scripted node with a renewal in flight at each server. */
-function renewing(): Script {
-  const script = new Script();
+function renewing(): ScriptedQuorum {
+  const script = new ScriptedQuorum();
   script.advance(3_400);
   return script;
 }
 
 /** The server's clock has jumped, so the node closes its session there and opens another. */
-function abandon(script: Script, server: number): void {
+function abandon(script: ScriptedQuorum, server: number): void {
   script.reply(server, "renew", { kind: "kept", serverMs: script.nowMs + 60_000, maxToken: 0 });
   expect(script.open(server, "close")).toHaveLength(1);
   script.keep(server);
 }
 
 /** Makes server 1 lose the session. The name survives only if the votes of servers 0 and 2 both count. */
-function isLostWithoutServer1(script: Script): boolean {
+function isLostWithoutServer1(script: ScriptedQuorum): boolean {
   script.reply(1, "renew", { kind: "noSession" });
-  return script.told("lost").length > 0;
+  return script.effectsOf("lost").length > 0;
 }
 
 test.each(["before", "after"])(
@@ -35,7 +35,7 @@ test.each(["before", "after"])(
     abandon(script, 0);
     if (when === "after") script.grant(0, TOKEN);
     script.grant(1, TOKEN);
-    expect(script.told("granted")).toEqual([]);
+    expect(script.effectsOf("granted")).toEqual([]);
   },
 );
 
@@ -87,18 +87,23 @@ test.each<[LeaseReply, boolean]>([
     const script = renewing();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, TOKEN);
-    script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
+    script.step({
+      kind: "release",
+      command: 2,
+      name: "x",
+      claim: script.effectsOf("granted")[0]?.claim ?? 0,
+    });
     script.reply(1, "release", { kind: "released", items: [{ next: undefined }] });
     abandon(script, 0);
-    expect(script.told("released")).toEqual([]);
+    expect(script.effectsOf("released")).toEqual([]);
     script.reply(0, "close", reply);
     script.advance(1_700);
-    expect(script.told("released")).toMatchObject([{ confirmed }]);
+    expect(script.effectsOf("released")).toMatchObject([{ confirmed }]);
   },
 );
 
 test("overdue releases do not end a session that a held name depends on", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {
       kind: "acquire",
@@ -118,7 +123,7 @@ test("overdue releases do not end a session that a held name depends on", () => 
     const items = sent.request.items.map(() => ({ kind: "granted", token: TOKEN }) as const);
     script.reply(0, "acquire", { kind: "acquired", items });
   }
-  const granted = script.told("granted");
+  const granted = script.effectsOf("granted");
   script.step({ kind: "releaseAll", command: -1, claims: granted.slice(2) });
   script.advance(1_700);
   script.step({ kind: "releaseAll", command: -2, claims: granted.slice(1, 2) });

@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import { QuorumCore } from "../../../src/lease/quorum/core.ts";
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
-import { Cast } from "./cast.ts";
+import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
@@ -9,7 +9,7 @@ describe("clocks", () => {
   const { lifeMs } = leaseTimes({ ttlMs: TTL_MS, clockRateBound: 0.01, serverStepMs: 250 });
 
   test("a lease is timed from when its request was sent, not from the reply", () => {
-    const world = new Cast({ nodes: 1, delayMs: [400, 400] });
+    const world = new LeaseScenario({ nodes: 1, delayMs: [400, 400] });
     const a = world.node(0);
     world.run(3_000);
     const grant = world.take(a, "x");
@@ -34,7 +34,7 @@ describe("clocks", () => {
   test.each([0.99, 1.01])(
     "a holder whose clock runs at %d times real speed stops using its lease in time",
     (rate) => {
-      const world = new Cast();
+      const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       a.clock.setRate(rate);
       a.rearm();
@@ -48,7 +48,7 @@ describe("clocks", () => {
   );
 
   test("a holder loses its lease after a system suspend that stopped its monotonic clock", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     a.suspend();
@@ -61,7 +61,7 @@ describe("clocks", () => {
   });
 
   test("a holder loses its lease after a suspend even if its wall clock was set back before", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     a.clock.stepWall(-3_600_000);
@@ -93,7 +93,7 @@ describe("clocks", () => {
   });
 
   test("a holder whose event loop stalled for a TTL finds its name lost before doing anything else", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     a.pause();
@@ -101,14 +101,14 @@ describe("clocks", () => {
     const next = world.take(b, "x");
     // Checked in the same turn in which the node resumes, before any timer or socket event.
     expect(a.machine.remainingMs("x", grant.claim, a.now())).toBe(0);
-    const before = world.told.length;
+    const before = world.effects.length;
     a.resume();
-    expect(world.told[before]?.effect).toMatchObject({ kind: "lost", name: "x" });
+    expect(world.effects[before]?.effect).toMatchObject({ kind: "lost", name: "x" });
     expect(world.holds(b, next)).toBe(true);
   });
 
   test("repeated backward steps of the wall clock do not extend a lease", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
@@ -123,7 +123,7 @@ describe("clocks", () => {
   test.each([TTL_MS, -TTL_MS])(
     "a server whose clock steps by %d ms starts a guard period, and no name gets a second holder",
     (byMs) => {
-      const world = new Cast();
+      const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       world.cut(a, 2);
       const grant = world.take(a, "x");
@@ -141,7 +141,7 @@ describe("clocks", () => {
   );
 
   test("a server clock step within the tolerance has no effect on leases", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
@@ -156,7 +156,7 @@ describe("clocks", () => {
   });
 
   test("a server clock step too small for a guard period is still detected, and its votes are renewed", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
     world.servers[1]?.clock.stepWall(1_000);

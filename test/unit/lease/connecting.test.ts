@@ -1,27 +1,27 @@
 import { expect, test } from "vitest";
 import type { LeaseInput } from "../../../src/lease/quorum/types.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
-import { Script } from "./script.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 /** How long a command waits for servers that cannot be reached. */
 const WAIT_MS = DEFAULT_LEASE_SETTINGS.ttlMs / 3;
 const STEP_MS = 10;
 
 function report(
-  script: Script,
+  script: ScriptedQuorum,
   kind: Extract<LeaseInput["kind"], `${string}onnect${string}`>,
   servers: number[],
 ) {
   for (const server of servers) script.step({ kind, server });
 }
 
-function run(script: Script, ms: number): void {
+function run(script: ScriptedQuorum, ms: number): void {
   for (let passedMs = 0; passedMs <= ms; passedMs += STEP_MS) script.advance(STEP_MS);
 }
 
 /** Starts a registration while the node has no connections and is connecting to `servers`. */
-function registerWhileConnecting(servers: number[]): Script {
-  const script = new Script(3, false);
+function registerWhileConnecting(servers: number[]): ScriptedQuorum {
+  const script = new ScriptedQuorum(3, false);
   report(script, "disconnected", [0, 1, 2]);
   run(script, WAIT_MS);
   report(script, "connecting", servers);
@@ -38,31 +38,33 @@ test.each([0.9, 2])("a registration waits for connections that take %d times the
   run(script, WAIT_MS / 3);
   for (const server of [0, 1]) script.keep(server);
   for (const server of [0, 1]) script.grant(server, 7);
-  expect(script.told("granted")).toMatchObject([{ token: 7 }]);
+  expect(script.effectsOf("granted")).toMatchObject([{ token: 7 }]);
 });
 
 test("a registration fails as soon as too few connection attempts remain for a majority", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   run(script, 2 * WAIT_MS);
   report(script, "connectFailed", [0]);
-  expect(script.told("refused")).toEqual([]);
+  expect(script.effectsOf("refused")).toEqual([]);
   report(script, "connectFailed", [1]);
-  expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
+  expect(script.effectsOf("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
 });
 
 test("a registration does not wait for connections to a minority of servers", () => {
   const script = registerWhileConnecting([0]);
   run(script, WAIT_MS);
-  expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
+  expect(script.effectsOf("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
 });
 
 test("a registration fails if the new connections stay silent", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   run(script, 2 * WAIT_MS);
   report(script, "connected", [0, 1, 2]);
-  expect(script.told("refused")).toEqual([]);
+  expect(script.effectsOf("refused")).toEqual([]);
   run(script, WAIT_MS);
-  expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: undefined } }]);
+  expect(script.effectsOf("refused")).toMatchObject([
+    { refusal: { kind: "noQuorum", connecting: undefined } },
+  ]);
 });
 
 test("servers that drop each new connection do not keep a registration waiting", () => {
@@ -71,5 +73,5 @@ test("servers that drop each new connection do not keep a registration waiting",
     run(script, 0.45 * WAIT_MS);
     for (const kind of ["connected", "disconnected", "connecting"] as const) report(script, kind, [0, 1, 2]);
   }
-  expect(script.told("refused")).toMatchObject([{ refusal: { kind: "noQuorum" } }]);
+  expect(script.effectsOf("refused")).toMatchObject([{ refusal: { kind: "noQuorum" } }]);
 });

@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Cast, type Grant } from "./cast.ts";
+import { type Grant, LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
@@ -7,7 +7,7 @@ describe("contention for one name", () => {
   test.each([3, 5])(
     "16 contenders on %d servers each get the name in turn, without overlap or starvation",
     (servers) => {
-      const world = new Cast({ servers, nodes: 16, delayMs: [0.1, 0.6] });
+      const world = new LeaseScenario({ servers, nodes: 16, delayMs: [0.1, 0.6] });
       const holdings: { readonly index: number; readonly askedMs: number; readonly fromMs: number }[] = [];
       let held = 0;
       let most = 0;
@@ -55,7 +55,7 @@ describe("contention for one name", () => {
 
   test("despite split votes, one non-waiting contender gets the name and the others find it taken", () => {
     for (let seed = 0; seed < 20; seed += 1) {
-      const world = new Cast({ servers: 5, nodes: 16, seed: `split ${seed}`, delayMs: [0.1, 5] });
+      const world = new LeaseScenario({ servers: 5, nodes: 16, seed: `split ${seed}`, delayMs: [0.1, 5] });
       const asked = world.nodes.map((node) => world.acquire(node, "x"));
       const outcomes = asked.map((each) => world.outcome(each));
       expect(outcomes.filter(({ kind }) => kind === "granted")).toHaveLength(1);
@@ -67,7 +67,7 @@ describe("contention for one name", () => {
   });
 
   test("waiters get a name in the order in which they asked", () => {
-    const world = new Cast({ nodes: 6 });
+    const world = new LeaseScenario({ nodes: 6 });
     let grant: Grant = world.take(world.node(0), "x");
     const asked = [4, 2, 5, 1, 3].map((index) => {
       const each = world.acquire(world.node(index), "x", { wait: true, timeoutMs: 60_000 });
@@ -83,7 +83,7 @@ describe("contention for one name", () => {
   });
 
   test("a crashed waiter does not block the waiters behind it", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const grant = world.take(world.node(0), "x");
     world.acquire(world.node(1), "x", { wait: true, timeoutMs: 60_000 });
     world.run(1_000);
@@ -97,7 +97,7 @@ describe("contention for one name", () => {
   });
 
   test("the next waiter gets the name by polling if the release notification is lost", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
@@ -110,7 +110,7 @@ describe("contention for one name", () => {
   });
 
   test("the next waiter gets a released name within a few round trips", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
@@ -122,7 +122,7 @@ describe("contention for one name", () => {
   });
 
   test("a waiter that gives up is removed from the queue", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const grant = world.take(a, "x");
     const gone = world.acquire(b, "x", { wait: true, timeoutMs: 2_000 });
@@ -137,7 +137,7 @@ describe("contention for one name", () => {
   });
 
   test("two waiters on the same node each get the name in turn", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = [b, b, a].map((node) => {
@@ -155,7 +155,7 @@ describe("contention for one name", () => {
   });
 
   test("waiting for thousands of names costs few requests, and all are acquired soon after their holder crashes", () => {
-    const world = new Cast({ nodes: 2 });
+    const world = new LeaseScenario({ nodes: 2 });
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 2_000 }, (_, index) => `x${index}`);
     for (const name of names) world.take(a, name);
@@ -178,7 +178,7 @@ describe("contention for one name", () => {
   });
 
   test("all names of a crashed node can be acquired after one TTL", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 500 }, (_, index) => `name ${index}`);
     for (const each of names.map((name) => world.acquire(a, name))) world.granted(each);
@@ -189,13 +189,13 @@ describe("contention for one name", () => {
   });
 
   test("a node that closes frees all its names with one request to each server", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     for (const name of ["x", "y", "z"]) world.take(a, name);
-    const before = world.told.length;
+    const before = world.effects.length;
     a.feed({ kind: "close" });
     expect(
-      world.told.slice(before).map(({ effect }) => effect.kind === "send" && effect.request.kind),
+      world.effects.slice(before).map(({ effect }) => effect.kind === "send" && effect.request.kind),
     ).toEqual(["close", "close", "close"]);
     expect(a.machine.deadlineMs).toBeUndefined();
     world.run(10);

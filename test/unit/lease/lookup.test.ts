@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { Cast } from "./cast.ts";
+import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
 describe("holder lookup", () => {
   test("a lookup returns the holder and its token, or nothing for a free name", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     expect(world.holder(b, "x")).toBeUndefined();
     const grant = world.take(a, "x");
@@ -17,7 +17,7 @@ describe("holder lookup", () => {
   });
 
   test("a lookup asks the holder directly when it cannot read a majority of its votes", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     world.take(a, "x");
@@ -27,7 +27,7 @@ describe("holder lookup", () => {
   });
 
   test("a lookup is indeterminate when neither a majority of votes nor the holder can confirm it", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     world.take(a, "x");
@@ -39,7 +39,7 @@ describe("holder lookup", () => {
 
   test("a lookup never returns the previous holder once a new one has the name", () => {
     for (let seed = 0; seed < 30; seed += 1) {
-      const world = new Cast({ nodes: 3, seed: `handoff ${seed}`, delayMs: [0.1, 20] });
+      const world = new LeaseScenario({ nodes: 3, seed: `handoff ${seed}`, delayMs: [0.1, 20] });
       const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
       let last = world.take(a, "x");
       let holder = a;
@@ -68,7 +68,7 @@ describe("holder lookup", () => {
   });
 
   test("a lookup does not report a name as free when its votes move between servers during the read", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
@@ -93,7 +93,7 @@ describe("holder lookup", () => {
   });
 
   test("a lookup returns a crashed holder until its session expires", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.take(a, "x");
     a.crash();
@@ -103,7 +103,7 @@ describe("holder lookup", () => {
   });
 
   test("a lookup does not revive the votes of a cancelled registration", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const letGo = [1, 2].map((server) => world.keepRequests(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 2_000 });

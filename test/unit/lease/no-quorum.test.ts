@@ -1,15 +1,15 @@
 import { expect, test } from "vitest";
 import { leaseTimes } from "../../../src/lease/settings.ts";
 import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
-import { Cast } from "./cast.ts";
+import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 15_000;
 const { requestMs } = leaseTimes({ ttlMs: TTL_MS, clockRateBound: 0.01, serverStepMs: 0 });
 /** The documented time until a command fails, plus half a second for failure replies that arrive late. */
-const TOLD_MS = TTL_MS / 3 + 500;
+const FAILURE_MS = TTL_MS / 3 + 500;
 
 /** Makes servers answer each request with a delayed failure, as with a leaderless log or a full disk. */
-function fail(world: Cast, servers: readonly number[]): void {
+function fail(world: LeaseScenario, servers: readonly number[]): void {
   world.passes = (node, server, { id }) => {
     if (!servers.includes(server)) return true;
     world.clock.after(300, () =>
@@ -20,7 +20,7 @@ function fail(world: Cast, servers: readonly number[]): void {
 }
 
 /** Drops all requests to these servers, but keeps the connections open. */
-function silence(world: Cast, servers: readonly number[]): void {
+function silence(world: LeaseScenario, servers: readonly number[]): void {
   world.passes = (_node, server) => !servers.includes(server);
 }
 
@@ -29,15 +29,15 @@ const STORES = [
   { servers: 3, broken: [0, 2], reached: 1, needed: 2 },
 ];
 
-function cast({ servers }: (typeof STORES)[number]): { world: Cast; node: SimLeaseNode } {
-  const world = new Cast({ servers, settings: { ttlMs: TTL_MS } });
+function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; node: SimLeaseNode } {
+  const world = new LeaseScenario({ servers, settings: { ttlMs: TTL_MS } });
   return { world, node: world.node(0) };
 }
 
 test.each(STORES)(
   "a command fails with no quorum after a third of the TTL when servers return errors ($servers)",
   (store) => {
-    const { world, node } = cast(store);
+    const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
     fail(world, store.broken);
     // First while the session is still alive, then after it has expired.
@@ -51,7 +51,7 @@ test.each(STORES)(
       ];
       for (const each of asked) {
         expect(world.refused(each)).toMatchObject(noQuorum);
-        expect(each.endedMs - begunMs).toBeLessThanOrEqual(TOLD_MS);
+        expect(each.endedMs - begunMs).toBeLessThanOrEqual(FAILURE_MS);
       }
       const waiting = world.acquire(node, "x", { wait: true, timeoutMs: 20_000 });
       expect(world.refused(waiting)).toMatchObject(noQuorum);
@@ -68,7 +68,7 @@ test.each(STORES)(
 test.each(STORES)(
   "a command fails with no quorum when servers are silent, even with a short timeout ($servers)",
   (store) => {
-    const { world, node } = cast(store);
+    const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
     silence(world, store.broken);
     for (const timeoutMs of [400, 60_000]) {
@@ -87,7 +87,7 @@ test.each(STORES)(
 );
 
 test("contenders still get a name when one of three servers returns errors", () => {
-  const world = new Cast({ nodes: 2, settings: { ttlMs: TTL_MS }, delayMs: [0.1, 20] });
+  const world = new LeaseScenario({ nodes: 2, settings: { ttlMs: TTL_MS }, delayMs: [0.1, 20] });
   fail(world, [0]);
   for (let name = 0; name < 40; name += 1) {
     const both = world.nodes.map((node) => world.acquire(node, `${name}`, { timeoutMs: 8_000 }));

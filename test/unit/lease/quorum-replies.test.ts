@@ -4,7 +4,7 @@ import { tallyOf } from "../../../src/lease/quorum/tally.ts";
 import type { LeaseInput } from "../../../src/lease/quorum/types.ts";
 import { type AcquireResult, makeSessionId, type SessionId, type Vote } from "../../../src/lease/requests.ts";
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
-import { Script } from "./script.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const { lifeMs, renewEveryMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
 const SERVERS = [0, 1, 2];
@@ -25,24 +25,24 @@ function acquire(command: number, name: string, wait = false, timeoutMs = 60_000
 
 /** Returns a scripted node that holds "x" with the votes of all servers. */
 function holding() {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.acquire("x");
   for (const server of SERVERS) script.grant(server, 50);
-  return { script, claim: script.told("granted")[0]?.claim ?? 0 };
+  return { script, claim: script.effectsOf("granted")[0]?.claim ?? 0 };
 }
 
-function now({ nowMs }: Script) {
+function now({ nowMs }: ScriptedQuorum) {
   return { monotonicMs: nowMs, wallMs: nowMs };
 }
 
-function read(script: Script, server: number, vote?: Vote): void {
+function read(script: ScriptedQuorum, server: number, vote?: Vote): void {
   const item =
     vote === undefined ? ({ kind: "none" } as const) : ({ kind: "vote", vote, leftMs: 1 } as const);
   script.reply(server, "read", { kind: "read", items: [item] });
 }
 
-function refusals(script: Script) {
-  return script.told("refused").map(({ refusal }) => refusal);
+function refusals(script: ScriptedQuorum) {
+  return script.effectsOf("refused").map(({ refusal }) => refusal);
 }
 
 describe("a held name", () => {
@@ -62,7 +62,7 @@ describe("a held name", () => {
     script.nowMs += 1;
     expect(holds({})).toBe(false);
     script.advance(0);
-    expect(script.told("lost")).toEqual([{ kind: "lost", name: "x", claim, token: 50 }]);
+    expect(script.effectsOf("lost")).toEqual([{ kind: "lost", name: "x", claim, token: 50 }]);
     expect(script.machine.allHeldForMs).toBe(Number.POSITIVE_INFINITY);
   });
 
@@ -71,11 +71,11 @@ describe("a held name", () => {
     script.step({ kind: "release", command: 2, name: "x", claim });
     const answers = SERVERS.map((server) => {
       script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
-      return script.told("released").length;
+      return script.effectsOf("released").length;
     });
     script.advance(requestMs);
     expect(answers).toEqual([0, 1, 1]);
-    expect(script.told("released")).toEqual([{ kind: "released", command: 2, confirmed: true }]);
+    expect(script.effectsOf("released")).toEqual([{ kind: "released", command: 2, confirmed: true }]);
   });
 
   test("a release completes unconfirmed if servers are late, and releasing another claim keeps the name", () => {
@@ -87,7 +87,7 @@ describe("a held name", () => {
     script.advance(requestMs);
     for (const server of SERVERS)
       script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
-    expect(script.told("released")).toMatchObject([
+    expect(script.effectsOf("released")).toMatchObject([
       { command: 2, confirmed: false },
       { command: 3, confirmed: false },
     ]);
@@ -106,7 +106,7 @@ describe("a held name", () => {
           kind: "released",
           items: [{ next: makeSessionId(owner, server) }],
         });
-        return script.told("passOn").map((effect) => effect.owner);
+        return script.effectsOf("passOn").map((effect) => effect.owner);
       });
       expect(seen).toEqual(notified);
     },
@@ -115,7 +115,7 @@ describe("a held name", () => {
 
 describe("inconclusive votes", () => {
   /** One server reports the vote, one has none, and one is silent. */
-  function lookUp(script: Script, vote: Vote): void {
+  function lookUp(script: ScriptedQuorum, vote: Vote): void {
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
     read(script, 0, vote);
     read(script, 1);
@@ -129,17 +129,17 @@ describe("inconclusive votes", () => {
   ])("a node resolves a lookup that finds its own vote %j without sending a message", (difference, found) => {
     const { script, claim } = holding();
     lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
-    expect([script.told("ask").length, script.told("found").length]).toEqual([0, found]);
+    expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
   });
 
   test("a holder's answer is ignored once its command has stopped waiting", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     lookUp(script, RIVAL);
-    const question = script.told("ask")[0]?.question ?? 0;
-    expect(script.told("ask")).toMatchObject([{ owner: "rival", name: "x", claim: 1, token: 9 }]);
+    const question = script.effectsOf("ask")[0]?.question ?? 0;
+    expect(script.effectsOf("ask")).toMatchObject([{ owner: "rival", name: "x", claim: 1, token: 9 }]);
     script.step({ kind: "cancel", command: 2 });
     for (let copy = 0; copy < 2; copy += 1) script.step({ kind: "answer", question, holds: true });
-    expect(script.told("found")).toEqual([]);
+    expect(script.effectsOf("found")).toEqual([]);
   });
 
   test.each([
@@ -147,11 +147,11 @@ describe("inconclusive votes", () => {
     [false, "timeout"],
     [undefined, "indeterminate"],
   ])("a registration whose rival answers %s to a holder query ends as %s", (holds, kind) => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.step(acquire(1, "x", false, 1));
     script.vote(0, held(RIVAL));
     script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
-    const question = script.told("ask")[0]?.question ?? 0;
+    const question = script.effectsOf("ask")[0]?.question ?? 0;
     if (holds !== undefined) script.step({ kind: "answer", question, holds });
     script.grant(2, 10);
     script.advance(1);
@@ -159,11 +159,11 @@ describe("inconclusive votes", () => {
   });
 
   test("a name counts as free only if two reads in quick succession agree", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
     const found = [0, 1].map(() => {
       for (const server of [0, 1]) read(script, server);
-      return script.told("found").length;
+      return script.effectsOf("found").length;
     });
     expect(found).toEqual([0, 1]);
   });
@@ -178,8 +178,8 @@ describe("inconclusive votes", () => {
 });
 
 describe("a waiter", () => {
-  function waiting(...results: AcquireResult[]): Script {
-    const script = new Script(results.length);
+  function waiting(...results: AcquireResult[]): ScriptedQuorum {
+    const script = new ScriptedQuorum(results.length);
     script.acquire("x", true);
     for (const [server, result] of results.entries()) script.vote(server, result);
     return script;
@@ -210,7 +210,7 @@ describe("a waiter", () => {
 
   test("a waiter notifies the node for which the name is reserved", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
-    expect(script.told("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
+    expect(script.effectsOf("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
 
   test("a waiter does not miss its turn if it comes while a request is in flight", () => {
@@ -224,7 +224,7 @@ describe("a waiter", () => {
   });
 
   test("a waiter's polling is not slowed by waiters that have finished", () => {
-    const script = new Script(1);
+    const script = new ScriptedQuorum(1);
     for (let command = 2; command < 2 * POLL_MS.next; command += 1)
       script.step({ kind: "together", inputs: [acquire(command, "y", true), { kind: "cancel", command }] });
     script.acquire("x", true);
@@ -235,7 +235,7 @@ describe("a waiter", () => {
 });
 
 test("a registration fails and releases its votes when tokens are exhausted", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.acquire("x");
   script.grant(0, 50);
   for (const server of [1, 2]) script.vote(server, { kind: "exhausted" });
@@ -244,7 +244,7 @@ test("a registration fails and releases its votes when tokens are exhausted", ()
 });
 
 test("a proposed token exceeds every token seen, but never the maximum", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   const proposalAfter = (token: number) => {
     script.acquire("x");
     script.vote(0, held({ ...RIVAL, token }));
@@ -261,30 +261,32 @@ test("a proposed token exceeds every token seen, but never the maximum", () => {
 });
 
 test("a server with different settings is reported once, and named in the error", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   script.step(acquire(1, "x", false, 2 * SOON_MS));
   for (let attempt = 0; attempt < 2; attempt += 1) {
     script.reply(0, "acquire", { kind: "misconfigured", theirs: "ttl 5" });
     script.advance(SOON_MS);
   }
-  expect(script.told("warning")).toMatchObject([{ server: 0, message: expect.stringContaining("ttl 5") }]);
+  expect(script.effectsOf("warning")).toMatchObject([
+    { server: 0, message: expect.stringContaining("ttl 5") },
+  ]);
   expect(refusals(script)).toMatchObject([
     { kind: "noQuorum", refusing: { servers: 1, reason: expect.stringContaining("different settings") } },
   ]);
 });
 
 test("lease commands from one state machine step share a request", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   script.step({ kind: "together", inputs: [acquire(1, "x"), acquire(2, "y")] });
   expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
 });
 
 test("a lease server's reply from before a disconnect is ignored", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   script.acquire("x");
   script.step({ kind: "disconnected", server: 0 });
   script.grant(0, 50);
-  expect(script.told("granted")).toEqual([]);
+  expect(script.effectsOf("granted")).toEqual([]);
 });
 
 test("a closed lease state machine ends its sessions and does nothing more", () => {
@@ -297,7 +299,7 @@ test("a closed lease state machine ends its sessions and does nothing more", () 
   expect(script.machine.deadlineMs).toBeUndefined();
 });
 
-test.each<[string, (script: Script, token: number) => void]>([
+test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
   [
     "a grant",
     (script, token) => {
@@ -320,7 +322,7 @@ test.each<[string, (script: Script, token: number) => void]>([
     },
   ],
 ])("a token seen in %s raises the next proposed token", (_where, show) => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   show(script, 2 ** 50);
   script.step(acquire(2, "y"));
   expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ proposal: 2 ** 50 + 1 }] } }]);
@@ -329,7 +331,7 @@ test.each<[string, (script: Script, token: number) => void]>([
 test.each(["sleeping", "queued for a ballot"])(
   "a waiter that is %s overtakes other waiters when its turn comes",
   (state) => {
-    const script = new Script(1);
+    const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
       acquire(2 + index, `${index}`, true),
     );
@@ -344,20 +346,20 @@ test.each(["sleeping", "queued for a ballot"])(
 );
 
 test("a late vote for a released registration does not count for the next one", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.acquire("x");
   for (const server of [0, 1]) script.grant(server, 50);
-  script.step({ kind: "release", command: 2, name: "x", claim: script.told("granted")[0]?.claim ?? 0 });
+  script.step({ kind: "release", command: 2, name: "x", claim: script.effectsOf("granted")[0]?.claim ?? 0 });
   script.step(acquire(3, "x"));
   for (const server of [0, 1]) script.grant(server, 51);
   script.grant(2, 50);
   script.advance(Math.ceil(renewEveryMs));
   script.reply(0, "renew", { kind: "noSession" });
-  expect(script.told("lost")).toMatchObject([{ token: 51 }]);
+  expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
 test("a lease server that has disconnected no longer counts as never used", () => {
-  const script = new Script(3, false);
+  const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",
     guard: "g",

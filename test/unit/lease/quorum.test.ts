@@ -5,11 +5,11 @@ import {
   MAX_PENDING_RELEASES,
 } from "../../../src/lease/limits.ts";
 import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
-import { Cast, type Grant } from "./cast.ts";
+import { type Grant, LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
-function takeMany(world: Cast, node: SimLeaseNode, count: number): readonly Grant[] {
+function takeMany(world: LeaseScenario, node: SimLeaseNode, count: number): readonly Grant[] {
   const grants: Grant[] = [];
   while (grants.length < count) {
     const size = Math.min(MAX_CONCURRENT_BALLOTS, count - grants.length);
@@ -23,7 +23,7 @@ function takeMany(world: Cast, node: SimLeaseNode, count: number): readonly Gran
 
 describe("a name held on a majority of lease servers", () => {
   test("a name is acquired in one round trip, and held as long as its sessions are renewed", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
     expect(world.sent(a, "acquire")).toBe(3);
@@ -34,7 +34,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a second claim for a held name is refused, and reports the holder", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const grant = world.take(world.node(0), "x");
     const refusal = world.refused(world.acquire(world.node(1), "x"));
     expect(refusal).toMatchObject({ kind: "taken", vote: { token: grant.token } });
@@ -43,7 +43,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a released name is free, and its next token is higher", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
     const released = world.release(a, first);
@@ -56,7 +56,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a node releases many names with one request per server", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grants = Array.from({ length: 200 }, (_, index) => world.take(a, `x${index}`));
     const before = world.sent(a, "release");
@@ -68,7 +68,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a node keeps its other names when it releases more than the pending-release limit at once", () => {
-    const world = new Cast({ nodes: 2 });
+    const world = new LeaseScenario({ nodes: 2 });
     const a = world.node(0);
     const other = world.take(a, "of another process");
     const grants = takeMany(world, a, MAX_PENDING_RELEASES + 1);
@@ -81,14 +81,14 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a stalled node reports thousands of lost names first, then releases them in batches", () => {
-    const world = new Cast({ nodes: 1 });
+    const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const grants = takeMany(world, a, 2_000);
     a.pause();
     world.run(1.1 * TTL_MS);
-    world.told.length = 0;
+    world.effects.length = 0;
     a.resume();
-    const kinds = world.told.map(({ effect }) => effect.kind);
+    const kinds = world.effects.map(({ effect }) => effect.kind);
     expect(kinds.slice(0, grants.length).every((kind) => kind === "lost")).toBe(true);
     expect(world.lost(a)).toHaveLength(grants.length);
     world.run(TTL_MS);
@@ -96,20 +96,20 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a node sends each server one renewal per third of a TTL, however many names it holds", () => {
-    const world = new Cast({ nodes: 1 });
+    const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const asked = Array.from({ length: 1_000 }, (_, index) => world.acquire(a, `name ${index}`));
     for (const each of asked) world.granted(each);
     const renewals = world.sent(a, "renew");
-    const all = world.told.length;
+    const all = world.effects.length;
     world.run(10 * TTL_MS);
     expect(world.sent(a, "renew") - renewals).toBeLessThanOrEqual(3 * 31);
-    expect(world.told.length - all).toBe(world.sent(a, "renew") - renewals);
+    expect(world.effects.length - all).toBe(world.sent(a, "renew") - renewals);
     expect(a.machine.size).toBe(1_000);
   });
 
   test("a name acquired while one server is down survives the loss of another after the first returns", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.cut(a, 2);
     const grant = world.take(a, "x");
@@ -126,7 +126,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a name is granted as soon as a majority has voted, however slow the other servers are", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.line(a, 1).slowerByMs = 500;
     const asked = world.acquire(a, "x");
@@ -143,7 +143,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("all servers store the same token even if the node's wall clock is a year off", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     world.node(1).clock.stepWall(365 * 86_400_000);
     world.node(2).clock.stepWall(-365 * 86_400_000);
     world.run(TTL_MS);
@@ -158,7 +158,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("when servers grant different tokens, the higher one is confirmed on a majority", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);
     world.cut(a, 2);
@@ -177,7 +177,7 @@ describe("a name held on a majority of lease servers", () => {
   });
 
   test("a cancelled registration releases its votes", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");
     a.feed({ kind: "cancel", command: asked.command });
@@ -189,7 +189,7 @@ describe("a name held on a majority of lease servers", () => {
 
 describe("an unreachable majority", () => {
   test("without a reachable majority, commands fail in time and report how many servers were reached", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.cut(a, 0);
     world.cut(a, 1);
@@ -213,13 +213,13 @@ describe("an unreachable majority", () => {
   });
 
   test("a node that has just started waits for a majority to become reachable", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const asked = world.acquire(world.start(), "x");
     expect(world.granted(asked).token).toBeGreaterThan(0);
   });
 
   test("a holder that cannot reach a majority loses its names before another node can acquire them", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
@@ -233,13 +233,13 @@ describe("an unreachable majority", () => {
     const next = world.granted(asked);
     expect(next.token).toBeGreaterThan(grant.token);
     expect(world.lost(a)).toEqual(["x"]);
-    const lostMs = world.told.find(({ effect }) => effect.kind === "lost")?.atMs ?? Number.NaN;
+    const lostMs = world.effects.find(({ effect }) => effect.kind === "lost")?.atMs ?? Number.NaN;
     expect(lostMs).toBeLessThan(asked.endedMs);
     expect(overlapped).toBe(false);
   });
 
   test("a lost name stays lost when the majority becomes reachable again", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) world.cut(a, server);
@@ -252,7 +252,7 @@ describe("an unreachable majority", () => {
   });
 
   test("two nodes that reach different majorities cannot hold the same name", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     world.cut(b, 0);

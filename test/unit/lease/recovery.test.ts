@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Cast, type Grant } from "./cast.ts";
+import { type Grant, LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 /** Longer than the guard period of a server that may have lost data. */
@@ -7,7 +7,7 @@ const GUARD_MS = 11_000;
 
 describe("recovery from server data loss", () => {
   test("lease servers that have never been used are available at once", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const asked = world.acquire(world.start(), "x");
     world.granted(asked);
     expect(asked.endedMs).toBeLessThan(500);
@@ -15,7 +15,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("all new lease servers become available even if most of their first recover requests are lost", () => {
-    const world = new Cast({ nodes: 0 });
+    const world = new LeaseScenario({ nodes: 0 });
     const unheard = new Set([1, 2]);
     world.passes = (_node, server, { request }) => request.kind !== "recover" || !unheard.delete(server);
     const asked = world.acquire(world.start(), "x", { wait: true, timeoutMs: 30_000 });
@@ -28,7 +28,7 @@ describe("recovery from server data loss", () => {
   test.each(["kept", "older", "lost"] as const)(
     "a server restarted (data: %s) never gives a holder's vote to another node, and rejoins the quorum",
     (data) => {
-      const world = new Cast();
+      const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       world.cut(a, 2);
       world.servers[0]?.save();
@@ -56,7 +56,7 @@ describe("recovery from server data loss", () => {
   );
 
   test("new tokens exceed the tokens that a restarted server has lost", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(86_400_000);
     world.cut(a, 2);
@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("a held name regains its vote on a restarted server, whatever tokens that server has issued since", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
     b.clock.stepWall(3_600_000);
@@ -91,7 +91,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("a slow rolling restart of the lease servers loses no name", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) {
@@ -110,7 +110,7 @@ describe("recovery from server data loss", () => {
   ] as const)(
     "lease servers refuse names and report why instead of resetting tokens when %s",
     (_what, servers, data) => {
-      const world = new Cast();
+      const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
       for (const server of servers) {
@@ -126,7 +126,7 @@ describe("recovery from server data loss", () => {
   );
 
   test("a server whose data is wiped while it runs is detected like a restarted one", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
@@ -140,7 +140,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("a server that stalled for two TTLs executes none of its queued requests", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
@@ -160,7 +160,7 @@ describe("recovery from server data loss", () => {
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.
     // 3. The token reaches server 1 after it has reported its highest token.
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     world.run(1_000);
     const askedMs: number[] = [];
@@ -177,7 +177,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("a wall clock correction does not shorten a guard period", () => {
-    const world = new Cast({ nodes: 2 });
+    const world = new LeaseScenario({ nodes: 2 });
     world.run(1_000);
     const askedMs: number[] = [];
     world.restart(0, "lost");
@@ -197,7 +197,7 @@ describe("recovery from server data loss", () => {
   });
 
   test("a server's guard period ends even if every node lives shorter than the period", () => {
-    const world = new Cast({ nodes: 1 });
+    const world = new LeaseScenario({ nodes: 1 });
     world.take(world.node(0), "x");
     world.restart(0, "kept");
     const restartedMs = world.nowMs;
@@ -214,7 +214,7 @@ describe("recovery from server data loss", () => {
   test.each([1, 3])(
     "when all %d servers are wiped while running, a holder loses its name before another node gets it",
     (servers) => {
-      const world = new Cast({ servers, nodes: 2 });
+      const world = new LeaseScenario({ servers, nodes: 2 });
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
       world.run(2 * TTL_MS);
@@ -233,7 +233,7 @@ describe("recovery from server data loss", () => {
   );
 
   test("tokens keep increasing across repeated server restarts", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const tokens: number[] = [];
     let holder = a;
@@ -253,7 +253,7 @@ describe("recovery from server data loss", () => {
   test.each(["kept", "lost"] as const)(
     "a single restarted server (data: %s) serves again after its guard period, with higher tokens",
     (data) => {
-      const world = new Cast({ servers: 1 });
+      const world = new LeaseScenario({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
       world.restart(0, data);
@@ -265,7 +265,7 @@ describe("recovery from server data loss", () => {
   );
 
   test("a server in its guard period does not count toward the quorum", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
     expect(a.machine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });

@@ -76,20 +76,20 @@ describe("vote requests", () => {
 describe("releases", () => {
   const REQUEST_MS = 1_667;
 
-  function oweMany({ link }: ReturnType<typeof setUp>, count: number, done?: () => void): void {
+  function queueReleases({ link }: ReturnType<typeof setUp>, count: number, done?: () => void): void {
     for (let claim = 1; claim <= count; claim += 1)
       link.queueRelease({ name: `x${claim}`, claim, leave: true }, done);
   }
 
   test("releases from one step are batched, and not resent while in flight", () => {
-    const stage = setUp();
-    oweMany(stage, 2 * ITEMS_PER_REQUEST + 1);
-    stage.link.endStep();
-    const sizes = stage.sent().map(({ request }) => request.kind === "release" && request.items.length);
+    const fixture = setUp();
+    queueReleases(fixture, 2 * ITEMS_PER_REQUEST + 1);
+    fixture.link.endStep();
+    const sizes = fixture.sent().map(({ request }) => request.kind === "release" && request.items.length);
     expect(sizes).toEqual([ITEMS_PER_REQUEST, ITEMS_PER_REQUEST, 1]);
-    stage.link.queueRelease({ name: "y", claim: 9_999, leave: true });
-    stage.link.endStep();
-    expect(stage.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
+    fixture.link.queueRelease({ name: "y", claim: 9_999, leave: true });
+    fixture.link.endStep();
+    expect(fixture.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
 
   test("a release is sent after earlier vote requests of its step, and before later ones", () => {
@@ -123,19 +123,19 @@ describe("releases", () => {
   });
 
   test("any number of releases may be in flight without ending the session", () => {
-    const stage = setUp();
-    const { session } = stage.link;
-    oweMany(stage, 4 * MAX_PENDING_RELEASES);
-    stage.link.endStep();
-    expect(stage.link.session).toBe(session);
-    expect(stage.link.isUsable).toBe(true);
+    const fixture = setUp();
+    const { session } = fixture.link;
+    queueReleases(fixture, 4 * MAX_PENDING_RELEASES);
+    fixture.link.endStep();
+    expect(fixture.link.session).toBe(session);
+    expect(fixture.link.isUsable).toBe(true);
   });
 
   test("too many overdue releases end the session, and are dropped once the server confirms the close", () => {
-    const stage = setUp();
-    const { link, pass, sent } = stage;
+    const fixture = setUp();
+    const { link, pass, sent } = fixture;
     let gone = 0;
-    oweMany(stage, MAX_PENDING_RELEASES + 1, () => {
+    queueReleases(fixture, MAX_PENDING_RELEASES + 1, () => {
       gone += 1;
     });
     link.endStep();
@@ -154,10 +154,10 @@ describe("releases", () => {
   });
 
   test("overdue releases block new requests instead of ending a session that held names depend on", () => {
-    const stage = setUp({ isNeeded: true });
-    const { link, pass, sent } = stage;
+    const fixture = setUp({ isNeeded: true });
+    const { link, pass, sent } = fixture;
     const { session } = link;
-    oweMany(stage, MAX_PENDING_RELEASES + 1);
+    queueReleases(fixture, MAX_PENDING_RELEASES + 1);
     link.endStep();
     const [first] = sent();
     pass(REQUEST_MS + 1);

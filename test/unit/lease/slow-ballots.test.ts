@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { DEFAULT_LEASE_SETTINGS, leaseTimes } from "../../../src/lease/settings.ts";
-import { Cast } from "./cast.ts";
-import { Script } from "./script.ts";
+import { LeaseScenario } from "./scenario.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const { guardMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
 
 test("each round of a ballot has its own timeout", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.acquire("x");
   script.advance(0.9 * requestMs);
   script.grant(0, 5);
@@ -14,12 +14,12 @@ test("each round of a ballot has its own timeout", () => {
   script.advance(0.9 * requestMs);
   for (const server of [0, 1])
     script.reply(server, "confirm", { kind: "confirmed", items: [{ kind: "stored" }] });
-  expect(script.told("granted")).toMatchObject([{ token: 6 }]);
+  expect(script.effectsOf("granted")).toMatchObject([{ token: 6 }]);
 });
 
 test("a retried ballot wins on high-latency servers", () => {
   const delayMs = 1_000;
-  const world = new Cast({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
+  const world = new LeaseScenario({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
   world.run(3 * guardMs);
   const node = world.node(0);
   world.passes = (_node, _server, { request }) => request.kind !== "acquire";
@@ -32,7 +32,7 @@ test("a retried ballot wins on high-latency servers", () => {
 
 test("a slow ballot after a guard period does not fail the registration", () => {
   const roundTripMs = 1_000;
-  const script = new Script(1, false);
+  const script = new ScriptedQuorum(1, false);
   const guardEndMs = script.nowMs + guardMs;
   script.acquire("x");
   while (script.open(0, "acquire").length === 0) {
@@ -41,8 +41,8 @@ test("a slow ballot after a guard period does not fail the registration", () => 
     const waitMs = guardEndMs - script.nowMs;
     const kept = { kind: "kept", serverMs: script.nowMs, maxToken: 0 } as const;
     for (const { request } of sent) script.reply(0, request.kind, waitMs > 0 ? { ...kept, waitMs } : kept);
-    expect(script.told("refused")).toEqual([]);
+    expect(script.effectsOf("refused")).toEqual([]);
   }
   script.advance(2 * roundTripMs + 1);
-  expect(script.told("refused")).toEqual([]);
+  expect(script.effectsOf("refused")).toEqual([]);
 });

@@ -3,13 +3,13 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
 import { ReconnectBackoff } from "../../../src/lease/link.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { Cast } from "./cast.ts";
-import { Script } from "./script.ts";
+import { LeaseScenario } from "./scenario.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const TTL_MS = 10_000;
 
 /** Delays all requests for this long, as TCP does during packet loss. */
-function stall(world: Cast, ms: number): void {
+function stall(world: LeaseScenario, ms: number): void {
   const resumes = world.nodes.flatMap((node) =>
     world.servers.map((_, server) => world.keepRequests(node, server)),
   );
@@ -25,7 +25,7 @@ test.each([
 ])("a network stall shorter than the lease loses no name: $servers servers, $nodes nodes", (size) => {
   for (const phaseMs of [0, 1_100, 2_200, 3_100]) {
     for (const share of [0.3, 0.6, 0.99]) {
-      const world = new Cast(size);
+      const world = new LeaseScenario(size);
       const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
       world.run(phaseMs);
       const leftMs = held.map(({ node, name, claim }) => node.machine.remainingMs(name, claim, node.now()));
@@ -38,7 +38,7 @@ test.each([
 });
 
 test("a refused request does not postpone the next renewal", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   script.advance(TTL_MS / 3 - 100);
   script.step({ kind: "lookup", command: 1, name: "x", timeoutMs: TTL_MS });
   const guard = { guard: "g", waitMs: TTL_MS, needsFloor: false, empty: false, upMs: 0, ageMs: 0 };
@@ -48,7 +48,7 @@ test("a refused request does not postpone the next renewal", () => {
 });
 
 test("a server that accepts renewals during its guard period does not count as available", () => {
-  const world = new Cast();
+  const world = new LeaseScenario();
   const a = world.node(0);
   const grant = world.take(a, "x");
   world.node(1).crash();
@@ -59,7 +59,7 @@ test("a server that accepts renewals during its guard period does not count as a
 });
 
 test("a renewal is still sent when lookups have filled a stalled connection", () => {
-  const script = new Script(1);
+  const script = new ScriptedQuorum(1);
   for (let command = 1; command <= MAX_IN_FLIGHT; command += 1)
     script.step({ kind: "lookup", command, name: `x${command}`, timeoutMs: TTL_MS });
   expect(script.open(0)).toHaveLength(MAX_IN_FLIGHT);
@@ -101,7 +101,7 @@ test("connection attempts stay frequent until leases have expired, and then back
 });
 
 test("a new server that other nodes configured differently is reported as refusing", () => {
-  const script = new Script(1, false);
+  const script = new ScriptedQuorum(1, false);
   const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };
   script.reply(0, "open", { kind: "guarded", ...guard });
   script.advance(2_000);

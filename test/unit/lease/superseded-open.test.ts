@@ -1,18 +1,18 @@
 import { expect, test } from "vitest";
 import { MemoryLeaseServer } from "../../../src/lease/memory/server.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
-import { Script } from "./script.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 /** Sets up one node and one new server. Requests and replies are delivered only when the test says so. */
 function setUp() {
-  const script = new Script(1, false);
+  const script = new ScriptedQuorum(1, false);
   const now = () => script.nowMs;
   const server = new MemoryLeaseServer({ settings: DEFAULT_LEASE_SETTINGS, now, startedMs: -60_000 });
   const sessions = new Set<string>();
   let executed = 0;
   /** Executes the requests sent so far, and returns a function that delivers their replies. */
   const execute = () => {
-    const sent = script.told("send").slice(executed);
+    const sent = script.effectsOf("send").slice(executed);
     executed += sent.length;
     const replies = sent.map(({ id, request }) => {
       const reply = server.execute(request, "configuration");
@@ -38,7 +38,9 @@ test("a cold start with two recover requests leaves one session", () => {
   // Both `open` requests are refused. Each refusal causes a `recover`, and each of those causes an `open`.
   script.advance(1_700);
   roundTrips(5);
-  expect(script.told("send").filter(({ request }) => request.kind === "recover").length).toBeGreaterThan(1);
+  expect(script.effectsOf("send").filter(({ request }) => request.kind === "recover").length).toBeGreaterThan(
+    1,
+  );
   expect(sessions.size).toBe(1);
 });
 
@@ -65,5 +67,5 @@ test.each(["late", "lost with its connection"])(
 test("a refused open request is not followed by a close", () => {
   const { roundTrips, script } = setUp();
   roundTrips(3);
-  expect(script.told("send").map(({ request }) => request.kind)).toEqual(["open", "recover", "open"]);
+  expect(script.effectsOf("send").map(({ request }) => request.kind)).toEqual(["open", "recover", "open"]);
 });

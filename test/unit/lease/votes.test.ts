@@ -1,5 +1,5 @@
 import { describe, expect, test } from "vitest";
-import { Cast } from "./cast.ts";
+import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 
@@ -7,7 +7,7 @@ describe("votes and renewals", () => {
   test("a name stays held only if the same majority both voted for it and renews it", () => {
     // Servers 0 and 1 vote, but only servers 1 and 2 renew. The session on server 0 expires, and a rival wins servers 0
     // and 2.
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.passes = (node, server, { request }) =>
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
@@ -23,7 +23,7 @@ describe("votes and renewals", () => {
   });
 
   test("votes of an ended session do not count for the next session", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
     const grant = world.take(a, "x");
@@ -41,7 +41,7 @@ describe("votes and renewals", () => {
   });
 
   test("votes granted before a node's long pause do not count after it", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
     a.pause();
@@ -53,7 +53,7 @@ describe("votes and renewals", () => {
   });
 
   test("votes whose replies were lost are released, so another node can acquire the name", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.line(a, 0).isMute = true;
     world.line(a, 1).isMute = true;
@@ -66,7 +66,7 @@ describe("votes and renewals", () => {
   });
 
   test("a server refuses vote requests that arrive late from an earlier connection", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const letGo = [0, 1, 2].map((server) => world.keepRequests(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 100 });
@@ -84,7 +84,7 @@ describe("votes and renewals", () => {
 
 describe("late messages", () => {
   test("releasing an earlier registration does not clear the next one of the same node", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
     const letGo = [0, 1].map((server) => world.keepRequests(a, server));
@@ -101,7 +101,7 @@ describe("late messages", () => {
   });
 
   test("a late confirmation has no effect if the name was lost meanwhile", () => {
-    const world = new Cast({ nodes: 3 });
+    const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     // Makes the servers grant different tokens, because server 2 misses the latest ones.
     c.clock.stepWall(3_600_000);
@@ -130,7 +130,7 @@ describe("late messages", () => {
   });
 
   test("a vote that a paused server grants after the timeout is released as soon as the server answers", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.servers[0]?.pause();
     world.servers[1]?.pause();

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { defineObject, LATENCY_BUCKETS_MS, memoryObjects, type ObjectStore } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { Shells } from "../../support/shells.ts";
-import { failureOf } from "../features/objects/stage.ts";
+import { failureOf } from "../features/objects/cluster.ts";
 
 async function start(seed: string, saveMs = 0) {
   const shells = new Shells(seed);

@@ -10,7 +10,7 @@ import { createPresence, createPubSub, keepBy } from "../../../src/index.ts";
 import { pause } from "../../../src/kernel/clock.ts";
 import { allowLeftovers } from "../../support/leaks.ts";
 import type { Shells } from "../../support/shells.ts";
-import { failureOf, startStage } from "../features/objects/stage.ts";
+import { failureOf, startCluster } from "../features/objects/cluster.ts";
 
 /** Replaces a user callback. `proper` is the value that a correct callback would return. */
 type Probe = (proper: unknown, argument?: unknown) => never;
@@ -200,7 +200,7 @@ function collectRejections(): readonly unknown[] {
 }
 
 async function setUp(seed: string, slowCallbackMs = 1_000): Promise<Stage> {
-  const { shells, store } = await startStage(seed);
+  const { shells, store } = await startCluster(seed);
   const options = { limits: { slowCallbackMs } };
   return { shells, store, a: await shells.start("a", options), b: await shells.start("b", options) };
 }
@@ -273,7 +273,7 @@ describe("async context", () => {
     const seen = new Map<string, Set<unknown>>();
     const note = (where: string): void =>
       void seen.set(where, (seen.get(where) ?? new Set()).add(request.getStore()));
-    const { shells, store } = await startStage("others");
+    const { shells, store } = await startCluster("others");
     const log = (): void => note("logger");
     const node = await shells.start("a", { logger: { debug() {}, info() {}, warn: log, error: log } });
     const noting: ObjectStore = {
@@ -384,7 +384,7 @@ test("slow-callback warnings are limited to ten a minute per callback name", asy
 
 test("an async function is refused where a synchronous one is required, without an unhandled rejection", async () => {
   const unhandled = collectRejections();
-  const { shells } = await startStage("sync");
+  const { shells } = await startCluster("sync");
   const rejects = (() => Promise.reject(new Error("boom"))) as () => never;
   const logger = { debug: rejects, info: rejects, warn: rejects, error: rejects };
   const node = await shells.start("a", { logger, onRefused: rejects, limits: { messageBytes: 1_024 } });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { createPubSub, defineObject, type Limits, memoryObjects } from "../../../src/index.ts";
 import { deferred } from "../../../src/runtime/waits.ts";
 import { Shells } from "../../support/shells.ts";
-import { failureOf } from "../features/objects/stage.ts";
+import { failureOf } from "../features/objects/cluster.ts";
 
 const KB_10 = "x".repeat(10_000);
 const never = (): Promise<never> => new Promise(() => undefined);

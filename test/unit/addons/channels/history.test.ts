@@ -3,13 +3,13 @@ import { History, type HistoryParts } from "../../../../src/addons/channels/hist
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { partsOf } from "../../../../src/api/running-node.ts";
 import { exposeGauges } from "../../../../src/kernel/gauges.ts";
-import { failureOf, startStage } from "../../features/objects/stage.ts";
+import { failureOf, startCluster } from "../../features/objects/cluster.ts";
 
 const HOUR_MS = 3_600_000;
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
 async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) {
-  const { nodes, shells, store } = await startStage(seed, "a");
+  const { nodes, shells, store } = await startCluster(seed, "a");
   const [node] = nodes;
   const limits = { historyBytes: 262_144, historyMs: 5_000, historyQueueBytes: 16_777_216, ...given };
   let tags = 0;

@@ -3,7 +3,7 @@ import { expect, test } from "vitest";
 import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.ts";
 import { patchBetween } from "../../../../src/addons/channels/live/patch.ts";
 import { defineObject } from "../../../../src/features/objects/define.ts";
-import { startStage } from "../../features/objects/stage.ts";
+import { startCluster } from "../../features/objects/cluster.ts";
 
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 const TODOS = Array.from({ length: 1_000 }, (_, id) => ({ id, text: `todo ${id}`, done: false }));
@@ -25,7 +25,7 @@ const Box = defineObject("box", {
 
 /** Returns a function that sets a live value, and returns the frames that a client gets for it. */
 async function start(seed: string) {
-  const { nodes, shells } = await startStage(seed, "a");
+  const { nodes, shells } = await startCluster(seed, "a");
   const [node] = nodes;
   node.host(Box);
   const frames: [event: string, json?: string][] = [];

@@ -8,7 +8,7 @@ import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
 const CAPACITY = 10;
 
-interface Told {
+interface ReceivedEvent {
   readonly event: string;
   readonly id: string | undefined;
   readonly table: string | undefined;
@@ -17,7 +17,7 @@ interface Told {
 
 /** A client that accepts `room` writes and then applies backpressure. */
 class Client {
-  readonly told: Told[] = [];
+  readonly received: ReceivedEvent[] = [];
   room = Number.POSITIVE_INFINITY;
 
   get isWritable(): boolean {
@@ -30,7 +30,7 @@ class Client {
       const fields = new Map(event.split("\n").map((line) => line.split(": ", 2) as [string, string]));
       const data = event.slice(event.indexOf("data: ") + "data: ".length);
       const parsed = JSON.parse(data) as { readonly table?: string; readonly data?: unknown };
-      this.told.push({
+      this.received.push({
         event: fields.get("event") ?? "",
         id: fields.get("id"),
         table: parsed.table,
@@ -40,11 +40,11 @@ class Client {
   }
 
   get lastId(): string | undefined {
-    return this.told.findLast(({ id }) => id !== undefined)?.id;
+    return this.received.findLast(({ id }) => id !== undefined)?.id;
   }
 
   get words(): readonly string[] {
-    return this.told.map(({ event, table }) => (table === undefined ? event : `${table} ${event}`));
+    return this.received.map(({ event, table }) => (table === undefined ? event : `${table} ${event}`));
   }
 }
 
@@ -97,7 +97,7 @@ describe("the combined stream", () => {
     for (const number of [1, 2, 3, 4]) change(events, `old${number}`);
     const { client, stream } = open();
     expect(client.words).toEqual(["hello", "names state", "events old2", "events old3", "events old4"]);
-    expect(client.told[1]?.data).toEqual({ items: ["a", "b"], last: true });
+    expect(client.received[1]?.data).toEqual({ items: ["a", "b"], last: true });
     change(names, "registered");
     stream.pump();
     expect(client.words.at(-1)).toBe("names registered");

@@ -4,7 +4,7 @@ import { ByteBudget } from "../../../../src/kernel/byte-budget.ts";
 
 const LIMITS = { inboxEvents: 3, inboxBytes: 1_000, essentialEvents: 5 };
 
-function told(inbox: SessionInbox, after: number): readonly unknown[] {
+function eventsAfter(inbox: SessionInbox, after: number): readonly unknown[] {
   return inbox.takeAfter(after).map(({ text }) => JSON.parse(text));
 }
 
@@ -17,10 +17,10 @@ describe("a session's inbox", () => {
       { id: 1, kind: "message", message: "a" },
       { id: 2, kind: "message", message: "b" },
     ];
-    expect(told(inbox, 0)).toEqual(both);
-    expect(told(inbox, 0)).toEqual(both);
-    expect(told(inbox, 1)).toEqual(both.slice(1));
-    expect(told(inbox, 2)).toEqual([]);
+    expect(eventsAfter(inbox, 0)).toEqual(both);
+    expect(eventsAfter(inbox, 0)).toEqual(both);
+    expect(eventsAfter(inbox, 1)).toEqual(both.slice(1));
+    expect(eventsAfter(inbox, 2)).toEqual([]);
   });
 
   test("the inbox drops acknowledged events", () => {
@@ -28,21 +28,21 @@ describe("a session's inbox", () => {
     inbox.push("message", {}, "droppable");
     inbox.push("message", {}, "droppable");
     inbox.acknowledge(1);
-    expect(told(inbox, 0)).toMatchObject([{ id: 2 }]);
+    expect(eventsAfter(inbox, 0)).toMatchObject([{ id: 2 }]);
     inbox.acknowledge(99);
     expect(inbox.waiting).toBe(0);
     inbox.push("message", {}, "droppable");
-    expect(told(inbox, 2)).toMatchObject([{ id: 3 }]);
+    expect(eventsAfter(inbox, 2)).toMatchObject([{ id: 3 }]);
   });
 
   test("a full inbox drops messages, and the next delivered message reports how many", () => {
     const inbox = new SessionInbox(LIMITS);
     for (const message of ["a", "b", "c", "d", "e"]) inbox.push("message", { message }, "droppable", 0);
-    expect(told(inbox, 0)).toMatchObject([{ message: "a" }, { message: "b" }, { message: "c" }]);
+    expect(eventsAfter(inbox, 0)).toMatchObject([{ message: "a" }, { message: "b" }, { message: "c" }]);
     inbox.push("message", { message: "f" }, "droppable", 10);
-    expect(told(inbox, 3)).toEqual([{ id: 4, kind: "message", message: "f", missed: 12 }]);
+    expect(eventsAfter(inbox, 3)).toEqual([{ id: 4, kind: "message", message: "f", missed: 12 }]);
     inbox.push("message", { message: "g" }, "droppable");
-    expect(told(inbox, 4)).toEqual([{ id: 5, kind: "message", message: "g" }]);
+    expect(eventsAfter(inbox, 4)).toEqual([{ id: 5, kind: "message", message: "g" }]);
   });
 
   test("a full inbox evicts already delivered events, oldest first", () => {
@@ -50,7 +50,7 @@ describe("a session's inbox", () => {
     for (const message of ["a", "b", "c"]) inbox.push("message", { message }, "droppable");
     inbox.takeAfter(0);
     inbox.push("message", { message: "d" }, "droppable");
-    expect(told(inbox, 0)).toMatchObject([{ id: 2 }, { id: 3 }, { id: 4 }]);
+    expect(eventsAfter(inbox, 0)).toMatchObject([{ id: 2 }, { id: 3 }, { id: 4 }]);
   });
 
   test("the inbox is also limited in bytes", () => {
@@ -59,7 +59,7 @@ describe("a session's inbox", () => {
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(false);
     inbox.takeAfter(0);
     expect(inbox.push("message", { message: "y".repeat(900) }, "droppable")).toBe(true);
-    expect(told(inbox, 0)).toMatchObject([{ id: 2, missed: 1 }]);
+    expect(eventsAfter(inbox, 0)).toMatchObject([{ id: 2, missed: 1 }]);
   });
 
   test("the inbox refuses even essential events beyond its hard limit", () => {
@@ -72,14 +72,14 @@ describe("a session's inbox", () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);
-    expect(told(inbox, 0)).toEqual([{ id: 300_000, kind: "down" }]);
+    expect(eventsAfter(inbox, 0)).toEqual([{ id: 300_000, kind: "down" }]);
   });
 
   test("a full inbox still accepts events about what the session has lost", () => {
     const inbox = new SessionInbox(LIMITS);
     for (let count = 0; count < 10; count += 1) inbox.push("message", {}, "droppable");
     expect(inbox.push("leaseLost", { name: "x" }, "essential")).toBe(true);
-    expect(told(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
+    expect(eventsAfter(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
   test("the inbox counts only undelivered events as waiting", () => {

@@ -8,19 +8,19 @@ const SILENT = { kind: "nodeDown", node: "perth@1", cause: "silent" };
 describe("recently lost nodes", () => {
   let up: Map<string, string>;
   let turn: (() => void)[];
-  let told: { readonly key: string; readonly event: string; readonly text: string }[];
+  let received: { readonly key: string; readonly event: string; readonly text: string }[];
   let table: LostNodesTable;
 
   beforeEach(() => {
     up = new Map([["perth@1", "perth"]]);
     turn = [];
-    told = [];
+    received = [];
     const nodes = {
       has: (id: string) => up.has(id),
       hasName: (name: string) => [...up.values()].includes(name),
     };
     table = new LostNodesTable((run) => turn.push(run), nodes);
-    table.setFeed({ append: (change) => told.push(change) });
+    table.setFeed({ append: (change) => received.push(change) });
   });
 
   const down = (id = "perth@1", name = "perth", at = NOON) => {
@@ -50,11 +50,11 @@ describe("recently lost nodes", () => {
   test("all removals for a lost node are reported in one update at the end of the event loop turn", () => {
     down();
     for (let count = 0; count < 1_000; count += 1) purged();
-    expect(told).toEqual([]);
+    expect(received).toEqual([]);
     expect(turn).toHaveLength(1);
     for (const run of turn) run();
-    expect(told.map(({ event, key }) => [event, key])).toEqual([["lost", "perth@1"]]);
-    expect(JSON.parse(told[0]?.text ?? "")).toMatchObject({ names: 1_000 });
+    expect(received.map(({ event, key }) => [event, key])).toEqual([["lost", "perth@1"]]);
+    expect(JSON.parse(received[0]?.text ?? "")).toMatchObject({ names: 1_000 });
   });
 
   test("a lost node's record shows its return, and resets its counts when it is lost again", () => {

@@ -89,7 +89,7 @@ export class LogNode {
     for (const message of this.#unread.slice(0, most)) {
       const result = this.reader.take(message);
       if (result.kind === "gap") {
-        this.#beginAnew();
+        this.#restart();
         this.read(most);
         return;
       }
@@ -135,7 +135,7 @@ export class LogNode {
   }
 
   /** Restarts reading from scratch, because the next message has been deleted. */
-  #beginAnew(): void {
+  #restart(): void {
     this.losses.rememberHighest(this.reader);
     this.replica = new LeaseReplica(SETTINGS, () => this.#log.nowMs);
     this.reader = new LogReader(this.replica, this.#log.firstOf(this.copy));

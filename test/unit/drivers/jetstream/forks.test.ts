@@ -25,7 +25,7 @@ function makePair() {
 /** Lets all nodes read and write until they agree on the log. Returns the number of loss reports written. */
 function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
   const before = log.losses;
-  for (let round = 0; round < 3 * LOSSES_AT_ONCE * nodes.length; round += 1) {
+  for (let round = 0; round < 3 * MAX_LOSS_REPORTS * nodes.length; round += 1) {
     for (const node of nodes) node.read();
     for (const node of nodes) if (node.reader.hasFullState) node.write({ kind: "status" });
     for (const node of nodes) node.read();
@@ -41,9 +41,9 @@ function settle(log: ForkedLog, nodes: readonly LogNode[]): number {
  * The most loss reports that a node writes per divergence: one when it notices, and more if it knows a higher token
  * than the first reporter.
  */
-const LOSSES_AT_ONCE = 3;
+const MAX_LOSS_REPORTS = 3;
 
-function expectAlike(nodes: readonly LogNode[]): void {
+function expectSameState(nodes: readonly LogNode[]): void {
   for (const node of nodes) {
     expect(node.isTrusting).toBe(true);
     expect(node.reader.mark).toEqual(nodes[0]?.reader.mark);
@@ -69,15 +69,15 @@ test("nodes detect diverged log copies as soon as they read each other's entries
   expect([a.isTrusting, log.losses]).toEqual([false, 1]);
   b.read();
   expect([b.isTrusting, b.reader.mark.epoch]).toEqual([true, b.reader.highestEpoch]);
-  expect(settle(log, nodes)).toBeLessThanOrEqual(LOSSES_AT_ONCE * 2);
-  expectAlike(nodes);
+  expect(settle(log, nodes)).toBeLessThanOrEqual(MAX_LOSS_REPORTS * 2);
+  expectSameState(nodes);
   for (const node of nodes) expect(node.ask({ kind: "status" })).toMatchObject({ kind: "guarded" });
   endGuard(log, nodes);
   expect(a.ask({ kind: "renew", session: A, connection: 1 })).toEqual({ kind: "noSession" });
   expect(b.open(makeSessionId("b", 2))).toMatchObject({ kind: "kept" });
   expect(b.acquire(makeSessionId("b", 2))).toBe(2);
   a.read();
-  expectAlike(nodes);
+  expectSameState(nodes);
 });
 
 test("a node grants nothing once it detects that its copy of the log has diverged", () => {
@@ -141,8 +141,8 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
   diverge(pair);
   settle(log, nodes);
   expect(log.losses).toBeGreaterThan(0);
-  expect(log.losses).toBeLessThanOrEqual(LOSSES_AT_ONCE * 2);
-  expectAlike(nodes);
+  expect(log.losses).toBeLessThanOrEqual(MAX_LOSS_REPORTS * 2);
+  expectSameState(nodes);
 });
 
 test("a lagging log copy or a malformed message is not treated as a divergence", () => {
@@ -151,7 +151,7 @@ test("a lagging log copy or a malformed message is not treated as a divergence",
   log.append("entry", Uint8Array.of(0xc1), [0]);
   b.write({ kind: "status" });
   expect(settle(log, nodes)).toBe(0);
-  expectAlike(nodes);
+  expectSameState(nodes);
 });
 
 test("a node that reads about an already resolved divergence reports no loss", () => {
@@ -162,7 +162,7 @@ test("a node that reads about an already resolved divergence reports no loss", (
   for (const copy of [0, 1]) {
     const late = new LogNode(log, `late ${copy}`, copy);
     expect(settle(log, [late, ...nodes])).toBe(0);
-    expectAlike([late, ...nodes]);
+    expectSameState([late, ...nodes]);
   }
 });
 
@@ -181,7 +181,7 @@ test("a stale snapshot written after a log loss does not restore the lost state"
   for (const node of nodes) node.read();
   const late = new LogNode(log, "late", 1);
   expect(settle(log, [late, ...nodes])).toBe(0);
-  expectAlike([late, ...nodes]);
+  expectSameState([late, ...nodes]);
 });
 
 test("a node that knows a higher token than a loss report writes a new report, which takes precedence", () => {
@@ -196,7 +196,7 @@ test("a node that knows a higher token than a loss report writes a new report, w
   const late = new LogNode(log, "late", 1);
   late.write({ kind: "lost", epoch: 7, maxToken: 5 });
   expect(settle(log, [a, b])).toBeGreaterThan(0);
-  expectAlike(nodes);
+  expectSameState(nodes);
   expect(b.replica.maxToken).toBe(900);
 });
 
@@ -222,7 +222,7 @@ test("of two loss reports the higher epoch wins in any order, and in-flight entr
   b.write({ kind: "lost", epoch: 3, maxToken: 0 });
   a.write({ kind: "status" });
   expect(settle(log, nodes)).toBe(0);
-  expectAlike(nodes);
+  expectSameState(nodes);
   expect(b.reader.mark.epoch).toBe(4);
 });
 
@@ -253,7 +253,7 @@ test("a node that starts from a snapshot does not mistake earlier history for a 
   late.read();
   expect([late.reader.hasFullState, late.reader.isForked]).toEqual([true, false]);
   expect(settle(log, [late, ...nodes])).toBe(0);
-  expectAlike([late, ...nodes]);
+  expectSameState([late, ...nodes]);
 });
 
 test("a snapshot of a diverged log does not trigger a purge", () => {
@@ -334,7 +334,7 @@ const step = fc.oneof(
 type Step = typeof step extends fc.Arbitrary<infer S> ? S : never;
 
 /** Swaps or drops messages that no node has read from this copy yet, as a faulty server might. */
-function spoil(log: ForkedLog, nodes: readonly LogNode[], copy: number, how: "swap" | "drop"): void {
+function corruptUnread(log: ForkedLog, nodes: readonly LogNode[], copy: number, how: "swap" | "drop"): void {
   const messages = log.copies[copy] ?? [];
   const readUpTo = Math.max(
     0,
@@ -347,7 +347,7 @@ function spoil(log: ForkedLog, nodes: readonly LogNode[], copy: number, how: "sw
   else for (const each of how === "swap" ? [second, first] : [second]) log.put(copy, each);
 }
 
-function carryOut(log: ForkedLog, nodes: LogNode[], each: Step): void {
+function applyStep(log: ForkedLog, nodes: LogNode[], each: Step): void {
   const node = "node" in each ? nodes[each.node % nodes.length] : undefined;
   switch (each.kind) {
     case "ask":
@@ -361,7 +361,7 @@ function carryOut(log: ForkedLog, nodes: LogNode[], each: Step): void {
       return;
     case "swap":
     case "drop":
-      spoil(log, nodes, each.copy, each.kind);
+      corruptUnread(log, nodes, each.copy, each.kind);
       return;
     case "snapshot":
       node?.writeSnapshot();
@@ -386,12 +386,12 @@ test("after any divergence, nodes converge on the same votes within a few loss r
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const { log, nodes: pair } = makePair();
       const nodes = [...pair];
-      for (const each of steps) carryOut(log, nodes, each);
+      for (const each of steps) applyStep(log, nodes, each);
       // A node that finds neither the start of the log nor a snapshot cannot take part.
       for (const node of nodes) node.read();
       const inside = nodes.filter(({ reader }) => reader.hasFullState);
-      expect(settle(log, inside)).toBeLessThanOrEqual(LOSSES_AT_ONCE * inside.length);
-      expectAlike(inside);
+      expect(settle(log, inside)).toBeLessThanOrEqual(MAX_LOSS_REPORTS * inside.length);
+      expectSameState(inside);
       endGuard(log, inside);
       const known = Math.max(0, ...inside.flatMap(({ tokens }) => tokens));
       const [winner] = inside;
@@ -402,7 +402,7 @@ test("after any divergence, nodes converge on the same votes within a few loss r
       expect(winner.open(makeSessionId("winner", 1))).toMatchObject({ kind: "kept" });
       expect(winner.acquire(makeSessionId("winner", 1))).toBeGreaterThan(known);
       for (const node of inside) node.read();
-      expectAlike(inside);
+      expectSameState(inside);
     }),
     { numRuns: repeated(100) },
   );

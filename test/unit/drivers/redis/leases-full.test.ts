@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { NoQuorumError } from "../../../../src/kernel/errors.ts";
-import { Script } from "../../lease/script.ts";
+import { ScriptedQuorum } from "../../lease/scripted-quorum.ts";
 
 const FULL = { kind: "full", reason: "OOM used memory > 'maxmemory'" } as const;
 
 test("a registration times out with the servers' error when most Redis servers are out of memory", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.step({
     kind: "acquire",
     command: 1,
@@ -15,9 +15,9 @@ test("a registration times out with the servers' error when most Redis servers a
     timeoutMs: 500,
   });
   for (const server of [0, 1]) script.vote(server, FULL);
-  expect(script.told("refused")).toEqual([]);
+  expect(script.effectsOf("refused")).toEqual([]);
   script.advance(501);
-  const [refused] = script.told("refused");
+  const [refused] = script.effectsOf("refused");
   if (refused?.refusal.kind !== "noQuorum") throw new Error("it is refused for want of a majority");
   expect(new NoQuorumError("register()", 3, refused.refusal).message).toBe(
     "register() failed. Not enough lease servers are available: 1 of 3 (2 needed). 2 answered with an error: OOM used memory > 'maxmemory'.",
@@ -25,7 +25,7 @@ test("a registration times out with the servers' error when most Redis servers a
 });
 
 test("a registration error quotes the Redis servers' own error message", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.advance(20_000);
   for (const server of [0, 1, 2])
     script.reply(server, "renew", { kind: "failed", message: "MISCONF cannot save" });
@@ -36,9 +36,9 @@ test("a registration error quotes the Redis servers' own error message", () => {
 });
 
 test("a name is granted by the other Redis servers when one is out of memory", () => {
-  const script = new Script();
+  const script = new ScriptedQuorum();
   script.acquire("x");
   script.vote(0, FULL);
   for (const server of [1, 2]) script.grant(server, 50);
-  expect(script.told("granted")).toHaveLength(1);
+  expect(script.effectsOf("granted")).toHaveLength(1);
 });

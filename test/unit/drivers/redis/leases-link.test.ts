@@ -196,10 +196,10 @@ test("closing the Redis link ends all connections, timers, handshakes and pendin
 
 /** Sets up one server whose open connection has an unanswered request. */
 async function openWithRequest() {
-  const stage = open(1);
-  await stage.accept();
-  stage.send(1);
-  return stage;
+  const fixture = open(1);
+  await fixture.accept();
+  fixture.send(1);
+  return fixture;
 }
 
 test("a silent Redis connection is replaced once a new one is ready, and its late replies are ignored", async () => {

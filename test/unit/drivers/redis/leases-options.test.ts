@@ -119,7 +119,7 @@ describe("checks of the INFO reply", () => {
     used_memory: "1000",
     maxmemory: "0",
   };
-  const told = (fields: Partial<Record<keyof typeof fit | "server_mode", string | undefined>>) =>
+  const checkFields = (fields: Partial<Record<keyof typeof fit | "server_mode", string | undefined>>) =>
     checkInfo(
       Object.entries({ ...fit, ...fields })
         .filter(([, value]) => value !== undefined)
@@ -128,21 +128,21 @@ describe("checks of the INFO reply", () => {
     );
 
   test("a correctly configured Redis server is accepted without warnings", () => {
-    expect(told({})).toEqual({ kind: "ready", process: "0a1b", warnings: [] });
-    expect(told({ redis_version: "6.0.0" }).kind).toBe("ready");
-    expect(told({ redis_version: "10.0" }).kind).toBe("ready");
+    expect(checkFields({})).toEqual({ kind: "ready", process: "0a1b", warnings: [] });
+    expect(checkFields({ redis_version: "6.0.0" }).kind).toBe("ready");
+    expect(checkFields({ redis_version: "10.0" }).kind).toBe("ready");
   });
 
   test("a Redis server that is nearly out of memory is accepted with a warning", () => {
-    expect(told({ used_memory: "800", maxmemory: "1000" })).toMatchObject({ warnings: [] });
-    expect(told({ used_memory: "801", maxmemory: "1000" })).toMatchObject({
+    expect(checkFields({ used_memory: "800", maxmemory: "1000" })).toMatchObject({ warnings: [] });
+    expect(checkFields({ used_memory: "801", maxmemory: "1000" })).toMatchObject({
       kind: "ready",
       warnings: [expect.stringContaining("maxmemory (1000 bytes)")],
     });
   });
 
   test("a Redis server that hides its eviction policy is accepted with a warning", () => {
-    expect(told({ maxmemory_policy: undefined })).toMatchObject({
+    expect(checkFields({ maxmemory_policy: undefined })).toMatchObject({
       kind: "ready",
       warnings: [expect.stringContaining("maxmemory-policy")],
     });
@@ -160,6 +160,6 @@ describe("checks of the INFO reply", () => {
     [{ run_id: undefined }, "has no run_id"],
     [{ loading: "1" }, "still loading its data"],
   ])("a Redis server whose INFO reply has %j is refused", (fields, message) => {
-    expect(told(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
+    expect(checkFields(fields)).toEqual({ kind: "refused", message: expect.stringContaining(message) });
   });
 });

@@ -1,7 +1,7 @@
 import { array, assert, integer, nat, property, record } from "fast-check";
 import { describe, expect, test } from "vitest";
 import { measure, type Span, totalMs } from "../../../../examples/ap-and-cp/measure.ts";
-import { AVAILABLE, STRICT } from "./cast.ts";
+import { AVAILABLE, STRICT } from "./timelines.ts";
 
 describe("timeline measurements", () => {
   test("measure() finds when two holders ran at once, and which work was duplicated", () => {

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { Notebook } from "../../../../examples/ap-and-cp/notebook.ts";
-import { AVAILABLE } from "./cast.ts";
+import { AVAILABLE } from "./timelines.ts";
 
 function setUp() {
   const clock = { ms: 0 };

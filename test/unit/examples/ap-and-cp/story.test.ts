@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { comparison, numbered, stallNote, written } from "../../../../examples/ap-and-cp/story.ts";
-import { AVAILABLE, STRICT } from "./cast.ts";
+import { AVAILABLE, STRICT } from "./timelines.ts";
 
 test.each([
   [0, "0 ms"],

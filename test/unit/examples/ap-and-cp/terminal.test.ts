@@ -1,7 +1,7 @@
 import { stripVTControlCharacters } from "node:util";
 import { describe, expect, test } from "vitest";
 import { drawComparison, drawTimeline } from "../../../../examples/ap-and-cp/terminal.ts";
-import { AVAILABLE, STRICT } from "./cast.ts";
+import { AVAILABLE, STRICT } from "./timelines.ts";
 
 /** At this width, one character of a lane is 200 ms. The label takes 8 columns, and the trailing note 10. */
 const PLAIN = { columns: 68, colour: false };

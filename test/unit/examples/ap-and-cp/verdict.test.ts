@@ -1,7 +1,7 @@
 import { describe, expect, test } from "vitest";
 import type { Timeline } from "../../../../examples/ap-and-cp/timeline.ts";
 import { shortcomings } from "../../../../examples/ap-and-cp/verdict.ts";
-import { AVAILABLE, STRICT } from "./cast.ts";
+import { AVAILABLE, STRICT } from "./timelines.ts";
 
 describe("the check of a round", () => {
   test("the example's check finds no problem in a correct round", () => {

@@ -1,7 +1,7 @@
 import { createServer, type Server } from "node:http";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { readPage, servePage } from "../../../../examples/phoenix-like-pubsub/page-files.ts";
-import { ask } from "./asking.ts";
+import { sendRequest } from "./http-client.ts";
 
 const SITE = { node: "talk-2", ports: [1, 2, 3], origins: ["http://h:1", "http://h:2"] };
 const HEADERS = {
@@ -32,24 +32,24 @@ test.each([
 ])(
   "%s is served as %s, with a content security policy that blocks other origins",
   async (path, type, beginning) => {
-    const got = await ask(server, path);
+    const got = await sendRequest(server, path);
     expect(got).toMatchObject({ status: 200, headers: { ...HEADERS, "content-type": type } });
     expect(got.body).toContain(beginning);
-    const head = await ask(server, path, "HEAD");
+    const head = await sendRequest(server, path, "HEAD");
     expect(head).toMatchObject({ status: 200, body: "", headers: { ...HEADERS, "content-type": type } });
     expect(head.headers["content-length"]).toBe(String(Buffer.byteLength(got.body)));
   },
 );
 
 test("every file that the page and its scripts reference is served locally", async () => {
-  const { body } = await ask(server, "/");
+  const { body } = await sendRequest(server, "/");
   const parts = [...body.matchAll(/(?:src|href)="([^":]+)"/g)].map(([, part = ""]) => `/${part}`);
   expect(parts.sort()).toEqual(["/style.css", "/talk.js"]);
   expect(body).not.toMatch(/https?:\/\/(?!www\.w3\.org\/2000\/svg)/);
   for (const script of ["/talk.js", "/view.js", "/latest.js", "/visitor.js"]) {
-    const { body: code } = await ask(server, script);
+    const { body: code } = await sendRequest(server, script);
     for (const [, named = ""] of code.matchAll(/from "\.(\/[^"]+)"/g))
-      expect(await ask(server, named)).toMatchObject({ status: 200 });
+      expect(await sendRequest(server, named)).toMatchObject({ status: 200 });
   }
 });
 
@@ -69,15 +69,19 @@ test.each([
   "/toString",
   "http://elsewhere.example/style.css",
 ])("the example's server answers 404 for %s", async (path) => {
-  expect(await ask(server, path)).toMatchObject({ status: 404, body: "not found\n", headers: HEADERS });
-  expect(await ask(server, path, "HEAD")).toMatchObject({ status: 404, body: "" });
+  expect(await sendRequest(server, path)).toMatchObject({
+    status: 404,
+    body: "not found\n",
+    headers: HEADERS,
+  });
+  expect(await sendRequest(server, path, "HEAD")).toMatchObject({ status: 404, body: "" });
 });
 
 test.each(["POST", "PUT", "DELETE", "OPTIONS"])(
   "the example's server refuses %s requests for pages",
   async (method) => {
     const refused = { status: 405, body: "", headers: { ...HEADERS, allow: "GET, HEAD" } };
-    expect(await ask(server, "/", method)).toMatchObject(refused);
-    expect(await ask(server, "/nothing", method)).toMatchObject(refused);
+    expect(await sendRequest(server, "/", method)).toMatchObject(refused);
+    expect(await sendRequest(server, "/nothing", method)).toMatchObject(refused);
   },
 );

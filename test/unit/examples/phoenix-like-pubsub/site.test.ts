@@ -5,7 +5,7 @@ import { embeddedBus } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { PhoenixClient } from "../../../support/phoenix-client.ts";
-import { ask, portOf } from "./asking.ts";
+import { portOf, sendRequest } from "./http-client.ts";
 
 const VISITOR = { id: "0123456789abcdef" };
 const JOINING = { name: "Ann", rating: null };
@@ -49,22 +49,24 @@ async function openTwo() {
 
 test("the example's page may connect to all nodes of its cluster, and to no other server", async () => {
   const { origins, ports, servers } = await openTwo();
-  const policy = String((await ask(servers[1], "/")).headers["content-security-policy"]);
+  const policy = String((await sendRequest(servers[1], "/")).headers["content-security-policy"]);
   const [, sources = ""] = /connect-src ([^;]*)/.exec(policy) ?? [];
   const expected = ["'self'", ...origins.flatMap((origin) => [origin, origin.replace("http", "ws")])];
   expect(sources.split(" ").sort()).toEqual(expected.sort());
-  const site = JSON.parse((await ask(servers[1], "/site.json")).body) as { readonly origins: string[] };
+  const site = JSON.parse((await sendRequest(servers[1], "/site.json")).body) as {
+    readonly origins: string[];
+  };
   expect({ ...site, origins: [...site.origins].sort() }).toEqual({
     ...{ node: "talk-2", ports, origins: [...origins].sort() },
   });
-  expect(await ask(servers[0], "/nothing")).toMatchObject({ status: 404 });
-  expect(await ask(servers[0], "/", "POST")).toMatchObject({ status: 405 });
+  expect(await sendRequest(servers[0], "/nothing")).toMatchObject({ status: 404 });
+  expect(await sendRequest(servers[0], "/", "POST")).toMatchObject({ status: 405 });
 });
 
 test("the example accepts only visitors with a valid id from one of its nodes' origins", async () => {
   const { ports, servers } = await openTwo();
   const status = async (query: string, origin: string): Promise<unknown> => {
-    const { body } = await ask(servers[0], `/socket/longpoll?vsn=2.0.0${query}`, "GET", { origin });
+    const { body } = await sendRequest(servers[0], `/socket/longpoll?vsn=2.0.0${query}`, "GET", { origin });
     return (JSON.parse(body) as { readonly status: number }).status;
   };
   const known = `http://localhost:${ports[1]}`;

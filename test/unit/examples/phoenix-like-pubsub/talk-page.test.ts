@@ -9,7 +9,7 @@ afterEach(() => {
 });
 
 /** Runs the page's pending timers, without answering its requests. */
-function putOff(): void {
+function runTimers(): void {
   vi.advanceTimersByTime(3_000);
 }
 
@@ -18,7 +18,7 @@ test("a visitor's actions during a join are sent once the join succeeds", async 
   const join = await page.says("phx_join");
   page.doings.rate(9);
   page.doings.rename("Ann");
-  putOff();
+  runTimers();
   page.welcome(join, { name: join[4]["name"] });
   const rename = await page.says("rename");
   expect(rename[4]).toEqual({ name: "Ann" });
@@ -31,7 +31,7 @@ test("the page does not resend values that were already in the join", async () =
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
-  putOff();
+  runTimers();
   expect([page.said, page.shown?.name]).toEqual([[], "Fig 1"]);
 });
 
@@ -46,7 +46,7 @@ test("a visitor's actions during a failover are sent to the next node", async ()
   page.doings.rename("Ann");
   page.welcome(second, { name: "Fig 1" });
   expect((await page.says("rename"))[4]).toEqual({ name: "Ann" });
-  putOff();
+  runTimers();
   expect(page.said).toEqual([]);
 });
 
@@ -60,7 +60,7 @@ test("changes left unanswered by a channel crash are sent with the next join", a
   const again = await page.says("phx_join");
   expect(again[4]).toMatchObject({ name: "Ann" });
   page.welcome(again, { name: "Ann" });
-  putOff();
+  runTimers();
   expect([page.said, page.shown?.name]).toEqual([[], "Ann"]);
 });
 

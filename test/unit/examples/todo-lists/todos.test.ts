@@ -1,11 +1,11 @@
 import { expect, test } from "vitest";
 import { List, Person } from "../../../../examples/todo-lists/todos.ts";
-import { failureOf, startStage } from "../../features/objects/stage.ts";
+import { failureOf, startCluster } from "../../features/objects/cluster.ts";
 
 const [ann, eve] = [{ id: "ann" }, { id: "eve" }];
 
 test("sharing a todo list succeeds on retry after the friend's node crashed during the first attempt", async () => {
-  const { nodes, shells, store } = await startStage("todo friends", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("todo friends", "a", "b", "c");
   const [a, b, c] = nodes;
   a.host(List);
   b.host(Person, { store });
@@ -27,7 +27,7 @@ test("sharing a todo list succeeds on retry after the friend's node crashed duri
 });
 
 test("only members can see or change a todo list", async () => {
-  const { nodes, shells } = await startStage("todo strangers", "a");
+  const { nodes, shells } = await startCluster("todo strangers", "a");
   const [a] = nodes;
   for (const type of [Person, List]) a.host(type);
   const party = a.object(List, "party");

@@ -1,12 +1,12 @@
 import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
-import { startStage } from "./stage.ts";
+import { startCluster } from "./cluster.ts";
 
 const KEYS = ["1", "2", "3", "4", "5", "6"];
 
 /** Nodes a and b host the door objects. Node c hosts nothing. */
 async function setUp(seed: string) {
-  const { nodes, shells, store } = await startStage(seed, "a", "b", "c");
+  const { nodes, shells, store } = await startCluster(seed, "a", "b", "c");
   const [a, b, c] = nodes;
   const rung: unknown[] = [];
   const stopped: unknown[] = [];

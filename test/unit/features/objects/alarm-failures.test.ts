@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { shardOf } from "../../../../src/features/objects/shards.ts";
 import type { AnyDefinition, Self } from "../../../../src/features/objects/types.ts";
-import { startStage } from "./stage.ts";
+import { startCluster } from "./cluster.ts";
 
 const define = (parts: Partial<AnyDefinition>) =>
   defineObject("bell", {
@@ -17,7 +17,7 @@ const set = (ms: number) =>
   ] as const;
 
 test.each(["throws", "crashes"])("an alarm fires again if onAlarm saves and then %s", async (how) => {
-  const { nodes, shells, store } = await startStage(how, "a", "b");
+  const { nodes, shells, store } = await startCluster(how, "a", "b");
   const [a, b] = nodes;
   const attempts: unknown[] = [];
   const Bell = define({
@@ -41,7 +41,7 @@ test.each(["throws", "crashes"])("an alarm fires again if onAlarm saves and then
 });
 
 test("an alarm that onAlarm sets and saves is kept even if onAlarm then throws", async () => {
-  const { nodes, shells, store } = await startStage("replaced", "a");
+  const { nodes, shells, store } = await startCluster("replaced", "a");
   let rings = 0;
   const Bell = define({
     async onAlarm(self) {
@@ -61,7 +61,7 @@ test("an alarm that onAlarm sets and saves is kept even if onAlarm then throws",
 
 /** Starts node `b` with a stored object whose alarm is due in one second. */
 async function withStoredAlarm(seed: string) {
-  const stage = await startStage(seed, "a", "b");
+  const stage = await startCluster(seed, "a", "b");
   const [a, b] = stage.nodes;
   a.host(define({ onAlarm() {} }), { store: stage.store });
   await stage.shells.until(a.call(...set(1_000)));
@@ -126,7 +126,7 @@ test("an alarm fires on time while its shard waits to move to a new host", async
 });
 
 test("alarm failures of one object type do not suppress log entries of another type", async () => {
-  const { nodes, shells } = await startStage("two types", "a");
+  const { nodes, shells } = await startCluster("two types", "a");
   const { definition } = define({ onAlarm: () => Promise.reject(new Error("boom")) });
   for (const object of ["one", "two"]) {
     nodes[0].host(defineObject(object, definition));
@@ -137,7 +137,7 @@ test("alarm failures of one object type do not suppress log entries of another t
 });
 
 test("a host that started during a split finds the alarms that were set on the other side", async () => {
-  const { nodes, shells, store } = await startStage("born in a split", "a", "b");
+  const { nodes, shells, store } = await startCluster("born in a split", "a", "b");
   const [a, b] = nodes;
   const rung: unknown[] = [];
   const Bell = define({ onAlarm: (self) => void rung.push(self.key) });

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { shardOf } from "../../../../src/features/objects/shards.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { startStage } from "./stage.ts";
+import { startCluster } from "./cluster.ts";
 
 function makeBell(rings: string[], nowMs: () => number, fails: () => boolean = () => false) {
   return defineObject("bell", {
@@ -28,7 +28,7 @@ function makeBell(rings: string[], nowMs: () => number, fails: () => boolean = (
 }
 
 test("an alarm fires once even if its object was deactivated and its node crashed", async () => {
-  const { nodes, shells, store } = await startStage("alarms", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("alarms", "a", "b", "c");
   const [a, b, c] = nodes;
   const rings: string[] = [];
   const Bell = makeBell(rings, () => shells.clock.now().monotonicMs);
@@ -47,7 +47,7 @@ test("an alarm fires once even if its object was deactivated and its node crashe
 });
 
 test("without a store an alarm keeps its object active, and it fires again if onAlarm throws", async () => {
-  const { nodes, shells } = await startStage("alarms in memory", "a");
+  const { nodes, shells } = await startCluster("alarms in memory", "a");
   const [a] = nodes;
   const rings: string[] = [];
   let failures = 3;
@@ -76,7 +76,7 @@ test("without a store an alarm keeps its object active, and it fires again if on
 });
 
 test("an alarm that falls due on a busy object fires once, and does not consume the next alarm", async () => {
-  const { nodes, shells, store } = await startStage("busy alarms", "a");
+  const { nodes, shells, store } = await startCluster("busy alarms", "a");
   const [a] = nodes;
   const Bell = defineObject("busy bell", {
     state: () => [] as string[],
@@ -110,7 +110,7 @@ test("an alarm that falls due on a busy object fires once, and does not consume 
 });
 
 test("a failed alarm keeps its retry time even if other calls throw meanwhile", async () => {
-  const { nodes, shells, store } = await startStage("failing alarms", "a");
+  const { nodes, shells, store } = await startCluster("failing alarms", "a");
   const [a] = nodes;
   let rings = 0;
   const Bell = defineObject("failing bell", {
@@ -136,7 +136,7 @@ test("a failed alarm keeps its retry time even if other calls throw meanwhile", 
 });
 
 test("an alarm still fires when it is queued behind a call that ends its object", async () => {
-  const { nodes, shells, store } = await startStage("an end before an alarm", "a");
+  const { nodes, shells, store } = await startCluster("an end before an alarm", "a");
   const [a] = nodes;
   const rings: string[] = [];
   const Bell = defineObject("ending bell", {
@@ -157,7 +157,7 @@ test("an alarm still fires when it is queued behind a call that ends its object"
 });
 
 test("an alarm set during a network split fires even if the other side keeps the object", async () => {
-  const { nodes, shells, store } = await startStage("split alarms", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("split alarms", "a", "b", "c");
   const [a, b] = nodes;
   const rings: string[] = [];
   const Bell = makeBell(rings, () => shells.clock.now().monotonicMs);
@@ -178,7 +178,7 @@ test("an alarm set during a network split fires even if the other side keeps the
 });
 
 test("unreadable alarms in some shards do not stop alarms in other shards from firing", async () => {
-  const { nodes, shells, store } = await startStage("damaged alarms", "a");
+  const { nodes, shells, store } = await startCluster("damaged alarms", "a");
   const rings: string[] = [];
   const Bell = makeBell(rings, () => shells.clock.now().monotonicMs);
   nodes[0].host(Bell, { store });
@@ -198,7 +198,7 @@ test("unreadable alarms in some shards do not stop alarms in other shards from f
 });
 
 test("an alarm starts its object in the current shard even if `together` has changed", async () => {
-  const { nodes, shells, store } = await startStage("alarms together", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("alarms together", "a", "b", "c");
   const [a, b, c] = nodes;
   const rang = new Map<string, string>();
   const makeLamp = (together: (key: string) => string) =>

@@ -3,7 +3,7 @@ import { z } from "zod";
 import { checked, defineObject } from "../../../../src/features/objects/define.ts";
 import { checkKey, keyOfInput, keyOfText, textOfKey } from "../../../../src/features/objects/shards.ts";
 import { CHECKED } from "../../../../src/kernel/checked.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const run = () => undefined;
 const valid = { state: () => 0, calls: { run }, reads: { look: run } };
@@ -55,7 +55,7 @@ test("a string key that looks like JSON does not collide with the matching array
 });
 
 test("host(), object() and watch() name the invalid argument in their errors", async () => {
-  const { nodes, shells, store } = await startStage("arguments", "a");
+  const { nodes, shells, store } = await startCluster("arguments", "a");
   const [a] = nodes;
   const cases: [string, () => unknown][] = [
     ["type", () => a.host({ name: "box", definition: { calls: {} } })],
@@ -81,7 +81,7 @@ test("host(), object() and watch() name the invalid argument in their errors", a
 });
 
 test("an object handle keeps its key when the caller mutates the key array", async () => {
-  const { nodes, shells } = await startStage("key", "a");
+  const { nodes, shells } = await startCluster("key", "a");
   const Named = defineObject("named", { state: () => 0, calls: { key: (self) => self.key } });
   nodes[0].host(Named);
   const key = ["a"];
@@ -91,7 +91,7 @@ test("an object handle keeps its key when the caller mutates the key array", asy
 });
 
 test("a validation error names the invalid part of a call argument", async () => {
-  const { nodes, shells } = await startStage("parts", "a");
+  const { nodes, shells } = await startCluster("parts", "a");
   const Form = defineObject("form", {
     state: () => 0,
     calls: { send: checked(z.object({ age: z.number() }), (_self, _input, _more?: unknown) => undefined) },

@@ -5,13 +5,13 @@ import { shardOf } from "../../../../src/features/objects/shards.ts";
 import type { AnyDefinition, ObjectType, Reads, Self } from "../../../../src/features/objects/types.ts";
 import { type Clock, pause } from "../../../../src/kernel/clock.ts";
 import { deferred } from "../../../../src/runtime/waits.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 type Step = (self: Self<unknown>) => unknown;
 
 /** Sets up one stored object whose calls run functions supplied by the test. */
 async function setUp(seed: string, parts: Partial<AnyDefinition> = {}) {
-  const { shells, store } = await startStage(seed);
+  const { shells, store } = await startCluster(seed);
   const wall = { offsetMs: 0 };
   const clock: Clock = {
     after: (delayMs, run) => shells.clock.after(delayMs, run),

@@ -16,8 +16,8 @@ import {
 } from "../../../../src/features/objects/messages.ts";
 import { shardOf } from "../../../../src/features/objects/shards.ts";
 import { Shells } from "../../../support/shells.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 import { scriptHost, startScripted, Thing } from "./scripted-host.ts";
-import { failureOf, startStage } from "./stage.ts";
 
 const SENT_BACK: HostReply = [NOT_OWNER, shardOf("thing", "x")];
 const AGE = 8;
@@ -142,7 +142,7 @@ test("calls that wait for a host count against pendingBytes until they end", asy
 });
 
 test("an aborted call is not sent to a host that appears later", async () => {
-  const { nodes, shells } = await startStage("aborted", "a");
+  const { nodes, shells } = await startCluster("aborted", "a");
   const controller = new AbortController();
   const failure = failureOf(nodes[0].object(Thing, "x", { signal: controller.signal }).run());
   await shells.run(10);
@@ -153,7 +153,7 @@ test("an aborted call is not sent to a host that appears later", async () => {
 });
 
 test("stopping a node fails its calls that are waiting for a host", async () => {
-  const { nodes, shells } = await startStage("stop", "a");
+  const { nodes, shells } = await startCluster("stop", "a");
   const failure = failureOf(nodes[0].object(Thing, "x", { timeoutMs: 60_000 }).run());
   await shells.run(10);
   await shells.until(nodes[0].stop());
@@ -161,7 +161,7 @@ test("stopping a node fails its calls that are waiting for a host", async () => 
 });
 
 test("the last 16 object types called without a host are reported for five minutes", async () => {
-  const { nodes, shells } = await startStage("unhosted", "a");
+  const { nodes, shells } = await startCluster("unhosted", "a");
   const [a] = nodes;
   const miss = (type: string) =>
     shells.until(failureOf(a.object(objectNamed<typeof Thing>(type), "x", { timeoutMs: 10 }).run()));
@@ -178,7 +178,7 @@ test("the last 16 object types called without a host are reported for five minut
 });
 
 test("monitoring an object finds it if it is running, and never starts it", async () => {
-  const { nodes, shells } = await startStage("monitor", "a", "b");
+  const { nodes, shells } = await startCluster("monitor", "a", "b");
   const [a, b] = nodes;
   const Lamp = defineObject("lamp", {
     state: () => 0,
@@ -207,7 +207,7 @@ test("an object monitor fires if the last host leaves without replying", async (
 });
 
 test("monitoring a key that together() rejects reports a missing object", async () => {
-  const { nodes, shells } = await startStage("monitor together", "a", "b");
+  const { nodes, shells } = await startCluster("monitor together", "a", "b");
   const together = (): string => {
     throw new Error("not a lamp");
   };
@@ -218,7 +218,7 @@ test("monitoring a key that together() rejects reports a missing object", async 
 });
 
 test("an object handle can be printed and awaited without calling the object", async () => {
-  const { nodes, shells } = await startStage("handle", "a");
+  const { nodes, shells } = await startCluster("handle", "a");
   const [a] = nodes;
   const Plug = defineObject("plug", { state: () => 0, calls: { socket: () => "mine" } });
   a.host(Plug);

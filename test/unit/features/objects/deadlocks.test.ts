@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import type { ObjectType, Self } from "../../../../src/features/objects/types.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 type Calls = {
   visit(self: Self<number>, afterMs: number, keys: readonly string[], thenMs?: number): unknown;
@@ -11,7 +11,7 @@ const Named = objectNamed<ObjectType<number, Calls, Record<never, never>>>("room
 
 /** Sets up room objects. A visit() call waits `afterMs`, calls the given rooms one by one, then waits `thenMs`. */
 async function setUp(seed: string, together?: () => string) {
-  const { nodes, shells } = await startStage(seed, "a", "b");
+  const { nodes, shells } = await startCluster(seed, "a", "b");
   const visits: unknown[] = [];
   const Room = defineObject<number, Calls, Record<never, never>>("room", {
     state: () => 0,

@@ -4,14 +4,14 @@ import { shardOf } from "../../../../src/features/objects/shards.ts";
 import type { AnyObjectType } from "../../../../src/features/objects/types.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
 import { CallFailedError } from "../../../../src/kernel/errors.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
-interface Asked extends AnyObjectType {
+interface SlowType extends AnyObjectType {
   readonly definition: { readonly calls: { ask(self: never, others: readonly string[]): Promise<string> } };
 }
 
 test("a drain completes while one object is calling another that is deactivating", async () => {
-  const { nodes, shells, store } = await startStage("ending", "a", "b");
+  const { nodes, shells, store } = await startCluster("ending", "a", "b");
   const [a, b] = nodes;
   const ending = new Set<string>();
   const Slow = defineObject("slow", {
@@ -20,7 +20,7 @@ test("a drain completes while one object is calling another that is deactivating
     calls: {
       async ask(self, others: readonly string[]): Promise<string> {
         const [next, ...rest] = others;
-        return next === undefined ? "answered" : self.object(objectNamed<Asked>("slow"), next).ask(rest);
+        return next === undefined ? "answered" : self.object(objectNamed<SlowType>("slow"), next).ask(rest);
       },
     },
     async onStop(self) {
@@ -41,7 +41,7 @@ test("a drain completes while one object is calling another that is deactivating
 });
 
 test("an object claimed by a stale owner reloads on the next call, and its alarm still fires", async () => {
-  const { nodes, shells, store } = await startStage("taken over", "a");
+  const { nodes, shells, store } = await startCluster("taken over", "a");
   const [a] = nodes;
   const Log = defineObject("log", {
     state: () => [] as string[],
@@ -74,7 +74,7 @@ test("an object claimed by a stale owner reloads on the next call, and its alarm
 });
 
 test("a call with an id that ran self.save() is not rerun after a crash or an error", async () => {
-  const { nodes, shells, store } = await startStage("saved by hand", "a", "b");
+  const { nodes, shells, store } = await startCluster("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Purse = defineObject("purse", {
     state: () => 0,
@@ -105,7 +105,7 @@ test("a call with an id that ran self.save() is not rerun after a crash or an er
 });
 
 test("a call whose self.save() gets no reply fails with an unknown outcome", async () => {
-  const { nodes, shells, store } = await startStage("save by hand", "a");
+  const { nodes, shells, store } = await startCluster("save by hand", "a");
   const [a] = nodes;
   const Purse = defineObject("purse", {
     state: () => 0,
@@ -130,7 +130,7 @@ test("a call whose self.save() gets no reply fails with an unknown outcome", asy
 });
 
 test("a deleted state is gone from the store by the time the caller gets the reply", async () => {
-  const { nodes, shells, store } = await startStage("forgotten", "a", "b");
+  const { nodes, shells, store } = await startCluster("forgotten", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
     state: () => ({ email: "" }),
@@ -167,7 +167,7 @@ test("a deleted state is gone from the store by the time the caller gets the rep
 });
 
 test("end({ forget: true }) deletes the state after self.save(), but not if the call throws", async () => {
-  const { nodes, shells, store } = await startStage("not forgotten", "a");
+  const { nodes, shells, store } = await startCluster("not forgotten", "a");
   const [a] = nodes;
   const stops: string[] = [];
   const Account = defineObject("account", {
@@ -197,7 +197,7 @@ test("end({ forget: true }) deletes the state after self.save(), but not if the 
 });
 
 test("a retried call with an id reports an unknown outcome if an earlier attempt may have run", async () => {
-  const { nodes, shells, store } = await startStage("made before", "a", "b");
+  const { nodes, shells, store } = await startCluster("made before", "a", "b");
   const [a, b] = nodes;
   let isBroken = false;
   const Purse = defineObject("purse", {
@@ -225,7 +225,7 @@ test("a retried call with an id reports an unknown outcome if an earlier attempt
 });
 
 test("a draining node yields to the event loop between shards, even if no shard has to wait", async () => {
-  const { nodes, shells } = await startStage("in waves", "a");
+  const { nodes, shells } = await startCluster("in waves", "a");
   const [a] = nodes;
   const stoppedInTurn: number[] = [];
   let stopped = 0;
@@ -249,7 +249,7 @@ test("a draining node yields to the event loop between shards, even if no shard 
 });
 
 test("a cancelled call that is then redirected does not block later calls to its shard", async () => {
-  const { nodes, shells } = await startStage("given up", "a", "b");
+  const { nodes, shells } = await startCluster("given up", "a", "b");
   const [a, b] = nodes;
   const Near = defineObject("near", {
     state: () => 0,
@@ -275,7 +275,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 test.each([["a"], ["b"], ["a and b"]])(
   "object states from both sides of a split are merged when %s drain as it heals",
   async (leaving) => {
-    const { nodes, shells } = await startStage("merged late", "a", "b", "c");
+    const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;
     const Log = defineObject("log", {
       state: () => [] as string[],

@@ -23,7 +23,7 @@ interface Folder {
   addToParent(key: string): Promise<number>;
   work(via: "self" | "node"): Promise<number>;
 }
-interface Means {
+interface StopContext {
   readonly key: string;
   readonly node: ClusterNode;
   /**
@@ -35,7 +35,7 @@ interface Means {
 }
 
 /** Hosts folder objects. Folders whose key starts with "leaf" are large, and run `report` in their `onStop`. */
-async function setUp(hosts: number, report: (means: Means) => PromiseLike<unknown>) {
+async function setUp(hosts: number, report: (context: StopContext) => PromiseLike<unknown>) {
   const shells = new Shells("eviction waits");
   const nodes: ClusterNode[] = [];
   for (const name of upTo(hosts)) nodes.push(await shells.start(name, { limits: { objectBytes: LIMIT } }));
@@ -91,7 +91,7 @@ async function setUp(hosts: number, report: (means: Means) => PromiseLike<unknow
 const codeOf = (error: { code: string }): string => error.code;
 
 describe.each([1, 2])("onStop calls its own object type on %d hosts at their memory limit", (hosts) => {
-  test.each<[string, (means: Means) => PromiseLike<unknown>]>([
+  test.each<[string, (context: StopContext) => PromiseLike<unknown>]>([
     ["through a process", ({ key, node, relay }) => node.call(relay, key)],
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
@@ -109,9 +109,9 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
   });
 
   type Scene = Awaited<ReturnType<typeof setUp>>;
-  const behindCall = ({ folder }: Means) => folder("busy").add();
+  const behindCall = ({ folder }: StopContext) => folder("busy").add();
 
-  test.each<[string, (scene: Scene) => Promise<unknown>, (means: Means) => PromiseLike<unknown>]>([
+  test.each<[string, (scene: Scene) => Promise<unknown>, (context: StopContext) => PromiseLike<unknown>]>([
     ["a call that uses self.object()", ({ folder }) => folder("busy").work("self"), behindCall],
     ["a call that uses node.object()", ({ folder }) => folder("busy").work("node"), behindCall],
     ["an onStart", ({ folder }) => folder("eager").add(), ({ folder }) => folder("eager").add()],

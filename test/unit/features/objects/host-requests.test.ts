@@ -9,7 +9,7 @@ import type { HostOptions } from "../../../../src/features/objects/types.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { Shells } from "../../../support/shells.ts";
-import { failureOf } from "./stage.ts";
+import { failureOf } from "./cluster.ts";
 
 async function setUp(seed: string, limits: NodeOptions["limits"] = {}, options: HostOptions = {}) {
   const shells = new Shells(seed);

@@ -4,7 +4,7 @@ import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
 import { collectGarbage } from "../../../support/heap.ts";
 import { Shells } from "../../../support/shells.ts";
-import { failureOf } from "./stage.ts";
+import { failureOf } from "./cluster.ts";
 
 const LIMIT = 1_000_000;
 const REFUSAL = { code: "LIMIT_EXCEEDED", limit: "objectBytes", allowed: LIMIT };

@@ -3,7 +3,7 @@ import { defineObject, objectNamed } from "../../../../src/features/objects/defi
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
 import { CallFailedError, NodeDownError } from "../../../../src/kernel/errors.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const Log = defineObject("log", {
   state: () => ({ lines: [] as string[] }),
@@ -18,7 +18,7 @@ const Log = defineObject("log", {
 });
 
 test("a rolling deployment moves each object once, and no call fails", async () => {
-  const { nodes, shells, store } = await startStage("deployment", "a1", "b1", "c1", "caller");
+  const { nodes, shells, store } = await startCluster("deployment", "a1", "b1", "c1", "caller");
   const [a, b, c, caller] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store, deployment: 1 });
   await shells.run(10_000);
@@ -63,7 +63,7 @@ test("a rolling deployment moves each object once, and no call fails", async () 
 });
 
 test("each object runs on exactly one node when all nodes start at once", async () => {
-  const { nodes, shells, store } = await startStage("all at once", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("all at once", "a", "b", "c");
   for (const node of nodes) node.host(Log, { store });
   const calls = Array.from({ length: 30 }, (_, index) =>
     nodes.map((node) => node.object(Log, `log ${index}`).add(node.name)),
@@ -75,7 +75,7 @@ test("each object runs on exactly one node when all nodes start at once", async 
 });
 
 test("in-memory objects keep their state when their node leaves, and merge states after a split", async () => {
-  const { nodes, shells } = await startStage("merge", "a", "b", "c");
+  const { nodes, shells } = await startCluster("merge", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Log);
   await shells.run(10_000);
@@ -99,7 +99,7 @@ test("in-memory objects keep their state when their node leaves, and merge state
 });
 
 test("an object that ran on both sides of a network split can be called at once when its other owner has left", async () => {
-  const { nodes, shells, store } = await startStage("left behind", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("left behind", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store });
   await shells.run(10_000);
@@ -114,7 +114,7 @@ test("an object that ran on both sides of a network split can be called at once 
 });
 
 test("keys grouped by together() run on one node, even for callers without the definition", async () => {
-  const { nodes, shells, store } = await startStage("together", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("together", "a", "b", "c");
   const [a, b, c] = nodes;
   const Device = defineObject("device", {
     state: () => 0,
@@ -138,7 +138,7 @@ test("keys grouped by together() run on one node, even for callers without the d
 });
 
 test("a call fails with an unknown outcome when its object's node crashes", async () => {
-  const { nodes, shells } = await startStage("dies", "a", "b");
+  const { nodes, shells } = await startCluster("dies", "a", "b");
   const [a, b] = nodes;
   const Slow = defineObject("slow", {
     state: () => 0,
@@ -154,7 +154,7 @@ test("a call fails with an unknown outcome when its object's node crashes", asyn
 });
 
 test("a node cannot host an object type with settings that conflict with other hosts", async () => {
-  const { nodes, shells, store } = await startStage("unlike", "a", "b");
+  const { nodes, shells, store } = await startCluster("unlike", "a", "b");
   const [a, b] = nodes;
   a.host(Log, { store });
   await shells.run(1_000);
@@ -162,7 +162,7 @@ test("a node cannot host an object type with settings that conflict with other h
 });
 
 test("a node that leaves while claiming an object does not take it from the next owner", async () => {
-  const { nodes, shells, store } = await startStage("late claim", "a", "b");
+  const { nodes, shells, store } = await startCluster("late claim", "a", "b");
   const [a, b] = nodes;
   let delayMs = 2_000;
   const late: ObjectStore = {
@@ -191,7 +191,7 @@ test("a node that leaves while claiming an object does not take it from the next
 });
 
 test("an object that cannot start leaves no process behind", async () => {
-  const { nodes, shells, store } = await startStage("no start", "a");
+  const { nodes, shells, store } = await startCluster("no start", "a");
   const [a] = nodes;
   const Broken = defineObject("broken", {
     state: () => 0,
@@ -208,7 +208,7 @@ test("an object that cannot start leaves no process behind", async () => {
 });
 
 test("a node drops its queued loads for a shard once it has handed the shard over", async () => {
-  const { nodes, shells, store } = await startStage("late in line", "b");
+  const { nodes, shells, store } = await startCluster("late in line", "b");
   const [a, b] = [await shells.start("a", { limits: { storeRequests: 8 } }), nodes[0]];
   const Together = defineObject("log", { ...Log.definition, together: () => "one shard" });
   const claims: string[] = [];

@@ -17,7 +17,7 @@ const List = defineObject("list", {
   reads: { todos: (state) => state.todos },
 });
 
-async function stage(seed: string) {
+async function setUp(seed: string) {
   const shells = new Shells(seed);
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const store = memoryObjects();
@@ -34,7 +34,7 @@ async function stage(seed: string) {
 }
 
 test("calls and messages addressed by object type and key arrive in order from any node", async () => {
-  const { a, b, c, failure, shells } = await stage("object addresses");
+  const { a, b, c, failure, shells } = await setUp("object addresses");
   const home = { object: "list", key: "home" };
   expect(await shells.until(c.call(home, { call: "add", args: ["milk"] }))).toBe(1);
   for (const node of [a, b, c]) node.send(home, { call: "add", args: [node.name] });
@@ -54,7 +54,7 @@ test("calls and messages addressed by object type and key arrive in order from a
 });
 
 test("a message sent to an object is copied, and failed sends are counted", async () => {
-  const { a, c, shells } = await stage("object sends");
+  const { a, c, shells } = await setUp("object sends");
   const args = ["milk"];
   c.send({ object: "late", key: "home" }, { call: "add", args });
   args[0] = "poison";
@@ -71,7 +71,7 @@ test("a message sent to an object is copied, and failed sends are counted", asyn
 });
 
 test("an invalid object address or message is rejected before anything is sent", async () => {
-  const { c, failure } = await stage("wrong object addresses");
+  const { c, failure } = await setUp("wrong object addresses");
   const home = { object: "list", key: "home" };
   const wrong: readonly (readonly [to: object, message: unknown, path: string])[] = [
     [{ object: "", key: "home" }, { call: "todos" }, "to.object"],
@@ -100,7 +100,7 @@ test("an invalid object address or message is rejected before anything is sent",
 });
 
 test("an object monitor fires when the running object ends, and never starts the object", async () => {
-  const { a, b, c, shells } = await stage("object monitors");
+  const { a, b, c, shells } = await setUp("object monitors");
   const home = { object: "list", key: "home" };
   const active = () => a.stats().objects.active + b.stats().objects.active;
   expect((await shells.until(c.monitor(home).down)).reason).toEqual({ kind: "noSuchProcess" });
@@ -124,7 +124,7 @@ test("an object monitor fires when the running object ends, and never starts the
 });
 
 test("an object monitor fires when the object's node crashes", async () => {
-  const { a, b, c, shells } = await stage("object monitors and crashes");
+  const { a, b, c, shells } = await setUp("object monitors and crashes");
   const home = { object: "list", key: "home" };
   await shells.until(c.call(home, { call: "add", args: ["milk"] }));
   const monitor = c.monitor(home);
@@ -135,7 +135,7 @@ test("an object monitor fires when the object's node crashes", async () => {
 });
 
 test("a node forgets an unhosted object type once no call is waiting for it", async () => {
-  const { c, failure, shells } = await stage("unknown object types");
+  const { c, failure, shells } = await setUp("unknown object types");
   const { watches } = c.stats();
   const calls = Array.from({ length: 20 }, (_, index) =>
     c.call({ object: `unknown ${index}`, key: "x" }, { call: "add" }, { timeoutMs: 100 }),
@@ -151,7 +151,7 @@ test("a node forgets an unhosted object type once no call is waiting for it", as
 });
 
 test("stopping a node cleans up its object monitors and its calls to unhosted types", async () => {
-  const { c, shells } = await stage("objects and a stop");
+  const { c, shells } = await setUp("objects and a stop");
   c.call({ object: "unknown", key: "x" }, { call: "add" }, { timeoutMs: 60_000 }).catch(() => undefined);
   c.monitor({ object: "list", key: "home" });
   await shells.until(c.stop());

@@ -8,7 +8,7 @@ import {
   LimitExceededError,
   TimeoutError,
 } from "../../../../src/kernel/errors.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 /** Declared explicitly, because TypeScript cannot infer a self-referencing type. */
 interface Payer {
@@ -32,7 +32,7 @@ const Counter = defineObject("counter", {
 });
 
 test("an object replies only after saving, and reads see only saved state", async () => {
-  const { nodes, shells, store } = await startStage("object saves", "a", "b");
+  const { nodes, shells, store } = await startCluster("object saves", "a", "b");
   const [a, b] = nodes;
   a.host(Counter, { store });
   const counter = b.object(Counter, "x");
@@ -51,17 +51,17 @@ test("an object replies only after saving, and reads see only saved state", asyn
 });
 
 test("an after-save callback receives the saved state, without changes from later calls", async () => {
-  const { nodes, shells, store } = await startStage("object tells", "a");
+  const { nodes, shells, store } = await startCluster("object tells", "a");
   const [a] = nodes;
-  const told: unknown[] = [];
+  const seen: unknown[] = [];
   const define = (name: string) =>
     defineObject(name, {
       state: () => ({ items: [] as number[] }),
       calls: {
         add(self, item: number) {
           self.state.items.push(item);
-          self.after(() => told.push(self.state));
-          self.after(({ items }) => told.push(items));
+          self.after(() => seen.push(self.state));
+          self.after(({ items }) => seen.push(items));
         },
       },
     });
@@ -72,12 +72,12 @@ test("an after-save callback receives the saved state, without changes from late
   for (const type of [Kept, InMemory]) {
     const list = a.object(type, "x");
     await shells.until(Promise.all([list.add(1), list.add(2)]));
-    expect(told.splice(0)).toEqual([[1], [1, 2]]);
+    expect(seen.splice(0)).toEqual([[1], [1, 2]]);
   }
 });
 
 test("a call whose save gets no reply has an unknown outcome, and with an id it runs once", async () => {
-  const { nodes, shells, store } = await startStage("object unknown", "a", "b");
+  const { nodes, shells, store } = await startCluster("object unknown", "a", "b");
   const [a, b] = nodes;
   a.host(Counter, { store });
   await shells.until(b.object(Counter, "x").add(1));
@@ -95,7 +95,7 @@ test("a call whose save gets no reply has an unknown outcome, and with an id it 
 });
 
 test("a call with an id runs once even if its object's node crashes", async () => {
-  const { nodes, shells, store } = await startStage("object dies", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("object dies", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Counter, { store });
   await shells.run(10_000);
@@ -114,7 +114,7 @@ test("a call with an id runs once even if its object's node crashes", async () =
 });
 
 test("an idle object is deactivated, and resumes with its state", async () => {
-  const { nodes, shells, store } = await startStage("object idle", "a");
+  const { nodes, shells, store } = await startCluster("object idle", "a");
   const [a] = nodes;
   const stops: string[] = [];
   const Idle = defineObject("idle", {
@@ -141,7 +141,7 @@ test("an idle object is deactivated, and resumes with its state", async () => {
 });
 
 test("an object that deleted its state restarts with the initial state", async () => {
-  const { nodes, shells, store } = await startStage("object forgets", "a");
+  const { nodes, shells, store } = await startCluster("object forgets", "a");
   const [a] = nodes;
   a.host(Counter, { store });
   const counter = a.object(Counter, "x");
@@ -151,15 +151,15 @@ test("an object that deleted its state restarts with the initial state", async (
 });
 
 test("an after-save callback runs after the save, and not if the call throws", async () => {
-  const { nodes, shells, store } = await startStage("object after", "a");
+  const { nodes, shells, store } = await startCluster("object after", "a");
   const [a] = nodes;
-  const told: string[] = [];
+  const seen: string[] = [];
   const Teller = defineObject("teller", {
     state: () => ({ said: "" }),
     calls: {
       say(self, word: string) {
         self.state.said = word;
-        self.after(() => told.push(word));
+        self.after(() => seen.push(word));
         if (word === "oops") throw new Error(word);
       },
     },
@@ -171,14 +171,14 @@ test("an after-save callback runs after the save, and not if the call throws", a
   store.stall();
   const second = teller.say("two");
   await shells.run(100);
-  expect(told).toEqual(["one"]);
+  expect(seen).toEqual(["one"]);
   store.heal();
   await shells.until(second);
-  expect(told).toEqual(["one", "two"]);
+  expect(seen).toEqual(["one", "two"]);
 });
 
 test("a call cycle between objects is rejected at once, but reads are allowed", async () => {
-  const { nodes, shells } = await startStage("object circle", "a", "b");
+  const { nodes, shells } = await startCluster("object circle", "a", "b");
   const Person = defineObject("person", {
     state: () => ({ asked: 0 }),
     calls: {
@@ -213,7 +213,7 @@ test("a call cycle between objects is rejected at once, but reads are allowed", 
 });
 
 test("an object that cannot start passes the error to its callers, and backs off before retrying", async () => {
-  const { nodes, shells, store } = await startStage("object fails", "a", "b");
+  const { nodes, shells, store } = await startCluster("object fails", "a", "b");
   const [a, b] = nodes;
   let starts = 0;
   const Broken = defineObject("broken", {
@@ -239,7 +239,7 @@ test("an object that cannot start passes the error to its callers, and backs off
 });
 
 test("a stored state of an older version is upgraded, and a newer one is left untouched", async () => {
-  const { nodes, shells, store } = await startStage("object versions", "a", "b", "c");
+  const { nodes, shells, store } = await startCluster("object versions", "a", "b", "c");
   const [a, b, c] = nodes;
   const One = defineObject("doc", {
     state: () => ({ text: "" }),
@@ -275,7 +275,7 @@ test("a stored state of an older version is upgraded, and a newer one is left un
 });
 
 test("call arguments are validated before the method runs", async () => {
-  const { nodes, shells } = await startStage("object checked", "a");
+  const { nodes, shells } = await startCluster("object checked", "a");
   const [a] = nodes;
   const List = defineObject("list", {
     state: () => ({ titles: [] as string[] }),
@@ -299,7 +299,7 @@ test("call arguments are validated before the method runs", async () => {
 });
 
 test("unknown methods and invalid object definitions are rejected with a helpful message", async () => {
-  const { nodes, shells } = await startStage("object refuses", "a");
+  const { nodes, shells } = await startCluster("object refuses", "a");
   const [a] = nodes;
   a.host(Counter);
   const unknown = a.object(objectNamed<typeof Counter>("counter"), "x") as unknown as {
@@ -320,7 +320,7 @@ test("unknown methods and invalid object definitions are rejected with a helpful
 });
 
 test("calls beyond the object limit or the queue limit are rejected at once", async () => {
-  const { shells, store } = await startStage("object limits");
+  const { shells, store } = await startCluster("object limits");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   a.host(Counter, { store, maxObjects: 2 });
   for (const key of ["one", "two"]) await shells.until(a.object(Counter, key).add(1));
@@ -339,7 +339,7 @@ test("calls beyond the object limit or the queue limit are rejected at once", as
 });
 
 test("a call that is cancelled while queued never runs", async () => {
-  const { nodes, shells } = await startStage("object gives up", "a", "b");
+  const { nodes, shells } = await startCluster("object gives up", "a", "b");
   const [a, b] = nodes;
   const done: string[] = [];
   const Slow = defineObject("slow", {
@@ -367,7 +367,7 @@ test("a call that is cancelled while queued never runs", async () => {
 });
 
 test("using self after the call has ended throws, and leaves the state unchanged", async () => {
-  const { nodes, shells } = await startStage("object later", "a");
+  const { nodes, shells } = await startCluster("object later", "a");
   const [a] = nodes;
   const errors: unknown[] = [];
   const Late = defineObject("late", {
@@ -393,7 +393,7 @@ test("using self after the call has ended throws, and leaves the state unchanged
 });
 
 test("invalid options and call ids are rejected without affecting the object", async () => {
-  const { nodes, shells, store } = await startStage("object options", "a");
+  const { nodes, shells, store } = await startCluster("object options", "a");
   const [a] = nodes;
   expect(() => a.host(Counter, { stor: store } as never)).toThrow(/Known options: store/);
   a.host(Counter, { store });
@@ -404,7 +404,7 @@ test("invalid options and call ids are rejected without affecting the object", a
 });
 
 test("errors name the object and the method", async () => {
-  const { nodes, shells } = await startStage("object names", "a", "b");
+  const { nodes, shells } = await startCluster("object names", "a", "b");
   const [a, b] = nodes;
   const Odd = defineObject("odd", {
     state: () => ({ list: [1] }),
@@ -429,9 +429,9 @@ test("errors name the object and the method", async () => {
 });
 
 test("an object's method may destructure its self argument", async () => {
-  const { nodes, shells } = await startStage("object apart", "a");
+  const { nodes, shells } = await startCluster("object apart", "a");
   const [a] = nodes;
-  const told: number[] = [];
+  const seen: number[] = [];
   const Apart = defineObject("apart", {
     state: () => ({ count: 0 }),
     calls: {
@@ -439,18 +439,18 @@ test("an object's method may destructure its self argument", async () => {
         state.count += 1;
         alarm(60_000);
         await save();
-        after(({ count }) => told.push(count));
+        after(({ count }) => seen.push(count));
       },
     },
     onAlarm: ({ end }) => end(),
   });
   a.host(Apart);
   await shells.until(a.object(Apart, "x").add());
-  expect(told).toEqual([1]);
+  expect(seen).toEqual([1]);
 });
 
 test("a caller can distinguish an object's own error from a nested call's error by the cause chain", async () => {
-  const { nodes, shells } = await startStage("object refuses", "a", "b");
+  const { nodes, shells } = await startCluster("object refuses", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
     state: () => 0,
@@ -476,15 +476,15 @@ test("a caller can distinguish an object's own error from a nested call's error 
 });
 
 test("node.call() reaches an object's method by name, and a retry with an id skips after-save callbacks", async () => {
-  const { nodes, shells, store } = await startStage("object passed on", "a", "b");
+  const { nodes, shells, store } = await startCluster("object passed on", "a", "b");
   const [a, b] = nodes;
-  const told: number[] = [];
+  const seen: number[] = [];
   const Adder = defineObject("adder", {
     state: () => ({ sum: 0 }),
     calls: {
       add(self, by: number) {
         self.state.sum += by;
-        self.after(({ sum }) => told.push(sum));
+        self.after(({ sum }) => seen.push(sum));
         return self.state.sum;
       },
     },
@@ -495,5 +495,5 @@ test("node.call() reaches an object's method by name, and a retry with an id ski
   expect(await shells.until(b.call(address, message))).toBe(2);
   const named = b.object(Adder, "x", { id: "once" });
   expect([await shells.until(named.add(3)), await shells.until(named.add(3))]).toEqual([5, 5]);
-  expect(told).toEqual([2, 5]);
+  expect(seen).toEqual([2, 5]);
 });

@@ -6,7 +6,7 @@ import { shardOf } from "../../../../src/features/objects/shards.ts";
 import type { AnyDefinition, Self } from "../../../../src/features/objects/types.ts";
 import { anyValue } from "../../any-value.ts";
 import { repeated } from "../../marathon.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 type Bag = Record<string, unknown>;
 
@@ -75,7 +75,7 @@ const SCHEMAS = {
 test.each(Object.entries(SCHEMAS))(
   "an object gives the same results when it is reloaded between any two calls: %s",
   async (name, schema) => {
-    const { nodes, shells, store } = await startStage(name, "a");
+    const { nodes, shells, store } = await startCluster(name, "a");
     const [node] = nodes;
     const Box = defineObject("box", {
       state: (): Bag => ({}),
@@ -114,7 +114,7 @@ test.each(Object.entries(SCHEMAS))(
 
 /** Starts one node that can host successive definitions of the type "box". */
 async function setUp(seed: string) {
-  const { nodes, shells, store } = await startStage(seed, "a");
+  const { nodes, shells, store } = await startCluster(seed, "a");
   const [node] = nodes;
   let close = async (): Promise<void> => undefined;
   return {

@@ -3,7 +3,7 @@ import { digestArguments } from "../../../../src/features/objects/arguments.ts";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
 import { Shells } from "../../../support/shells.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const Cart = defineObject("cart", {
   state: () => ({ items: [] as unknown[] }),
@@ -23,7 +23,7 @@ function warningsOf({ log }: Shells): readonly unknown[] {
 }
 
 test("reusing a call id with different arguments warns once per method, without logging the arguments", async () => {
-  const { nodes, shells, store } = await startStage("ids", "a");
+  const { nodes, shells, store } = await startCluster("ids", "a");
   nodes[0].host(Cart, { store });
   const cart = nodes[0].object(Cart, "x", { id: "request" });
   // The duplicate calls arrive before the first call has been saved.
@@ -41,7 +41,7 @@ test.each([
   ["reload", memoryObjects()],
   ["move", undefined],
 ])("after a %s, a reused call id warns only if the arguments differ", async (_, store) => {
-  const { nodes, shells } = await startStage("ids", "a", "b");
+  const { nodes, shells } = await startCluster("ids", "a", "b");
   const [a, b] = nodes;
   a.host(Cart, { store });
   const cart = b.object(Cart, "x", { id: "request" });

@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import { Shells } from "../../../support/shells.ts";
 import { setUp } from "../../node/strict/stage.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const Plain = defineObject("plain", { state: () => 0, calls: { go: () => true } });
 
 test("calls are rejected at once when too many are waiting for a shard's owner", async () => {
-  const { shells, store } = await startStage("no owner");
+  const { shells, store } = await startCluster("no owner");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   const calls = Array.from({ length: 8 }, () => failureOf(a.object(Plain, "x", { timeoutMs: 5_000 }).go()));
   const early = Promise.race(calls);
@@ -52,13 +52,13 @@ test("a call that its host keeps redirecting times out, and is reported as not s
 });
 
 test("hosting a strict object type without a lease store throws", async () => {
-  const { nodes } = await startStage("no leases", "a");
+  const { nodes } = await startCluster("no leases", "a");
   const Strict = defineObject("strict", { strict: true, state: () => 0, calls: { go: () => true } });
   expect(() => nodes[0].host(Strict)).toThrow(/leases/);
 });
 
 test("the error names `together` when it does not return a string", async () => {
-  const { nodes, shells } = await startStage("bad together", "a");
+  const { nodes, shells } = await startCluster("bad together", "a");
   const [a] = nodes;
   const Bad = defineObject("bad", {
     state: () => 0,
@@ -70,7 +70,7 @@ test("the error names `together` when it does not return a string", async () => 
 });
 
 test("setting an alarm fails if the object type has no onAlarm", async () => {
-  const { nodes, shells, store } = await startStage("no alarm", "a");
+  const { nodes, shells, store } = await startCluster("no alarm", "a");
   const [a] = nodes;
   const Mute = defineObject("mute", { state: () => 0, calls: { set: (self) => self.alarm(1_000) } });
   a.host(Mute, { store });

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import { defineObject } from "../../../../src/features/objects/define.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const KEYS = 60;
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
 const INCOMPLETE = { code: "NODE_DOWN", message: expect.stringContaining("is incomplete") };
 
 async function setUp() {
-  const { nodes, shells } = await startStage("lost host", "a", "b", "reader");
+  const { nodes, shells } = await startCluster("lost host", "a", "b", "reader");
   const [a, b, reader] = nodes;
   for (const node of [a, b]) node.host(Counter);
   await shells.run(100);
@@ -108,7 +108,7 @@ test("a listing accepts a cursor in the 0.2.0 format, and rejects a damaged curs
 
 test("a listing cursor detects a host that joined and was lost, even after many hosts have joined", async () => {
   const hostNames = Array.from({ length: 12 }, (_, index) => `host${index}`);
-  const { nodes, shells } = await startStage("many hosts", "first", "reader", "lost", ...hostNames);
+  const { nodes, shells } = await startCluster("many hosts", "first", "reader", "lost", ...hostNames);
   const [first, reader, lost, ...others] = nodes;
   first.host(Counter);
   await shells.run(100);

@@ -5,10 +5,10 @@ import { groupOf } from "../../../../src/features/objects/host-meta.ts";
 import type { States } from "../../../../src/features/objects/states/types.ts";
 import type { Key, ObjectStore } from "../../../../src/features/objects/store.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 async function open(seed: string, isStored = true) {
-  const { nodes, shells, store } = await startStage(seed, "a", "b", "c");
+  const { nodes, shells, store } = await startCluster(seed, "a", "b", "c");
   const hooks: string[] = [];
   const Counter = defineObject("counter", {
     version: 2,

@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { objectTypesOf } from "../../../../src/api/overview.ts";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const never = (): Promise<void> => new Promise(() => undefined);
 
 test("a stopped node fires no alarms, saves nothing, and notifies its objects", async () => {
-  const { nodes, shells, store } = await startStage("stopped", "a", "b");
+  const { nodes, shells, store } = await startCluster("stopped", "a", "b");
   const [a, b] = nodes;
   const seen: string[] = [];
   const Bell = defineObject("bell", {
@@ -34,7 +34,7 @@ test("a stopped node fires no alarms, saves nothing, and notifies its objects", 
 });
 
 test("a call that ignores its signal delays its shard for 11 s, and changes nothing later", async () => {
-  const { nodes, shells, store } = await startStage("ignores", "a", "b");
+  const { nodes, shells, store } = await startCluster("ignores", "a", "b");
   const [a, b] = nodes;
   let late: unknown;
   const Deaf = defineObject("deaf", {
@@ -71,7 +71,7 @@ test("a call that ignores its signal delays its shard for 11 s, and changes noth
 });
 
 test("a hundred hanging calls in different shards delay a drain no longer than one does", async () => {
-  const { nodes, shells, store } = await startStage("many hang", "a", "b");
+  const { nodes, shells, store } = await startCluster("many hang", "a", "b");
   const [a, b] = nodes;
   const Hung = defineObject("hung", { state: () => 0, calls: { wait: never, go: () => true } });
   a.host(Hung, { store });
@@ -89,7 +89,7 @@ test("a hundred hanging calls in different shards delay a drain no longer than o
 });
 
 test("objects whose start hangs do not block other objects from starting", async () => {
-  const { nodes, shells, store } = await startStage("starts hang", "a");
+  const { nodes, shells, store } = await startCluster("starts hang", "a");
   const [a] = nodes;
   const Hung = defineObject("hung", {
     state: () => 0,
@@ -104,7 +104,7 @@ test("objects whose start hangs do not block other objects from starting", async
 });
 
 test("calls that wait for an object to start are limited in number, and dropped when cancelled", async () => {
-  const { shells, store } = await startStage("start line");
+  const { shells, store } = await startCluster("start line");
   const a = await shells.start("a", { limits: { mailbox: 5 } });
   const ran: string[] = [];
   const Slow = defineObject("slow", {
@@ -132,7 +132,7 @@ test("calls that wait for an object to start are limited in number, and dropped 
 });
 
 test("an in-memory object keeps its handed-over state if its start fails or its node leaves", async () => {
-  const { nodes, shells } = await startStage("handed on", "a", "b", "c");
+  const { nodes, shells } = await startCluster("handed on", "a", "b", "c");
   const [a, b, c] = nodes;
   let start = (): unknown => undefined;
   const Log = defineObject("log", {
@@ -165,7 +165,7 @@ test("an in-memory object keeps its handed-over state if its start fails or its 
 });
 
 test("an object that ends itself while starting is started again", async () => {
-  const { nodes, shells, store } = await startStage("ends at start", "a");
+  const { nodes, shells, store } = await startCluster("ends at start", "a");
   const [a] = nodes;
   const Cache = defineObject("cache", {
     state: () => ({ goodUntilMs: 0, hits: 0 }),
@@ -192,7 +192,7 @@ test("an object that ends itself while starting is started again", async () => {
 });
 
 test("a call whose object does not load in time fails as not started, with the cause", async () => {
-  const { nodes, shells, store } = await startStage("store away", "a", "b");
+  const { nodes, shells, store } = await startCluster("store away", "a", "b");
   const [a, b] = nodes;
   const Counter = defineObject("counter", {
     state: () => 0,
@@ -230,7 +230,7 @@ test("a call whose object does not load in time fails as not started, with the c
 });
 
 test("a key that no store can hold is rejected at once", async () => {
-  const { nodes, shells, store } = await startStage("long key", "a");
+  const { nodes, shells, store } = await startCluster("long key", "a");
   const [a] = nodes;
   const Counter = defineObject("counter", { state: () => 0, calls: { get: (self) => self.state } });
   a.host(Counter, { store });
@@ -239,7 +239,7 @@ test("a key that no store can hold is rejected at once", async () => {
 });
 
 test("an abandoned onStop that calls another object leaks no process", async () => {
-  const { nodes, shells, store } = await startStage("late onStop", "a");
+  const { nodes, shells, store } = await startCluster("late onStop", "a");
   const [a] = nodes;
   const Log = defineObject("log", { state: () => 0, calls: { add: (self) => ++self.state } });
   let added: number | undefined;

@@ -4,7 +4,7 @@ import type { ObjectStore, StoreRequest } from "../../../../src/features/objects
 import { CachedCheck } from "../../../../src/features/objects/stores/cached-check.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0, text: "" }),
@@ -22,7 +22,7 @@ const PATIENT = { timeoutMs: 120_000 };
 
 /** Starts one node with an in-memory store. `change` overrides some of the store's methods. */
 async function start(change: (inner: ObjectStore, sleep: (ms: number) => Promise<void>) => object) {
-  const { nodes, shells } = await startStage("store requests", "a");
+  const { nodes, shells } = await startCluster("store requests", "a");
   const inner = memoryObjects();
   const store: ObjectStore = {
     claim: (...given) => inner.claim(...given),

@@ -3,7 +3,7 @@ import { defineObject } from "../../../../src/features/objects/define.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { SimulatedObjects } from "../../../../src/testing/memory-objects.ts";
 import { setUp, TTL_MS } from "../../node/strict/stage.ts";
-import { failureOf } from "./stage.ts";
+import { failureOf } from "./cluster.ts";
 
 const running = new Map<string, number>();
 const Session = defineObject("session", {

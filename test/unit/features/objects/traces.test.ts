@@ -7,7 +7,7 @@ import { openTelemetry } from "../../../../src/otel.ts";
 import { Outbox } from "../../../../src/wire/outbox.ts";
 import { RecordedSpans } from "../../../support/recorded-spans.ts";
 import { Shells } from "../../../support/shells.ts";
-import { failureOf } from "./stage.ts";
+import { failureOf } from "./cluster.ts";
 
 async function setUp() {
   const spans = new RecordedSpans();

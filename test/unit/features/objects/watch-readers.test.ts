@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
-import { startStage } from "./stage.ts";
+import { startCluster } from "./cluster.ts";
 
 const List = defineObject("list", {
   state: () => ({ items: [] as number[] }),
@@ -9,7 +9,7 @@ const List = defineObject("list", {
 });
 
 async function setUp() {
-  const { nodes, shells, store } = await startStage("watch readers", "a");
+  const { nodes, shells, store } = await startCluster("watch readers", "a");
   const [node] = nodes;
   node.host(List, { store });
   const add = async (item: number): Promise<void> => {

@@ -18,8 +18,8 @@ import type { Pid } from "../../../../src/kernel/ids.ts";
 import { Value } from "../../../../src/kernel/value.ts";
 import type { NodeOptions } from "../../../../src/node/options.ts";
 import { Shells } from "../../../support/shells.ts";
+import { startCluster } from "./cluster.ts";
 import { startScripted, Thing } from "./scripted-host.ts";
-import { startStage } from "./stage.ts";
 
 const encode = (value: unknown) => Value.encode(value, { name: "messageBytes", bytes: 100 }, "value").bytes;
 const watched = (turn: bigint, seq: number, value: string): HostReply => [
@@ -199,7 +199,7 @@ test("a watch leaves no listener on its signal, and an aborted signal opens none
 });
 
 test("a host deactivates its stale copy of an object when a watcher has seen a newer owner", async () => {
-  const { nodes, shells, store } = await startStage("former owner", "a");
+  const { nodes, shells, store } = await startCluster("former owner", "a");
   const [a] = nodes;
   a.host(Scale, { store });
   await shells.until(a.object(Scale, "x").set(1));

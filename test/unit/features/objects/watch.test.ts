@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { checked, defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 let reads = 0;
 const Doc = defineObject("doc", {
@@ -38,7 +38,7 @@ function collect(watch: AsyncIterable<{ status: string; value?: unknown }>): str
 }
 
 async function start(seed: string, isStored = true) {
-  const { nodes, shells, store } = await startStage(seed, "a", "b", "c");
+  const { nodes, shells, store } = await startCluster(seed, "a", "b", "c");
   const [a, b, c] = nodes;
   const options = { store: isStored ? store : undefined };
   const host = a.host(Doc, options);

@@ -21,12 +21,12 @@ async function setUp(seed: string) {
 }
 
 /** Whether the node caches a presence table for the topic. */
-function isKept(node: ClusterNode, topic: string): boolean | undefined {
+function isCached(node: ClusterNode, topic: string): boolean | undefined {
   return partsOf(node).scopes.get("default")?.groups.streams.isWatched(`presence:default:${topic}`);
 }
 
 /** The expected presences as sorted "key reference" strings, read directly from the topic's group on this node. */
-function truth(node: ClusterNode, topic: string): string[] {
+function expectedPresences(node: ClusterNode, topic: string): string[] {
   const members = [...node.groups.members(`presence:default:${topic}`)];
   return members
     .sort((left, right) => (left.pid < right.pid ? -1 : 1))
@@ -151,7 +151,7 @@ describe("presence lists", () => {
       if (step === 300) shells.network.heal();
       for (const [node, presence] of sites) {
         for (const topic of ["t0", "t1"]) {
-          const known = truth(node, topic);
+          const known = expectedPresences(node, topic);
           expect(listed(presence.list(topic))).toEqual(known);
           for (const key of ["k0", "k3"])
             expect(presence.getByKey(topic, key)).toHaveLength(
@@ -226,7 +226,7 @@ describe("during a state machine step", () => {
    * Calls `run` in the middle of a state machine step, as a logger would be called. Its changes are queued as the next
    * input.
    */
-  async function inTheMiddle(shells: Shells, node: ClusterNode, run: () => void): Promise<void> {
+  async function duringStep(shells: Shells, node: ClusterNode, run: () => void): Promise<void> {
     let hasRun = false;
     const streams = partsOf(node).scopes.get("default")?.names.streams;
     const watcher = streams?.add(undefined, () => ({
@@ -256,7 +256,7 @@ describe("during a state machine step", () => {
     onA.track(ann, "room", "ann");
     onA.track(bob, "room", "bob");
     const events: PresenceEvent[][] = [];
-    await inTheMiddle(shells, a, () => {
+    await duringStep(shells, a, () => {
       ann.exit();
       onA.update(bob, "room", "bob", { later: true });
       events.push(seenBy(onA.watch("room")), seenBy(onA.watch("room")));
@@ -264,15 +264,18 @@ describe("during a state machine step", () => {
     });
     await shells.run(20);
     const keys = (presences: Presences) => Object.keys(presences).sort().join();
-    const told = events.map((each) =>
+    const received = events.map((each) =>
       each.map((event) =>
         event.kind === "diff" ? [keys(event.joins), keys(event.leaves)] : keys(event.presences),
       ),
     );
-    expect(told[0]).toEqual(["ann,bob", ["bob,cid", "ann,bob"]]);
-    expect(told[1]).toEqual(told[0]);
+    expect(received[0]).toEqual(["ann,bob", ["bob,cid", "ann,bob"]]);
+    expect(received[1]).toEqual(received[0]);
     expect(Object.keys(onA.list("room")).sort()).toEqual(["bob", "cid"]);
-    expect([onA.getByKey("room", "ann"), listed(onA.list("room"))]).toEqual([[], truth(a, "room")]);
+    expect([onA.getByKey("room", "ann"), listed(onA.list("room"))]).toEqual([
+      [],
+      expectedPresences(a, "room"),
+    ]);
     expect(onA.getByKey("room", "bob")).toMatchObject([{ later: true }]);
   });
 
@@ -281,11 +284,11 @@ describe("during a state machine step", () => {
     const [ann, bob] = [a.spawn(), a.spawn()];
     for (const topic of ["room", "hall"]) onA.track(ann, topic, "ann");
     onA.track(bob, "hall", "bob");
-    await inTheMiddle(shells, a, () => {
+    await duringStep(shells, a, () => {
       ann.exit();
       for (const topic of ["room", "hall"]) void onA.watch(topic).return?.();
     });
-    expect([isKept(a, "room"), Object.keys(onA.list("room")), Object.keys(onA.list("hall"))]).toEqual([
+    expect([isCached(a, "room"), Object.keys(onA.list("room")), Object.keys(onA.list("hall"))]).toEqual([
       false,
       [],
       ["bob"],
@@ -301,7 +304,7 @@ describe("during a state machine step", () => {
     let stopped: Promise<void> | undefined;
     // Stands for other deferred work, which an exception would discard.
     let areOthersDone = false;
-    await inTheMiddle(shells, a, () => {
+    await duringStep(shells, a, () => {
       void (async () => {
         for await (const event of onA.watch("room")) events.push(event);
       })();
@@ -334,10 +337,10 @@ describe("during a state machine step", () => {
         end: () => {},
       }));
     const late = onA.track(bob, "room", "late");
-    const told = [(await resync)?.value, (await watch.next()).value];
-    expect(told[0]).toMatchObject({ kind: "resync", presences: { k5: {} } });
-    expect(told[0]).not.toMatchObject({ presences: { late: {} } });
-    expect(told[1]).toEqual({ kind: "diff", joins: { late: { metas: [late] } }, leaves: {} });
+    const received = [(await resync)?.value, (await watch.next()).value];
+    expect(received[0]).toMatchObject({ kind: "resync", presences: { k5: {} } });
+    expect(received[0]).not.toMatchObject({ presences: { late: {} } });
+    expect(received[1]).toEqual({ kind: "diff", joins: { late: { metas: [late] } }, leaves: {} });
   });
 });
 
@@ -347,13 +350,13 @@ describe("cached presence tables", () => {
     const process = a.spawn();
     onA.track(process, "room", "ann");
     await shells.run(20);
-    expect(isKept(b, "room")).toBe(false);
+    expect(isCached(b, "room")).toBe(false);
     onB.list("room");
-    expect(isKept(b, "room")).toBe(true);
+    expect(isCached(b, "room")).toBe(true);
     process.exit();
     await shells.run(20);
-    expect(isKept(b, "room")).toBe(false);
-    expect([onB.list("room"), onB.getByKey("room", "ann"), isKept(b, "room")]).toEqual([{}, [], false]);
+    expect(isCached(b, "room")).toBe(false);
+    expect([onB.list("room"), onB.getByKey("room", "ann"), isCached(b, "room")]).toEqual([{}, [], false]);
     onA.track(a.spawn(), "room", "bob");
     await shells.run(20);
     expect(Object.keys(onB.list("room"))).toEqual(["bob"]);
@@ -377,7 +380,7 @@ describe("cached presence tables", () => {
     await shells.until(a.names.register("name", holder));
     if (watcher !== undefined) streams?.remove(watcher, undefined);
     expect(read.map((presences) => Object.keys(presences))).toEqual([["ann"]]);
-    expect([onA.list("room"), onA.getByKey("room", "ann"), isKept(a, "room")]).toEqual([{}, [], false]);
+    expect([onA.list("room"), onA.getByKey("room", "ann"), isCached(a, "room")]).toEqual([{}, [], false]);
   });
 
   test("a presence table stays cached while it has watchers or presences", async () => {
@@ -389,10 +392,10 @@ describe("cached presence tables", () => {
     expect((await watch.next()).value).toMatchObject({ kind: "diff", joins: { ann: {} } });
     onA.untrack(process);
     expect((await watch.next()).value).toMatchObject({ kind: "diff", leaves: { ann: {} } });
-    expect(isKept(a, "room")).toBe(true);
+    expect(isCached(a, "room")).toBe(true);
     onA.track(process, "room", "bob");
     await watch.return?.();
-    expect(isKept(a, "room")).toBe(true);
+    expect(isCached(a, "room")).toBe(true);
     expect(Object.keys(onA.list("room"))).toEqual(["bob"]);
     const again = onA.watch("room");
     expect((await again.next()).value).toMatchObject({ kind: "state", presences: { bob: {} } });
@@ -400,7 +403,7 @@ describe("cached presence tables", () => {
     expect((await again.next()).value).toMatchObject({ kind: "diff", leaves: { bob: {} } });
     await again.return?.();
     await shells.run(20);
-    expect(isKept(a, "room")).toBe(false);
+    expect(isCached(a, "room")).toBe(false);
   });
 
   test("the least recently read presence table is evicted when too many are cached", async () => {
@@ -411,10 +414,10 @@ describe("cached presence tables", () => {
     for (const topic of topics.slice(0, -1)) onA.list(topic);
     onA.getByKey("t0", "ann");
     onA.list(topics.at(-1) ?? "");
-    expect(topics.filter((topic) => isKept(a, topic) !== true)).toEqual(["t1"]);
+    expect(topics.filter((topic) => isCached(a, topic) !== true)).toEqual(["t1"]);
     onA.update(process, "t1", "ann", { later: true });
     expect(onA.getByKey("t1", "ann")).toMatchObject([{ later: true }]);
-    expect(topics.filter((topic) => isKept(a, topic) !== true)).toEqual(["t2"]);
+    expect(topics.filter((topic) => isCached(a, topic) !== true)).toEqual(["t2"]);
   });
 
   test("a watched presence table is never evicted, even if it was first cached by a read", async () => {

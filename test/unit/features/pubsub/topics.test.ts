@@ -176,7 +176,7 @@ describe("broadcastFrom", () => {
 });
 
 describe("a subscription ends", () => {
-  async function goesOnAlone(
+  async function expectEnded(
     seed: string,
     end: (onA: PubSub, shells: Shells, listener: Listener) => Promise<void> | void,
   ): Promise<void> {
@@ -192,15 +192,15 @@ describe("a subscription ends", () => {
   }
 
   test("unsubscribe() ends a subscription", () =>
-    goesOnAlone("by hand", (onA, _shells, listener) => onA.subscribe("x", listener).unsubscribe()));
+    expectEnded("by hand", (onA, _shells, listener) => onA.subscribe("x", listener).unsubscribe()));
 
   test("disposing a subscription ends it", () =>
-    goesOnAlone("by disposal", (onA, _shells, listener) => {
+    expectEnded("by disposal", (onA, _shells, listener) => {
       using _subscription = onA.subscribe("x", listener);
     }));
 
   test("aborting a subscription's signal ends it, even if the signal was already aborted", () =>
-    goesOnAlone("by signal", async (onA, shells, listener) => {
+    expectEnded("by signal", async (onA, shells, listener) => {
       const controller = new AbortController();
       onA.subscribe("x", listener, { signal: controller.signal });
       await shells.run(20);

@@ -5,13 +5,13 @@ import { applyPatch } from "../../../../../src/addons/channels/client/patch.ts";
 import { advance, failure, scripted } from "./scripted-server.ts";
 
 async function liveList() {
-  const stage = scripted();
-  const list = stage.client.live("a");
+  const fixture = scripted();
+  const list = fixture.client.live("a");
   const shown: string[] = [];
   list.subscribe(({ status, value }) => shown.push(`${status} ${JSON.stringify(value)}`));
-  const socket = await stage.accept();
+  const socket = await fixture.accept();
   socket.push("value", { value: [1], version: "9.9" });
-  return { ...stage, list, shown, socket, add: (input: unknown) => failure(list.calls["add"]?.(input)) };
+  return { ...fixture, list, shown, socket, add: (input: unknown) => failure(list.calls["add"]?.(input)) };
 }
 
 test("a patch creates a new value, and a new listener gets the current value", async () => {

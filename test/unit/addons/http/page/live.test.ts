@@ -3,7 +3,7 @@ import { LiveStream, type Status } from "../../../../../src/addons/http/page/liv
 import { eventually } from "../../../../support/eventually.ts";
 
 /** One request from the dashboard, with a response that the test controls. */
-class Asked {
+class FakeRequest {
   readonly headers: Headers;
   readonly signal: AbortSignal;
   readonly #answer: (response: Response) => void;
@@ -42,10 +42,10 @@ class Asked {
 }
 
 describe("the dashboard's event stream", () => {
-  let asked: Asked[];
+  let asked: FakeRequest[];
   let timers: Map<() => void, number>;
   let statuses: Status[];
-  let told: string[];
+  let received: string[];
   let token: string | undefined;
   let takes: () => void;
   let live: LiveStream;
@@ -54,14 +54,14 @@ describe("the dashboard's event stream", () => {
     asked = [];
     timers = new Map();
     statuses = [];
-    told = [];
+    received = [];
     token = undefined;
     takes = () => {};
     live = new LiveStream({
       url: "v1/watch/all",
       fetch: (_url, init) =>
         new Promise((answer, fail) => {
-          asked.push(new Asked(init ?? {}, answer, fail));
+          asked.push(new FakeRequest(init ?? {}, answer, fail));
         }),
       after: (ms, run) => {
         const timer = () => {
@@ -75,14 +75,14 @@ describe("the dashboard's event stream", () => {
       token: () => token,
       onEvents: (events) => {
         takes();
-        told.push(...events.map(({ data }) => data));
+        received.push(...events.map(({ data }) => data));
       },
       onStatus: (status) => statuses.push(status),
     });
   });
 
   const kinds = () => statuses.map(({ kind }) => kind);
-  const last = (): Asked => {
+  const last = (): FakeRequest => {
     const latest = asked.at(-1);
     if (latest === undefined) throw new Error("nothing was asked");
     return latest;
@@ -101,8 +101,8 @@ describe("the dashboard's event stream", () => {
     await accepted();
     last().say("id: 1\ndata: one\n\ndata: tw");
     last().say("o\n\n");
-    await eventually(() => told.length === 2);
-    expect(told).toEqual(["one", "two"]);
+    await eventually(() => received.length === 2);
+    expect(received).toEqual(["one", "two"]);
     expect(last().headers.has("last-event-id")).toBe(false);
     expect(last().headers.has("authorization")).toBe(false);
   });
@@ -111,7 +111,7 @@ describe("the dashboard's event stream", () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");
-    await eventually(() => told.length === 1);
+    await eventually(() => received.length === 1);
     last().end();
     await settle("waiting");
     token = "secret";
@@ -146,7 +146,7 @@ describe("the dashboard's event stream", () => {
     expect(waits).toEqual([1_000, 2_000, 4_000, 8_000, 15_000, 15_000]);
     await accepted();
     last().say("retry: 300\ndata: one\n\n");
-    await eventually(() => told.length === 1);
+    await eventually(() => received.length === 1);
     last().end();
     await settle("waiting");
     expect([...timers.values()]).toEqual([300]);
@@ -180,7 +180,7 @@ describe("the dashboard's event stream", () => {
     live.start();
     await accepted();
     last().say("id: 7\ndata: one\n\n");
-    await eventually(() => told.length === 1);
+    await eventually(() => received.length === 1);
     live.pause();
     await settle("paused");
     expect(last().signal.aborted).toBe(true);

@@ -3,7 +3,7 @@ import { topMatches } from "../../../../../src/addons/http/page/directory.js";
 import { toPlainText } from "../../../../../src/addons/http/page/format.js";
 import { missingNodes, summarizeHealth } from "../../../../../src/addons/http/page/health.js";
 import { Model } from "../../../../../src/addons/http/page/model.js";
-import { nodeOf, pidOf, START_MS, Stories, silent } from "./stories.ts";
+import { EventBuilder, nodeOf, pidOf, START_MS, silent } from "./event-builder.ts";
 
 const HELLO = {
   self: nodeOf("oslo"),
@@ -137,7 +137,7 @@ describe("the dashboard model", () => {
   });
 
   test("the dashboard restarts the timeline for a new service instance, and resumes it for the same one", () => {
-    const timelineEvent = new Stories().registered("a", "oslo");
+    const timelineEvent = new EventBuilder().registered("a", "oslo");
     applyEvent("events", "registered", timelineEvent);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);
     applyEvent("events", "registered", timelineEvent);
@@ -182,7 +182,11 @@ describe("the dashboard model", () => {
     for (const city of ["perth", "delhi"]) applyEvent("lost-nodes", "lost", lost(city, { backAt }));
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     const verdict = { keep: pidOf("delhi"), losers: "exit" };
-    applyEvent("events", "clash", new Stories().tell("names", "clash", { name: "a", contenders, verdict }));
+    applyEvent(
+      "events",
+      "clash",
+      new EventBuilder().event("names", "clash", { name: "a", contenders, verdict }),
+    );
     expect(now(25_000)).toEqual({
       tone: "healed",
       headline: "All 5 nodes are reachable again",

@@ -1,14 +1,14 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { describeVerdict, toPlainText } from "../../../../../src/addons/http/page/format.js";
 import { SECONDS, Timeline } from "../../../../../src/addons/http/page/timeline.js";
-import { nodeOf, pidOf, START_MS, Stories, silent } from "./stories.ts";
+import { EventBuilder, nodeOf, pidOf, START_MS, silent } from "./event-builder.ts";
 
 describe("the timeline", () => {
-  let stories: Stories;
+  let builder: EventBuilder;
   let timeline: Timeline;
 
   beforeEach(() => {
-    stories = new Stories();
+    builder = new EventBuilder();
     timeline = new Timeline();
   });
 
@@ -16,11 +16,13 @@ describe("the timeline", () => {
   const tones = () => timeline.entries.map(({ tone }) => tone);
 
   test("the timeline lists the newest events first, each with its severity", () => {
-    timeline.add(stories.tell("nodes", "up", { id: nodeOf("oslo"), name: "oslo" }));
-    timeline.add(stories.tell("nodes", "suspect", { id: nodeOf("oslo"), name: "oslo" }));
-    timeline.add(stories.tell("nodes", "down", { id: nodeOf("oslo"), name: "oslo", reason: silent("oslo") }));
+    timeline.add(builder.event("nodes", "up", { id: nodeOf("oslo"), name: "oslo" }));
+    timeline.add(builder.event("nodes", "suspect", { id: nodeOf("oslo"), name: "oslo" }));
     timeline.add(
-      stories.tell("nodes", "down", { name: "lima", reason: { ...silent("lima"), cause: "left" } }),
+      builder.event("nodes", "down", { id: nodeOf("oslo"), name: "oslo", reason: silent("oslo") }),
+    );
+    timeline.add(
+      builder.event("nodes", "down", { name: "lima", reason: { ...silent("lima"), cause: "left" } }),
     );
     expect(words()).toEqual([
       "Node lima is down: it left the cluster",
@@ -33,9 +35,9 @@ describe("the timeline", () => {
 
   test("the timeline groups a lost node's interleaved name and membership removals into two entries", () => {
     for (let index = 0; index < 1_000; index += 1) {
-      timeline.add(stories.unregistered(`shard/${index}`, "perth", silent("perth"), index));
+      timeline.add(builder.unregistered(`shard/${index}`, "perth", silent("perth"), index));
       timeline.add(
-        stories.tell("groups", "left", { group: "workers", node: nodeOf("perth"), reason: silent("perth") }),
+        builder.event("groups", "left", { group: "workers", node: nodeOf("perth"), reason: silent("perth") }),
       );
     }
     expect(words()).toEqual([
@@ -45,39 +47,39 @@ describe("the timeline", () => {
   });
 
   test("the timeline does not group events with different nodes, reasons or times", () => {
-    timeline.add(stories.registered("a", "oslo"));
-    timeline.add(stories.registered("b", "lima"));
-    timeline.add(stories.unregistered("c", "oslo", { kind: "released" }));
-    timeline.add(stories.unregistered("d", "oslo", { kind: "normal" }));
-    stories.atMs += 10_000;
-    timeline.add(stories.registered("e", "oslo"));
+    timeline.add(builder.registered("a", "oslo"));
+    timeline.add(builder.registered("b", "lima"));
+    timeline.add(builder.unregistered("c", "oslo", { kind: "released" }));
+    timeline.add(builder.unregistered("d", "oslo", { kind: "normal" }));
+    builder.atMs += 10_000;
+    timeline.add(builder.registered("e", "oslo"));
     expect(timeline.entries).toHaveLength(5);
   });
 
   test("the timeline reports a failover when a lost name gets a new holder", () => {
-    timeline.add(stories.unregistered("billing", "delhi", silent("delhi")));
-    stories.atMs += 1_200;
-    timeline.add(stories.registered("billing", "cairo"));
+    timeline.add(builder.unregistered("billing", "delhi", silent("delhi")));
+    builder.atMs += 1_200;
+    timeline.add(builder.registered("billing", "cairo"));
     expect(words()[0]).toBe("billing failed over from delhi to cairo, after 1.2 s");
     expect(tones()[0]).toBe("moved");
   });
 
   test("the timeline reports no failover for a name that was released, returned, or re-registered much later", () => {
-    timeline.add(stories.unregistered("a", "delhi", { kind: "released" }));
-    timeline.add(stories.registered("a", "cairo"));
+    timeline.add(builder.unregistered("a", "delhi", { kind: "released" }));
+    timeline.add(builder.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");
-    timeline.add(stories.unregistered("b", "delhi", silent("delhi")));
-    timeline.add(stories.registered("b", "delhi"));
+    timeline.add(builder.unregistered("b", "delhi", silent("delhi")));
+    timeline.add(builder.registered("b", "delhi"));
     expect(words()[0]).toBe("b is with delhi again");
-    timeline.add(stories.unregistered("c", "delhi", silent("delhi")));
-    stories.atMs += 61_000;
-    timeline.add(stories.registered("c", "cairo"));
+    timeline.add(builder.unregistered("c", "delhi", silent("delhi")));
+    builder.atMs += 61_000;
+    timeline.add(builder.registered("c", "cairo"));
     expect(words()[0]).toBe("c (AP) registered by cairo");
   });
 
   test("the timeline shows a lease's current holder and token", () => {
     const lease = (event: string, city: string, token: string) =>
-      stories.tell("strict-names", event, { name: "ledger", node: nodeOf(city), pid: pidOf(city), token });
+      builder.event("strict-names", event, { name: "ledger", node: nodeOf(city), pid: pidOf(city), token });
     timeline.add(lease("granted", "perth", "17"));
     timeline.add(lease("ended", "perth", "17"));
     timeline.add(lease("granted", "oslo", "18"));
@@ -95,10 +97,10 @@ describe("the timeline", () => {
       "cairo keeps it, delhi loses it, and its process keeps running",
     ],
     [{ keep: "none", notify: true }, "no process keeps it. It was held by delhi and cairo"],
-  ])("the timeline records how a name conflict was resolved (%#)", (verdict, told) => {
+  ])("the timeline records how a name conflict was resolved (%#)", (verdict, expected) => {
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
-    timeline.add(stories.tell("names", "clash", { name: "billing", contenders, verdict }));
-    expect(words()).toEqual([`Clash over billing: ${told}`]);
+    timeline.add(builder.event("names", "clash", { name: "billing", contenders, verdict }));
+    expect(words()).toEqual([`Clash over billing: ${expected}`]);
     expect(timeline.clashes).toHaveLength(1);
   });
 
@@ -108,36 +110,36 @@ describe("the timeline", () => {
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
       );
     const lost = { kind: "nameClash", name: "billing", winner: pidOf("delhi") };
-    timeline.add(stories.unregistered("billing", "cairo", lost));
-    timeline.add(stories.unregistered("mail", "lima", { kind: "nameClash", name: "mail" }));
+    timeline.add(builder.unregistered("billing", "cairo", lost));
+    timeline.add(builder.unregistered("mail", "lima", { kind: "nameClash", name: "mail" }));
     expect(clashes()).toEqual([
       "mail: no process keeps it. It was held by lima",
       "billing: delhi keeps it, cairo loses it",
     ]);
     timeline.add(
-      stories.unregistered("mail", "perth", { kind: "nameClash", name: "mail", winner: pidOf("lima") }),
+      builder.unregistered("mail", "perth", { kind: "nameClash", name: "mail", winner: pidOf("lima") }),
     );
     expect(clashes()[0]).toBe("mail: lima keeps it, perth loses it");
     expect(clashes()).toHaveLength(2);
     const contenders = ["delhi", "cairo"].map((city) => ({ pid: pidOf(city), node: nodeOf(city) }));
     const verdict = { keep: pidOf("delhi"), losers: "exit" };
-    stories.atMs += 1_000;
-    timeline.add(stories.tell("names", "clash", { name: "billing", contenders, verdict }));
-    timeline.add(stories.unregistered("billing", "cairo", lost));
+    builder.atMs += 1_000;
+    timeline.add(builder.event("names", "clash", { name: "billing", contenders, verdict }));
+    timeline.add(builder.unregistered("billing", "cairo", lost));
     expect(clashes()).toEqual([
       "billing: delhi keeps it, cairo loses it, and its process ends",
       "mail: lima keeps it, perth loses it",
     ]);
-    stories.atMs += 60_000;
-    timeline.add(stories.unregistered("billing", "cairo", lost));
+    builder.atMs += 60_000;
+    timeline.add(builder.unregistered("billing", "cairo", lost));
     expect(timeline.clashes).toHaveLength(3);
   });
 
   test("the timeline counts gained, lost and other events per second", () => {
-    timeline.add(stories.registered("a", "oslo"));
-    timeline.add(stories.unregistered("b", "lima", silent("lima")));
-    stories.atMs += 1_000;
-    timeline.add(stories.tell("names", "updated", { name: "a", node: nodeOf("oslo"), pid: pidOf("oslo") }));
+    timeline.add(builder.registered("a", "oslo"));
+    timeline.add(builder.unregistered("b", "lima", silent("lima")));
+    builder.atMs += 1_000;
+    timeline.add(builder.event("names", "updated", { name: "a", node: nodeOf("oslo"), pid: pidOf("oslo") }));
     const rates = timeline.rates(START_MS + 2_500);
     expect(rates).toHaveLength(SECONDS);
     expect(rates.slice(-4)).toEqual([
@@ -149,19 +151,19 @@ describe("the timeline", () => {
   });
 
   test("the timeline counts missed events from gaps in their numbers, except after a restart", () => {
-    timeline.add(stories.registered("a", "oslo"));
-    stories.skip(5_000);
-    timeline.add(stories.registered("b", "oslo"));
+    timeline.add(builder.registered("a", "oslo"));
+    builder.skip(5_000);
+    timeline.add(builder.registered("b", "oslo"));
     expect(timeline.missed).toBe(5_000);
     expect(timeline.rates(START_MS).at(-1)).toEqual({ gained: 2, lost: 0, other: 5_000 });
     timeline.restart();
-    stories.skip(-4_000);
-    timeline.add(stories.registered("c", "oslo"));
+    builder.skip(-4_000);
+    timeline.add(builder.registered("c", "oslo"));
     expect(timeline.missed).toBe(5_000);
   });
 
   test("the timeline ignores duplicate events", () => {
-    const timelineEvent = stories.registered("a", "oslo");
+    const timelineEvent = builder.registered("a", "oslo");
     timeline.add(timelineEvent);
     timeline.add(timelineEvent);
     expect(timeline.entries.map(({ count }) => count)).toEqual([1]);
@@ -169,8 +171,8 @@ describe("the timeline", () => {
 
   test("the timeline drops old entries, however many events arrive", () => {
     for (let second = 0; second < 2_000; second += 1) {
-      timeline.add(stories.unregistered(`n${second}`, "oslo", { kind: "normal" }));
-      stories.atMs += 3_000;
+      timeline.add(builder.unregistered(`n${second}`, "oslo", { kind: "normal" }));
+      builder.atMs += 3_000;
     }
     expect(timeline.entries).toHaveLength(400);
   });

@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import { ITEMS_PER_REQUEST, MAX_CONCURRENT_BALLOTS, MAX_IN_FLIGHT } from "../../../src/lease/limits.ts";
 import { makeSessionId } from "../../../src/lease/requests.ts";
-import { Script } from "./script.ts";
+import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const NO_SESSION = { kind: "noSession" } as const;
 const LOST = { kind: "confirmed", items: [{ kind: "lost" }] } as const;
 
 /** Makes the node find its session on this server gone, and open a new one. */
-function reopen(script: Script, server: number): void {
+function reopen(script: ScriptedQuorum, server: number): void {
   script.advance(3_400);
   for (const other of [0, 1, 2])
     if (other !== server && script.open(other, "renew").length > 0) script.keep(other);
@@ -17,7 +17,7 @@ function reopen(script: Script, server: number): void {
 
 describe("the quorum state machine with scripted servers", () => {
   test("a vote given to a session that has since ended does not count toward the majority", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
     script.grant(0, 50);
@@ -25,23 +25,23 @@ describe("the quorum state machine with scripted servers", () => {
     script.reply(0, "renew", NO_SESSION);
     script.keep(0);
     script.grant(1, 50);
-    expect(script.told("granted")).toEqual([]);
+    expect(script.effectsOf("granted")).toEqual([]);
   });
 
   test("a held name loses the vote of an ended session, even if a new session is open", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
     script.grant(1, 50);
-    expect(script.told("granted")).toHaveLength(1);
+    expect(script.effectsOf("granted")).toHaveLength(1);
     script.vote(2, { kind: "exhausted" });
     script.reply(2, "attach", LOST);
     reopen(script, 0);
-    expect(script.told("lost")).toHaveLength(1);
+    expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
   test("a new session that failed to regain a vote does not keep a name alive when another session expires", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
     reopen(script, 0);
@@ -51,11 +51,11 @@ describe("the quorum state machine with scripted servers", () => {
       script.advance(3_000);
       for (const server of [0, 2]) while (script.open(server, "renew").length > 0) script.keep(server);
     }
-    expect(script.told("lost")).toHaveLength(1);
+    expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
   test("a server whose late vote has a different token is asked to store the held token", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
     script.grant(1, 50);
@@ -65,7 +65,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("differing tokens are confirmed only with votes of live sessions", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
     script.grant(0, 50);
@@ -76,11 +76,11 @@ describe("the quorum state machine with scripted servers", () => {
     // Server 0 has lost the vote, so another node may have held the name with token 61 meanwhile.
     expect(script.open(0, "confirm")).toEqual([]);
     script.advance(100);
-    expect(script.told("granted")).toEqual([]);
+    expect(script.effectsOf("granted")).toEqual([]);
   });
 
   test("pending releases are resent first on each new connection until they are answered", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
     expect([0, 1, 2].map((server) => script.open(server, "release").length)).toEqual([1, 1, 1]);
@@ -93,7 +93,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("the release of an earlier attempt is not resent after a later attempt, whose vote it would clear", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     const held = { kind: "held", vote, leftMs: 9_000, ticket: 1, ahead: 0 } as const;
     script.acquire("x", true);
@@ -103,7 +103,7 @@ describe("the quorum state machine with scripted servers", () => {
     script.advance(70);
     // The reply to the release is lost, but the replies to later requests arrive.
     for (const server of [0, 1, 2]) script.grant(server, 60);
-    expect(script.told("granted")).toHaveLength(1);
+    expect(script.effectsOf("granted")).toHaveLength(1);
     script.step({ kind: "disconnected", server: 0 });
     script.step({ kind: "connected", server: 0 });
     script.keep(0);
@@ -111,7 +111,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("after a split vote, a node retries at one server, and asks the others once that one grants", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
       return { kind: "held", vote, leftMs: 9_000, ticket: undefined, ahead: 0 } as const;
@@ -129,7 +129,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("a failed ballot does not fail again on its timeout while a holder query is pending", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
     script.advance(800);
@@ -138,9 +138,9 @@ describe("the quorum state machine with scripted servers", () => {
     for (const server of [1, 2]) {
       script.reply(server, "release", { kind: "released", items: [{ next: undefined }] });
     }
-    expect(script.told("ask")).toHaveLength(1);
+    expect(script.effectsOf("ask")).toHaveLength(1);
     script.advance(900);
-    expect(script.told("ask")).toHaveLength(1);
+    expect(script.effectsOf("ask")).toHaveLength(1);
     // The holder query gets no answer.
     script.advance(800);
     script.advance(70);
@@ -148,7 +148,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("a node never treats servers that it has used as new, whatever uptime they report", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
       script.reply(server, "renew", {
@@ -160,7 +160,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("each connection to a lease server has a higher number than the previous one", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     for (const connection of [2, 3, 4]) {
       script.step({ kind: "disconnected", server: 1 });
       script.step({ kind: "connected", server: 1 });
@@ -169,7 +169,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("a lease server that does not answer gets no new requests until it does", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.advance(1_700);
     for (const server of [0, 1]) script.vote(server, { kind: "granted", token: 50 });
@@ -184,7 +184,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("a lost reply stops blocking a server once a later request is answered", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
     for (let time = 0; time < 3; time += 1) {
@@ -207,7 +207,7 @@ describe("the quorum state machine with scripted servers", () => {
   });
 
   test("votes that arrive after their sessions have expired do not grant the name", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
     script.nowMs += 7_000;
@@ -218,21 +218,21 @@ describe("the quorum state machine with scripted servers", () => {
       const reply = { kind: "acquired", items: [{ kind: "granted", token: 50 }] } as const;
       script.step({ kind: "reply", server: sent.server, id: sent.id, reply });
     }
-    expect(script.told("granted")).toEqual([]);
+    expect(script.effectsOf("granted")).toEqual([]);
   });
 
   test("lease requests beyond the in-flight limit are not sent, and are retried later", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     for (let command = 1; command <= MAX_IN_FLIGHT + 5; command += 1) {
       script.step({ kind: "lookup", command, name: `${command}`, timeoutMs: 60_000 });
     }
     const sent = script.effects.filter((each) => each.kind === "send" && each.request.kind === "read");
     expect(sent.length).toBe(3 * MAX_IN_FLIGHT);
-    expect(script.told("refused")).toEqual([]);
+    expect(script.effectsOf("refused")).toEqual([]);
   });
 
   test("concurrent ballots are limited, and queued ones start urgent first, then oldest first", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     const acquire = (command: number, wait: boolean): void =>
       script.step({
         ...{ kind: "acquire", command, name: `x${command}`, value: new Uint8Array(), wait },
@@ -254,12 +254,12 @@ describe("the quorum state machine with scripted servers", () => {
       for (const server of [0, 1]) script.grant(server, 100 + round);
       began.push(...names().filter((name) => !before.has(name)));
     }
-    expect(script.told("granted")).toHaveLength(3);
+    expect(script.effectsOf("granted")).toHaveLength(3);
     expect(began).toEqual(["x9001", `x${MAX_CONCURRENT_BALLOTS + 3}`, `x${MAX_CONCURRENT_BALLOTS + 2}`]);
   });
 
   test("ballots that start together share requests, and each gets its own result", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     const names = Array.from({ length: MAX_CONCURRENT_BALLOTS }, (_, index) => `x${index}`);
     for (const [index, name] of names.entries()) {
       script.step({
@@ -288,20 +288,20 @@ describe("the quorum state machine with scripted servers", () => {
         script.reply(server, "acquire", { kind: "acquired", items: results });
       }
     }
-    const granted = script.told("granted");
+    const granted = script.effectsOf("granted");
     expect(granted).toHaveLength(MAX_CONCURRENT_BALLOTS);
     for (const { name, token } of granted) expect(token).toBe(1_000 + Number(name.slice(1)));
   });
 
   test("a lost name is released at once, so that waiters need not wait for the session to expire", () => {
-    const script = new Script();
+    const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
     script.grant(1, 50);
     script.vote(2, { kind: "exhausted" });
     script.reply(2, "attach", LOST);
     reopen(script, 0);
-    expect(script.told("lost")).toHaveLength(1);
+    expect(script.effectsOf("lost")).toHaveLength(1);
     expect(script.open(1, "release")).toHaveLength(1);
   });
 });

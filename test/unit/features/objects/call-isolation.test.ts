@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 test("thousands of calls queued behind a slow call all run", async () => {
-  const { nodes, shells } = await startStage("deep line", "a");
+  const { nodes, shells } = await startCluster("deep line", "a");
   const [a] = nodes;
   const Counter = defineObject("counter", {
     state: () => ({ count: 0 }),
@@ -25,7 +25,7 @@ test("thousands of calls queued behind a slow call all run", async () => {
 });
 
 test("a reply shows the state as its call left it, even if other calls follow at once", async () => {
-  const { nodes, shells } = await startStage("answers", "a", "b");
+  const { nodes, shells } = await startCluster("answers", "a", "b");
   const [a, b] = nodes;
   const List = defineObject("list", {
     state: () => [] as string[],
@@ -48,7 +48,7 @@ test("a reply shows the state as its call left it, even if other calls follow at
 });
 
 test("a call whose result cannot be serialized leaves the state unchanged", async () => {
-  const { nodes, shells, store } = await startStage("large answers", "a", "b");
+  const { nodes, shells, store } = await startCluster("large answers", "a", "b");
   const [a, b] = nodes;
   const define = (name: string) =>
     defineObject(name, {
@@ -74,7 +74,7 @@ test("a call whose result cannot be serialized leaves the state unchanged", asyn
 });
 
 test("call arguments are copied when the call is made", async () => {
-  const { nodes, shells, store } = await startStage("arguments", "a", "b");
+  const { nodes, shells, store } = await startCluster("arguments", "a", "b");
   const [a, b] = nodes;
   const List = defineObject("list", {
     state: () => [] as string[],
@@ -105,7 +105,7 @@ test("call arguments are copied when the call is made", async () => {
 });
 
 test("a call that throws after self.save() does not report the state as unchanged", async () => {
-  const { nodes, shells, store } = await startStage("saved by hand", "a", "b");
+  const { nodes, shells, store } = await startCluster("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Account = defineObject("account", {
     state: () => 0,
@@ -126,7 +126,7 @@ test("a call that throws after self.save() does not report the state as unchange
 });
 
 test("an error reply waits until the changes that it could expose are saved", async () => {
-  const { nodes, shells, store } = await startStage("errors wait", "a", "b");
+  const { nodes, shells, store } = await startCluster("errors wait", "a", "b");
   const [a, b] = nodes;
   const Seat = defineObject("seat", {
     state: () => "",
@@ -155,7 +155,7 @@ test("an error reply waits until the changes that it could expose are saved", as
 });
 
 test("two different methods called with the same id do not share a result", async () => {
-  const { nodes, shells, store } = await startStage("named calls", "a");
+  const { nodes, shells, store } = await startCluster("named calls", "a");
   const [a] = nodes;
   const Account = defineObject("account", {
     state: () => 0,

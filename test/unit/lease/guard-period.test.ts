@@ -1,13 +1,13 @@
 import { describe, expect, test } from "vitest";
 import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
-import { Cast } from "./cast.ts";
+import { LeaseScenario } from "./scenario.ts";
 
 const TTL_MS = 10_000;
 /** Length of a server's guard period with the default settings. */
 const GUARD_MS = 10_350;
 
 /** Ways to get a node whose servers are all in their guard period. */
-const beginnings: readonly (readonly [string, (world: Cast) => SimLeaseNode])[] = [
+const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimLeaseNode])[] = [
   [
     "were idle for two TTLs",
     (world) => {
@@ -28,10 +28,10 @@ const beginnings: readonly (readonly [string, (world: Cast) => SimLeaseNode])[] 
 ];
 
 describe("servers in their guard period", () => {
-  test.each(beginnings)(
+  test.each(guardedStarts)(
     "a command with a long timeout waits out the guard period of servers that %s",
     (_, begin) => {
-      const world = new Cast({ nodes: 0 });
+      const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
       const beganMs = world.nowMs;
       const asked = [
@@ -48,10 +48,10 @@ describe("servers in their guard period", () => {
     },
   );
 
-  test.each(beginnings)(
+  test.each(guardedStarts)(
     "a command with a short timeout fails at once during the guard period of servers that %s",
     (_, begin) => {
-      const world = new Cast({ nodes: 0 });
+      const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
       const beganMs = world.nowMs;
       for (const asked of [world.acquire(node, "y"), world.lookup(node, "y")]) {
@@ -65,7 +65,7 @@ describe("servers in their guard period", () => {
   );
 
   test("a command does not wait out a guard period if a majority would still be unreachable", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
     world.restart(0, "kept");
@@ -79,7 +79,7 @@ describe("servers in their guard period", () => {
   });
 
   test("a command waits no longer than the announced guard period for servers that lost their data", () => {
-    const world = new Cast();
+    const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
     for (const server of [0, 1]) world.restart(server, "lost");

@@ -4,7 +4,7 @@ import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts";
 import { pack, unpack } from "../../../../src/kernel/msgpack.ts";
 import { Shells } from "../../../support/shells.ts";
-import { failureOf } from "./stage.ts";
+import { failureOf } from "./cluster.ts";
 
 const Counter = defineObject("counter", {
   state: () => ({ count: 0 }),

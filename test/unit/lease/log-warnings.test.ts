@@ -10,18 +10,18 @@ const STEP_MS = 100;
 /** Sets up a stream that refuses a request ten times a second, and records when warnings are logged. */
 function setUp() {
   const clock = new VirtualClock();
-  const told: { readonly atMs: number; readonly message: string }[] = [];
-  const complaints = new LogWarnings(planOf("b", 3), clock, (message) =>
-    told.push({ atMs: clock.now().monotonicMs, message }),
+  const logged: { readonly atMs: number; readonly message: string }[] = [];
+  const warnings = new LogWarnings(planOf("b", 3), clock, (message) =>
+    logged.push({ atMs: clock.now().monotonicMs, message }),
   );
   const refuse = (refusal: JetstreamFailure, forMs: number): void => {
     const endMs = clock.now().monotonicMs + forMs;
     while (clock.now().monotonicMs < endMs) {
-      complaints.onRefused(refusal);
+      warnings.onRefused(refusal);
       clock.runUntil(clock.now().monotonicMs + STEP_MS);
     }
   };
-  return { complaints, refuse, told };
+  return { warnings, refuse, logged };
 }
 
 test.each<[string, JetstreamFailure, number, RegExp]>([
@@ -41,22 +41,22 @@ test.each<[string, JetstreamFailure, number, RegExp]>([
 ])(
   "a JetStream stream that %s causes a warning after a grace period, and periodically after that",
   (_what, refusal, graceMs, words) => {
-    const { complaints, refuse, told } = setUp();
+    const { warnings, refuse, logged } = setUp();
     refuse(refusal, graceMs - STEP_MS);
-    complaints.onAccepted();
+    warnings.onAccepted();
     refuse(refusal, graceMs);
-    expect(told).toEqual([]);
+    expect(logged).toEqual([]);
     refuse(refusal, 3 * WARNING_REPEAT_MS);
-    expect(told).toHaveLength(3);
-    for (const { message } of told) expect(message).toMatch(words);
+    expect(logged).toHaveLength(3);
+    for (const { message } of logged) expect(message).toMatch(words);
   },
 );
 
 test("a lease log warning is logged once until the log is usable again", () => {
-  const { complaints, told } = setUp();
-  for (let each = 0; each < 3; each += 1) complaints.warn("it hung up");
-  expect(told).toHaveLength(1);
-  complaints.onUsable();
-  complaints.warn("it hung up");
-  expect(told).toHaveLength(2);
+  const { warnings, logged } = setUp();
+  for (let each = 0; each < 3; each += 1) warnings.warn("it hung up");
+  expect(logged).toHaveLength(1);
+  warnings.onUsable();
+  warnings.warn("it hung up");
+  expect(logged).toHaveLength(2);
 });

@@ -4,7 +4,7 @@ import { DemoPrinter, outputFor } from "../../../tools/demo/printer.ts";
 
 describe("the demo's output", () => {
   test("demo output has a timestamp on each line, and no escape codes outside a terminal", () => {
-    const { printer, clock, written } = onPage(false);
+    const { printer, clock, written } = setUp(false);
     printer.section("A beginning.");
     clock.advanceBy(1_500);
     printer.info("something is done");
@@ -25,7 +25,7 @@ describe("the demo's output", () => {
   });
 
   test("demo output shows each event with the time at which it was observed", () => {
-    const { printer, clock, written } = onPage(false);
+    const { printer, clock, written } = setUp(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_000);
     printer.event(startMs + 120, "n1: n2 down");
@@ -33,7 +33,7 @@ describe("the demo's output", () => {
   });
 
   test("demo output timestamps never go backwards", () => {
-    const { printer, clock, written } = onPage(false);
+    const { printer, clock, written } = setUp(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_010);
     printer.fault("kill -9 1");
@@ -53,20 +53,20 @@ describe("the demo's output", () => {
   });
 
   test("demo output has a legend for each of its symbols", () => {
-    const { printer, written } = onPage(false);
+    const { printer, written } = setUp(false);
     printer.title("A story", "Over a bus.");
     const title = written.join("");
     for (const sign of ["!", "·", "✓", "✗"]) expect(title).toMatch(new RegExp(`^  ${sign} `, "m"));
   });
 
   test("demo output is coloured on a terminal", () => {
-    const { printer, written } = onPage(true);
+    const { printer, written } = setUp(true);
     printer.passed("so it is");
     expect(written.join("")).toContain("\u001b[32mso it is\u001b[39m");
   });
 
   test("demo output stops when its reader closes the pipe", () => {
-    const { printer, written } = onPage(false);
+    const { printer, written } = setUp(false);
     printer.mute();
     printer.info("more");
     printer.section("Even more.");
@@ -86,7 +86,7 @@ describe("colour", () => {
   });
 });
 
-function onPage(colour: boolean) {
+function setUp(colour: boolean) {
   const clock = new VirtualClock();
   const written: string[] = [];
   const printer = new DemoPrinter({ write: (text) => void written.push(text), colour }, clock);

@@ -6,7 +6,7 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 type Sent = LeaseEffect & { readonly kind: "send" };
 
 /** One quorum state machine, with servers whose replies the test supplies. */
-export class Script {
+export class ScriptedQuorum {
   readonly machine: QuorumMachine;
   readonly effects: LeaseEffect[] = [];
   nowMs = 1_000;
@@ -67,7 +67,7 @@ export class Script {
     this.step({ kind: "acquire", command: 1, name, value: new Uint8Array(), wait, timeoutMs: 60_000 });
   }
 
-  told<K extends LeaseEffect["kind"]>(kind: K): readonly (LeaseEffect & { readonly kind: K })[] {
+  effectsOf<K extends LeaseEffect["kind"]>(kind: K): readonly (LeaseEffect & { readonly kind: K })[] {
     return this.effects.filter(
       (effect): effect is LeaseEffect & { readonly kind: K } => effect.kind === kind,
     );

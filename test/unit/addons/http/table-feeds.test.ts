@@ -13,7 +13,7 @@ class Watch {
   #isOver = false;
   #error: Error | undefined;
 
-  tell(event: unknown): void {
+  emit(event: unknown): void {
     this.#events.push(event);
     this.#wake();
   }
@@ -98,18 +98,18 @@ describe("table feeds of a stopping node", () => {
   );
 
   test("table feeds send their last events before they end", async () => {
-    const told: string[] = [];
+    const received: string[] = [];
     const names = feedOf("names");
     watching.watch(
       [names],
-      () => told.push("woken"),
-      () => told.push("ended"),
+      () => received.push("woken"),
+      () => received.push("ended"),
     );
     const registration = { name: "a", pid: "n@1/1", node: "n@1", meta: undefined };
-    watches.names.tell({ kind: "registered", registration });
+    watches.names.emit({ kind: "registered", registration });
     watches.names.end();
     await settle();
-    expect(told).toEqual(["woken", "ended"]);
+    expect(received).toEqual(["woken", "ended"]);
   });
 
   test("table feeds refuse new streams after the service has stopped", () => {

@@ -19,17 +19,17 @@ let nowMs = 0;
 let former: HostService;
 
 /** Starts the embedded bus's lease service as a new host process would, with an optional handover. */
-function host(legacy: HostHandover | undefined): HostService {
+function host(handover: HostHandover | undefined): HostService {
   const clock = { now: () => ({ monotonicMs: nowMs, wallMs: 0 }) } as Clock;
   const bus = embeddedBus();
-  let begin: ((legacy: HostHandover | undefined) => HostService) | undefined;
+  let begin: ((handover: HostHandover | undefined) => HostService) | undefined;
   const serving: typeof bus.serving = (begins) => {
     begin = begins;
     return bus;
   };
   withLeases({ ...bus, serving }, "shop", clock, SETTINGS);
   if (begin === undefined) throw new Error("it offers no service");
-  return begin(legacy);
+  return begin(handover);
 }
 
 function ask(service: HostService, request: LeaseRequest, cluster = "shop"): LeaseReply | undefined {
@@ -39,7 +39,7 @@ function ask(service: HostService, request: LeaseRequest, cluster = "shop"): Lea
   return answer && (unpack(answer.data) as [number, number, LeaseReply])[2];
 }
 
-function look(service: HostService): LeaseReply | undefined {
+function lookUp(service: HostService): LeaseReply | undefined {
   return ask(service, { kind: "read", names: ["job", "free"] });
 }
 
@@ -62,7 +62,7 @@ test("the next embedded host keeps each lease's holder and remaining time, and i
   const estate = former.end() ?? new Uint8Array();
   nowMs = 7;
   const next = host({ estate, ageMs: 20 });
-  expect(look(next)).toMatchObject({
+  expect(lookUp(next)).toMatchObject({
     items: [{ kind: "vote", vote: { session: SESSION, token: 41 }, leftMs: 2_000 }, { kind: "none" }],
   });
   const other = { session: makeSessionId("b@1", 1), connection: 1 };
@@ -75,27 +75,27 @@ test("the next embedded host keeps each lease's holder and remaining time, and i
 });
 
 test("an embedded host stops answering after it has handed over its leases", () => {
-  expect(look(former)).toBeDefined();
+  expect(lookUp(former)).toBeDefined();
   former.end();
-  expect(look(former)).toBeUndefined();
+  expect(lookUp(former)).toBeUndefined();
 });
 
 test("a lease handover is ignored if another host may have granted leases since", () => {
   const estate = former.end() ?? new Uint8Array();
-  expect(look(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
+  expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });
 
 test("a handover from a host in its guard period leaves the next host in a guard period too", () => {
   const unsure = host(undefined);
-  expect(look(unsure)).toMatchObject({ kind: "guarded" });
+  expect(lookUp(unsure)).toMatchObject({ kind: "guarded" });
   const estate = unsure.end() ?? new Uint8Array();
-  expect(look(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
+  expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
 });
 
 test.each([Buffer.from("?"), pack([]), pack([1, [["shop", 1]]])])(
   "a malformed lease handover is ignored: %j",
   (estate) => {
-    expect(look(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
+    expect(lookUp(host({ estate, ageMs: 0 }))).toMatchObject({ kind: "guarded" });
   },
 );
 
@@ -114,12 +114,12 @@ test("the embedded host keeps leases separate per cluster, and when full serves 
     (_, index) => ask(former, { kind: "status" }, `other${index}`)?.kind,
   );
   expect(kinds).toEqual([...new Array(999).fill("guarded"), "failed"]);
-  expect(look(former)?.kind).toBe("read");
+  expect(lookUp(former)?.kind).toBe("read");
 });
 
 test("the embedded host needs no guard period after a long pause, because it shares the nodes' clock", () => {
   nowMs += 10 * SETTINGS.ttlMs;
-  expect(look(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
+  expect(lookUp(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
 });
 
 test("the next embedded host inherits its predecessor's uptime, so a new cluster need not wait", () => {

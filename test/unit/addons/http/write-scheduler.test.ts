@@ -7,7 +7,7 @@ const CHUNK = 64 * 1024;
 describe("the write scheduler", () => {
   let nowMs: number;
   let ends: (() => void)[];
-  let turns: WriteScheduler;
+  let scheduler: WriteScheduler;
   let steps: string[];
 
   beforeEach(() => {
@@ -18,7 +18,7 @@ describe("the write scheduler", () => {
       now: () => ({ monotonicMs: nowMs, wallMs: nowMs }),
       endOfTurn: (run) => ends.push(run),
     };
-    turns = new WriteScheduler(clock as Clock);
+    scheduler = new WriteScheduler(clock as Clock);
   });
 
   const endTurn = () => {
@@ -37,13 +37,13 @@ describe("the write scheduler", () => {
   };
 
   test("the write scheduler writes at once while it is within its budget", () => {
-    turns.schedule(stepper("a", 2));
+    scheduler.schedule(stepper("a", 2));
     expect(steps).toEqual(["a", "a", "a"]);
   });
 
   test("the write scheduler writes at most about a megabyte per event loop turn across all streams", () => {
-    turns.schedule(stepper("a", 1_000));
-    turns.schedule(stepper("b", 1_000));
+    scheduler.schedule(stepper("a", 1_000));
+    scheduler.schedule(stepper("b", 1_000));
     expect(steps.length).toBeLessThanOrEqual(16);
     endTurn();
     expect(steps.length).toBeGreaterThan(16);
@@ -51,8 +51,8 @@ describe("the write scheduler", () => {
   });
 
   test("the write scheduler serves streams round-robin", () => {
-    turns.schedule(stepper("a", 1_000));
-    for (const name of ["b", "c"]) turns.schedule(stepper(name, 1_000));
+    scheduler.schedule(stepper("a", 1_000));
+    for (const name of ["b", "c"]) scheduler.schedule(stepper(name, 1_000));
     steps = [];
     endTurn();
     const counts = ["a", "b", "c"].map((name) => steps.filter((step) => step === name).length);
@@ -60,14 +60,14 @@ describe("the write scheduler", () => {
   });
 
   test("the write scheduler yields when an event loop turn takes long, even after few bytes", () => {
-    for (let count = 0; count < 10; count += 1) turns.schedule(stepper(`${count}`, 0, 0, 15));
+    for (let count = 0; count < 10; count += 1) scheduler.schedule(stepper(`${count}`, 0, 0, 15));
     expect(steps).toEqual(["0", "1"]);
     endTurn();
     expect(steps).toEqual(["0", "1", "2", "3"]);
   });
 
   test("the write scheduler finishes all streams, and then schedules nothing more", () => {
-    for (const name of ["a", "b", "c"]) turns.schedule(stepper(name, 50));
+    for (const name of ["a", "b", "c"]) scheduler.schedule(stepper(name, 50));
     for (let turn = 0; turn < 20; turn += 1) endTurn();
     expect(steps).toHaveLength(153);
     expect(ends).toEqual([]);
@@ -79,8 +79,8 @@ describe("the write scheduler", () => {
         throw new Error("no");
       },
     };
-    expect(() => turns.schedule(bad)).toThrow("no");
-    turns.schedule(stepper("a", 1));
+    expect(() => scheduler.schedule(bad)).toThrow("no");
+    scheduler.schedule(stepper("a", 1));
     expect(steps).toEqual(["a", "a"]);
   });
 });

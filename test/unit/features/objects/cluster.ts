@@ -4,7 +4,7 @@ import { SimulatedObjects } from "../../../../src/testing/memory-objects.ts";
 import { Shells } from "../../../support/shells.ts";
 
 /** Starts nodes in virtual time, and a store that fails on command. */
-export async function startStage<const N extends readonly string[]>(
+export async function startCluster<const N extends readonly string[]>(
   seed: string,
   ...names: N
 ): Promise<{

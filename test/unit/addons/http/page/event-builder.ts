@@ -11,7 +11,7 @@ export function nodeOf(city: string): string {
 }
 
 /** Builds timeline events, numbered as the service numbers them. */
-export class Stories {
+export class EventBuilder {
   #number = 0;
   atMs = START_MS;
 
@@ -19,23 +19,28 @@ export class Stories {
     this.#number += count;
   }
 
-  tell(table: string, event: string, told: object): TimelineEvent {
+  event(table: string, event: string, fields: object): TimelineEvent {
     this.#number += 1;
     return {
       number: this.#number,
       at: new Date(this.atMs).toISOString(),
       table,
       event,
-      ...told,
+      ...fields,
     } as unknown as TimelineEvent;
   }
 
   registered(name: string, city: string, serial?: number): TimelineEvent {
-    return this.tell("names", "registered", { name, node: nodeOf(city), pid: pidOf(city, serial) });
+    return this.event("names", "registered", { name, node: nodeOf(city), pid: pidOf(city, serial) });
   }
 
   unregistered(name: string, city: string, reason: object, serial?: number): TimelineEvent {
-    return this.tell("names", "unregistered", { name, node: nodeOf(city), pid: pidOf(city, serial), reason });
+    return this.event("names", "unregistered", {
+      name,
+      node: nodeOf(city),
+      pid: pidOf(city, serial),
+      reason,
+    });
   }
 }
 

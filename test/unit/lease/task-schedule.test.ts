@@ -3,38 +3,38 @@ import { expect, test } from "vitest";
 import { TaskSchedule } from "../../../src/lease/quorum/task-schedule.ts";
 
 test("cancelled tasks do not accumulate in the task schedule", () => {
-  const agenda = new TaskSchedule();
+  const schedule = new TaskSchedule();
   let ran = 0;
-  for (let index = 0; index < 100; index += 1) agenda.at(2_000_000 + index, () => (ran += 1));
+  for (let index = 0; index < 100; index += 1) schedule.at(2_000_000 + index, () => (ran += 1));
   for (let index = 0; index < 10_000; index += 1) {
-    agenda.at(1_000_000 + index, () => (ran += 1_000))();
-    expect(agenda.size).toBeLessThanOrEqual(202);
+    schedule.at(1_000_000 + index, () => (ran += 1_000))();
+    expect(schedule.size).toBeLessThanOrEqual(202);
   }
-  agenda.runDue(3_000_000);
-  expect([ran, agenda.size]).toEqual([100, 0]);
+  schedule.runDue(3_000_000);
+  expect([ran, schedule.size]).toEqual([100, 0]);
 });
 
 test("scheduled tasks run in order despite cancellations, including repeated and late ones", () => {
   const item = fc.record({ atMs: fc.nat(1_000), isWithdrawn: fc.boolean() });
   fc.assert(
     fc.property(fc.array(item, { maxLength: 400 }), fc.nat(1_000), (items, untilMs) => {
-      const agenda = new TaskSchedule();
+      const schedule = new TaskSchedule();
       const done: number[] = [];
-      const withdraw = items.map(({ atMs }, index) => agenda.at(atMs, () => done.push(index)));
+      const withdraw = items.map(({ atMs }, index) => schedule.at(atMs, () => done.push(index)));
       const takeOut = (): void => {
         for (const [index, { isWithdrawn }] of items.entries()) if (isWithdrawn) withdraw[index]?.();
       };
       takeOut();
-      agenda.runDue(untilMs);
+      schedule.runDue(untilMs);
       takeOut();
       for (const index of done) withdraw[index]?.();
-      agenda.runDue(1_000);
+      schedule.runDue(1_000);
       const expected = items
         .map((each, index) => ({ ...each, index }))
         .filter(({ isWithdrawn }) => !isWithdrawn)
         .sort((left, right) => left.atMs - right.atMs || left.index - right.index);
       expect(done).toEqual(expected.map(({ index }) => index));
-      expect(agenda.size).toBe(0);
+      expect(schedule.size).toBe(0);
     }),
   );
 });

@@ -32,11 +32,11 @@ test("refused requests back off during a long leader election, and retry quickly
 
 test("a stopped refusal backoff runs no more callbacks", () => {
   const { clock, refusals } = setUp();
-  let told = 0;
+  let callbacks = 0;
   refusals.add(() => {
-    told += 1;
+    callbacks += 1;
   });
   refusals.stop();
   clock.runUntil(10_000);
-  expect(told).toBe(0);
+  expect(callbacks).toBe(0);
 });

@@ -16,7 +16,7 @@ type Outcome =
   | { readonly kind: "released"; readonly confirmed: boolean };
 
 /** A command issued to one node, and its outcome once it has finished. */
-export class Asked {
+export class PendingCommand {
   outcome: Outcome | undefined;
   endedMs = 0;
   readonly command: number;
@@ -27,14 +27,15 @@ export class Asked {
 }
 
 /** A simulated lease cluster that records all effects, for tests that follow one scenario. */
-export class Cast extends LeaseWorld {
-  readonly told: { readonly atMs: number; readonly node: SimLeaseNode; readonly effect: LeaseEffect }[] = [];
-  readonly #asked = new Map<string, Asked>();
+export class LeaseScenario extends LeaseWorld {
+  readonly effects: { readonly atMs: number; readonly node: SimLeaseNode; readonly effect: LeaseEffect }[] =
+    [];
+  readonly #asked = new Map<string, PendingCommand>();
 
   constructor(options: LeaseWorldOptions = {}) {
     super(options);
     this.onEffect = (node, effect) => {
-      this.told.push({ atMs: this.nowMs, node, effect });
+      this.effects.push({ atMs: this.nowMs, node, effect });
       if ("command" in effect) this.#settle(node, effect);
     };
     this.run(200);
@@ -46,28 +47,28 @@ export class Cast extends LeaseWorld {
     return node;
   }
 
-  acquire(node: SimLeaseNode, name: string, { wait = false, timeoutMs = 10_000 } = {}): Asked {
+  acquire(node: SimLeaseNode, name: string, { wait = false, timeoutMs = 10_000 } = {}): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
     node.feed({ kind: "acquire", command, name, wait, timeoutMs, value: Buffer.from(node.owner) });
     return asked;
   }
 
-  lookup(node: SimLeaseNode, name: string, timeoutMs = 10_000): Asked {
+  lookup(node: SimLeaseNode, name: string, timeoutMs = 10_000): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
     node.feed({ kind: "lookup", command, name, timeoutMs });
     return asked;
   }
 
-  release(node: SimLeaseNode, { claim, name }: Grant): Asked {
+  release(node: SimLeaseNode, { claim, name }: Grant): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
     node.feed({ kind: "release", command, name, claim });
     return asked;
   }
 
-  releaseAll(node: SimLeaseNode, claims: readonly Grant[]): Asked {
+  releaseAll(node: SimLeaseNode, claims: readonly Grant[]): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
     node.feed({ kind: "releaseAll", command, claims });
@@ -75,7 +76,7 @@ export class Cast extends LeaseWorld {
   }
 
   /** Runs the simulation until the command has finished. */
-  outcome(asked: Asked, withinMs = 30_000): Outcome {
+  outcome(asked: PendingCommand, withinMs = 30_000): Outcome {
     this.run(withinMs, () => asked.outcome !== undefined);
     if (asked.outcome === undefined) throw new Error(`no outcome within ${withinMs} ms`);
     return asked.outcome;
@@ -86,13 +87,13 @@ export class Cast extends LeaseWorld {
     return this.granted(this.acquire(node, name, options));
   }
 
-  granted(asked: Asked): Grant {
+  granted(asked: PendingCommand): Grant {
     const outcome = this.outcome(asked);
     if (outcome.kind !== "granted") throw new Error(`not granted: ${JSON.stringify(outcome)}`);
     return outcome.grant;
   }
 
-  refused(asked: Asked): Refusal {
+  refused(asked: PendingCommand): Refusal {
     const outcome = this.outcome(asked);
     if (outcome.kind !== "refused") throw new Error(`not refused: ${JSON.stringify(outcome)}`);
     return outcome.refusal;
@@ -111,24 +112,24 @@ export class Cast extends LeaseWorld {
 
   /** The names that the node has reported as lost. */
   lost(node: SimLeaseNode): readonly string[] {
-    return this.told.flatMap((each) =>
+    return this.effects.flatMap((each) =>
       each.node === node && each.effect.kind === "lost" ? [each.effect.name] : [],
     );
   }
 
   warnings(): readonly string[] {
-    return this.told.flatMap(({ effect }) => (effect.kind === "warning" ? [effect.message] : []));
+    return this.effects.flatMap(({ effect }) => (effect.kind === "warning" ? [effect.message] : []));
   }
 
   /** Counts the requests of this kind that the node has sent so far. */
   sent(node: SimLeaseNode, kind: string): number {
-    return this.told.filter(
+    return this.effects.filter(
       (each) => each.node === node && each.effect.kind === "send" && each.effect.request.kind === kind,
     ).length;
   }
 
-  #begin(node: SimLeaseNode, command: number): Asked {
-    const asked = new Asked(command);
+  #begin(node: SimLeaseNode, command: number): PendingCommand {
+    const asked = new PendingCommand(command);
     this.#asked.set(`${node.owner} ${command}`, asked);
     return asked;
   }

@@ -24,7 +24,7 @@ function makePair() {
 }
 
 /** Appends one entry that no correct node would write. */
-function stray(log: ForkedLog, entry: Partial<LogEntry>): void {
+function appendForeignEntry(log: ForkedLog, entry: Partial<LogEntry>): void {
   const honest = { author: "s", number: 1, id: 1, configuration: "c", mark: LOG_START } as const;
   log.append("entry", encodeEntry({ ...honest, request: { kind: "status" }, ...entry }));
 }
@@ -81,7 +81,7 @@ test.each<[string, Partial<LogEntry>]>([
   ["a loss report at the maximum token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
 ])("a foreign log entry with %s ends no session", (_what, entry) => {
   const { log, nodes } = makePair();
-  stray(log, entry);
+  appendForeignEntry(log, entry);
   expect(settle(log, nodes)).toBe(0);
   expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
 });
@@ -89,7 +89,7 @@ test.each<[string, Partial<LogEntry>]>([
 test("whatever epoch a foreign log entry has, names are available after one guard period, and epochs remain", () => {
   for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
-    stray(log, { mark: { epoch, count: 0, digest: 0 } });
+    appendForeignEntry(log, { mark: { epoch, count: 0, digest: 0 } });
     expect(settle(log, nodes)).toBeLessThanOrEqual(nodes.length);
     expect(nodes[0].reader.mark.epoch).toBeLessThanOrEqual(MAX_EPOCH_JUMP);
     expect(tokenAfterGuard(log, nodes)).toBe(1);
@@ -98,7 +98,7 @@ test("whatever epoch a foreign log entry has, names are available after one guar
 
 test("tokens continue one above the highest plausible token after a foreign loss report", () => {
   const { log, nodes } = makePair();
-  stray(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
+  appendForeignEntry(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
   settle(log, nodes);
   expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + 1);
 });
@@ -110,7 +110,10 @@ test("a node that knows a far higher epoch and token raises them through several
   const steps = 4;
   for (let step = 1; step <= steps; step += 1) {
     const maxToken = MAX_PLAUSIBLE_TOKEN + (step - 1) * MAX_TOKEN_JUMP;
-    stray(other, { number: step, request: { kind: "lost", epoch: step * MAX_EPOCH_JUMP, maxToken } });
+    appendForeignEntry(other, {
+      number: step,
+      request: { kind: "lost", epoch: step * MAX_EPOCH_JUMP, maxToken },
+    });
   }
   traveller.read();
   expect(traveller.reader.mark.epoch).toBe(steps * MAX_EPOCH_JUMP);

@@ -17,43 +17,43 @@ import { ForkedLog, LogNode } from "./forked-log.ts";
 const message = (at: number): LogMessage => ({ kind: "entry", data: new Uint8Array(0), at, writtenMs: at });
 
 /** Formats the messages that are ready to be read, each as `at`, or as `follows-at` after a gap. */
-function told({ next, ready }: GapResult): readonly string[] {
+function readable({ next, ready }: GapResult): readonly string[] {
   const read = ready.map(({ at, follows }) => (follows === undefined ? `${at}` : `${follows}-${at}`));
   return next === "read" ? read : [...read, next];
 }
 
-const standing = (first: number, ...deleted: number[]): StreamContents => ({
+const streamState = (first: number, ...deleted: number[]): StreamContents => ({
   first,
   deleted: new Set(deleted),
 });
 
 test("a log gap is skipped only when the stream confirms that exactly those messages were deleted", () => {
-  const holes = new GapHandler();
-  expect(told(holes.take(message(7)))).toEqual(["7"]);
-  expect(told(holes.take(message(10)))).toEqual(["ask"]);
-  expect(told(holes.take(message(11)))).toEqual([]);
-  expect(told(holes.onStreamState(standing(3, 8, 9)))).toEqual(["7-10", "11"]);
-  expect(told(holes.take(message(12)))).toEqual(["12"]);
+  const gaps = new GapHandler();
+  expect(readable(gaps.take(message(7)))).toEqual(["7"]);
+  expect(readable(gaps.take(message(10)))).toEqual(["ask"]);
+  expect(readable(gaps.take(message(11)))).toEqual([]);
+  expect(readable(gaps.onStreamState(streamState(3, 8, 9)))).toEqual(["7-10", "11"]);
+  expect(readable(gaps.take(message(12)))).toEqual(["12"]);
 });
 
 test("a log gap that appears after the stream was queried needs a new query", () => {
-  const holes = new GapHandler();
-  holes.take(message(1));
-  expect(told(holes.take(message(3)))).toEqual(["ask"]);
-  holes.take(message(5));
-  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["1-3", "ask"]);
-  expect(told(holes.onStreamState(standing(1, 2, 4)))).toEqual(["3-5"]);
+  const gaps = new GapHandler();
+  gaps.take(message(1));
+  expect(readable(gaps.take(message(3)))).toEqual(["ask"]);
+  gaps.take(message(5));
+  expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["1-3", "ask"]);
+  expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["3-5"]);
 });
 
 test("a purged log prefix and a message missing from only this copy are not skipped as deletions", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
-  for (const holes of [shortened, lacking]) {
-    holes.take(message(1));
-    holes.take(message(4));
+  for (const gaps of [shortened, lacking]) {
+    gaps.take(message(1));
+    gaps.take(message(4));
   }
   // The log reader itself detects that messages 2 and 3 are missing.
-  expect(told(shortened.onStreamState(standing(4)))).toEqual(["4"]);
-  expect(told(lacking.onStreamState(standing(1, 2)))).toEqual(["lacking"]);
+  expect(readable(shortened.onStreamState(streamState(4)))).toEqual(["4"]);
+  expect(readable(lacking.onStreamState(streamState(1, 2)))).toEqual(["lacking"]);
 });
 
 /** Random events: the stream appends, deletes or purges messages, delivers the next one, or answers a query. */
@@ -68,7 +68,7 @@ const event = fc.oneof(
 test("with any order of deletions, a reader never skips a message that others have read", () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 120 }), (events) => {
-      const holes = new GapHandler();
+      const gaps = new GapHandler();
       const stream: number[] = [];
       const deleted = new Set<number>();
       let [last, delivered, read] = [0, 0, 0];
@@ -91,11 +91,11 @@ test("with any order of deletions, a reader never skips a message that others ha
           const at = stream.find((one) => one > delivered);
           if (at === undefined) continue;
           delivered = at;
-          pass(holes.take(message(at)));
+          pass(gaps.take(message(at)));
         } else if (answer !== undefined) {
           const said = answer;
           answer = undefined;
-          pass(holes.onStreamState(said));
+          pass(gaps.onStreamState(said));
         }
       }
     }),

@@ -4,7 +4,7 @@ import { type ClusterNode, createPresence, createPubSub, type Process } from "..
 import { Shells } from "../../../support/shells.ts";
 
 /** Counts the exit callbacks that are still registered on a process. */
-function keptFor(node: ClusterNode, { pid }: Process): () => number {
+function exitCallbacksOf(node: ClusterNode, { pid }: Process): () => number {
   const process = partsOf(node).core.processes.find(pid);
   if (process === undefined) throw new Error("a process of this node");
   const [on, off] = [vi.spyOn(process, "onEnd"), vi.spyOn(process, "offEnd")];
@@ -36,7 +36,7 @@ describe("a long-lived process", () => {
   test("unsubscribing removes the subscription's exit callback from its process", async () => {
     const { a, topics } = await setUp("subscriptions");
     const process = a.spawn();
-    const kept = keptFor(a, process);
+    const kept = exitCallbacksOf(a, process);
     const subscriptions = ["x", "x", "y"].map((topic) => topics.subscribe(topic, process));
     expect(kept()).toBe(3);
     for (const each of subscriptions) each.unsubscribe();
@@ -46,7 +46,7 @@ describe("a long-lived process", () => {
   test("untracking a process's last presence removes its exit callback", async () => {
     const { a, presence } = await setUp("presences");
     const process = a.spawn();
-    const kept = keptFor(a, process);
+    const kept = exitCallbacksOf(a, process);
     for (let round = 0; round < 5; round += 1) {
       for (const topic of ["room", "hall"])
         for (const key of ["ann", "bob"]) presence.track(process, topic, key);

@@ -3,7 +3,7 @@ import { defineObject, objectNamed } from "../../../../src/features/objects/defi
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import type { AnyDefinition, Self } from "../../../../src/features/objects/types.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
-import { failureOf, startStage } from "./stage.ts";
+import { failureOf, startCluster } from "./cluster.ts";
 
 const never = (): Promise<never> => new Promise(() => undefined);
 
@@ -26,7 +26,7 @@ async function setUp(
   parts: Partial<AnyDefinition> = {},
   wrap = (store: ObjectStore) => store,
 ) {
-  const { nodes, shells, store } = await startStage("neighbours", "a", "b");
+  const { nodes, shells, store } = await startCluster("neighbours", "a", "b");
   const [a, b] = nodes;
   const type = defineObject("counter", {
     state: () => 0,
@@ -144,7 +144,7 @@ test("a drain serves other objects in the shard while one object's save hangs", 
 });
 
 test("onStop can call objects of another type while the only node drains", async () => {
-  const { nodes, shells, store } = await startStage("last", "a", "b");
+  const { nodes, shells, store } = await startCluster("last", "a", "b");
   const [a, b] = nodes;
   const Total = defineObject("total", { state: () => 0, calls: { add }, onStop() {} });
   const Meter = defineObject("meter", {
@@ -165,7 +165,7 @@ test("onStop can call objects of another type while the only node drains", async
 test.each(["call", "handler", "onNotice", "singleton"])(
   "a %s can call objects while the only node drains",
   async (from) => {
-    const { nodes, shells, store } = await startStage(from, "a");
+    const { nodes, shells, store } = await startCluster(from, "a");
     const [a] = nodes;
     const Total = defineObject("total", { state: () => 0, calls: { add } });
     const totals: number[] = [];
@@ -223,7 +223,7 @@ describe("call cycles through onStart", () => {
   ] as const)(
     "a call from onStart %s fails with CallCircleError",
     async (name, asks: Record<string, string>, method, calls) => {
-      const { nodes, shells, store } = await startStage(name, "a", "b");
+      const { nodes, shells, store } = await startCluster(name, "a", "b");
       const type = define(async (self) => {
         const other = asks[String(self.key)];
         if (other !== undefined) await self.object(Peer, other)[method](1);
@@ -244,7 +244,7 @@ test.each([
   ["one has none", undefined],
   ["they differ", (key: unknown) => `other ${key}`],
 ])("hosts report that their together() functions disagree: %s", async (name, together) => {
-  const { nodes, shells, store } = await startStage(name, "a", "b");
+  const { nodes, shells, store } = await startCluster(name, "a", "b");
   const [a, b] = nodes;
   const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
   a.host(Old, { store });
@@ -284,7 +284,7 @@ test("a draining host with a store lets a call run until 500 ms before the deadl
 });
 
 test("the last host hands its states to a host that appears while onStop runs", async () => {
-  const { nodes, shells } = await startStage("appears", "a", "b");
+  const { nodes, shells } = await startCluster("appears", "a", "b");
   const [a, b] = nodes;
   const Count = defineObject("count", {
     state: () => 0,
@@ -317,7 +317,7 @@ test("a read of a deleted object waits for its onStop without blocking the shard
 });
 
 test("a node that loses a shard's name conflict stops serving the shard, even during a drain", async () => {
-  const { nodes, shells, store } = await startStage("clash", "first", "spare", "third");
+  const { nodes, shells, store } = await startCluster("clash", "first", "spare", "third");
   const [winner, , loser] = nodes;
   const calls = { work: never, where: (self: Self<number>) => self.pid.split("@")[0] };
   const Box = defineObject("box", { state: () => 0, together: () => "one shard", calls });

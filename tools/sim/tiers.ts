@@ -1,23 +1,28 @@
 import type { AnyPlan } from "./any-plan.ts";
-import { type ChannelPlan, generateChannels, parseChannelPlan, SIMPLER_CHANNELS } from "./channels/plan.ts";
-import { EXPECTED_CHANNEL_MARKS } from "./channels/rules.ts";
-import { runChannels } from "./channels/run.ts";
+import { EXPECTED_CHANNEL_COVERAGE } from "./channels/invariants.ts";
+import {
+  CHANNEL_SHRINK_STEPS,
+  type ChannelPlan,
+  generateChannelPlan,
+  parseChannelPlan,
+} from "./channels/plan.ts";
+import { runChannelPlan } from "./channels/run.ts";
 import { CLUSTER_LEGEND } from "./cluster-legend.ts";
 import { EXPECTED_COVERAGE_POINTS } from "./coverage-points.ts";
-import { generateLeases } from "./leases/generate.ts";
-import { LEASE_LEGEND } from "./leases/legend.ts";
-import { EXPECTED_LEASE_MARKS } from "./leases/marks.ts";
+import { EXPECTED_LEASE_COVERAGE } from "./leases/coverage-points.ts";
+import { LEASE_DIAGRAM_LEGEND } from "./leases/diagram-legend.ts";
+import { generateLeasePlan } from "./leases/generate.ts";
 import { type LeasePlan, parseLeasePlan } from "./leases/plan.ts";
-import { runLeases } from "./leases/run.ts";
-import { SIMPLER_LEASES } from "./leases/simpler.ts";
+import { runLeasePlan } from "./leases/run.ts";
+import { LEASE_SHRINK_STEPS } from "./leases/shrink-steps.ts";
 import type { Tracer } from "./machine/trace-lines.ts";
 import { generateForMachines } from "./machine-scenarios.ts";
-import { generateObjects } from "./objects/generate.ts";
-import { OBJECT_LEGEND } from "./objects/legend.ts";
-import { EXPECTED_OBJECT_MARKS } from "./objects/marks.ts";
+import { EXPECTED_OBJECT_COVERAGE } from "./objects/coverage-points.ts";
+import { OBJECT_DIAGRAM_LEGEND } from "./objects/diagram-legend.ts";
+import { generateObjectPlan } from "./objects/generate.ts";
 import { type ObjectPlan, parseObjectPlan } from "./objects/plan.ts";
-import { runObjects } from "./objects/run.ts";
-import { SIMPLER_OBJECTS } from "./objects/simpler.ts";
+import { runObjectPlan } from "./objects/run.ts";
+import { OBJECT_SHRINK_STEPS } from "./objects/shrink-steps.ts";
 import { type Fault, type Plan, parsePlan } from "./plan.ts";
 import { type RunResult, runSeed } from "./run.ts";
 import { generateForShells } from "./shell/generate.ts";
@@ -79,34 +84,34 @@ export const TIERS: Tiers = {
   leases: {
     name: "leases",
     options: ["--workload", "leases"],
-    run: runLeases,
-    generate: generateLeases,
+    run: runLeasePlan,
+    generate: generateLeasePlan,
     parse: parseLeasePlan,
-    shrinkSteps: SIMPLER_LEASES,
-    legend: LEASE_LEGEND,
-    expectedCoveragePoints: EXPECTED_LEASE_MARKS,
+    shrinkSteps: LEASE_SHRINK_STEPS,
+    legend: LEASE_DIAGRAM_LEGEND,
+    expectedCoveragePoints: EXPECTED_LEASE_COVERAGE,
     seedsForFullCoverage: 1_000,
   },
   objects: {
     name: "objects",
     options: ["--workload", "objects"],
-    run: runObjects,
-    generate: generateObjects,
+    run: runObjectPlan,
+    generate: generateObjectPlan,
     parse: parseObjectPlan,
-    shrinkSteps: SIMPLER_OBJECTS,
-    legend: OBJECT_LEGEND,
-    expectedCoveragePoints: EXPECTED_OBJECT_MARKS,
+    shrinkSteps: OBJECT_SHRINK_STEPS,
+    legend: OBJECT_DIAGRAM_LEGEND,
+    expectedCoveragePoints: EXPECTED_OBJECT_COVERAGE,
     seedsForFullCoverage: 1_000,
   },
   channels: {
     name: "channels",
     options: ["--workload", "channels"],
-    run: runChannels,
-    generate: generateChannels,
+    run: runChannelPlan,
+    generate: generateChannelPlan,
     parse: parseChannelPlan,
-    shrinkSteps: SIMPLER_CHANNELS,
-    legend: { ...OBJECT_LEGEND, isNoise: () => false },
-    expectedCoveragePoints: EXPECTED_CHANNEL_MARKS,
+    shrinkSteps: CHANNEL_SHRINK_STEPS,
+    legend: { ...OBJECT_DIAGRAM_LEGEND, isNoise: () => false },
+    expectedCoveragePoints: EXPECTED_CHANNEL_COVERAGE,
     seedsForFullCoverage: 1_000,
   },
 };

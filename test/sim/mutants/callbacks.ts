@@ -1,20 +1,20 @@
 import {
-  DEADLINE,
-  FREED,
-  HANDED,
-  HANG_REPORTED,
-  KEPT,
-  MOVES_ON,
-  NOT_HELD_UP,
-  ONE_HOLDER,
-  ONE_RUNS,
-  READS_ARE_FRESH,
-  READS_LAST,
-  RINGS,
-  SERVED,
-  SMOOTH,
-  TOKENS_RISE,
-} from "../../../tools/sim/objects/rules.ts";
+  ACKNOWLEDGED_WRITES_PERSIST,
+  AT_MOST_ONE_HOLDER,
+  DRAIN_MEETS_DEADLINE,
+  EVERY_OBJECT_IS_CALLABLE,
+  EXACTLY_ONE_SINGLETON_RUNS,
+  GRACEFUL_RESTARTS_FAIL_NO_CALL,
+  HANGING_CALLBACK_IS_REPORTED,
+  HANGING_SINGLETON_FAILS_OVER,
+  LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+  READS_RETURN_SAVED_STATE,
+  SAVED_ALARMS_FIRE,
+  SINGLETON_STATE_IS_HANDED_OVER,
+  STRICT_NAMES_ARE_ACQUIRABLE,
+  STRICT_READS_ARE_FRESH,
+  TOKENS_INCREASE,
+} from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const SINGLETON = "src/features/singleton/singleton.ts";
@@ -35,7 +35,7 @@ function planted(
 export const CALLBACKS: readonly Mutant[] = [
   planted(
     "callbacks: a call that throws after end({ forget }) deletes the state",
-    [KEPT, READS_LAST, READS_ARE_FRESH],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, STRICT_READS_ARE_FRESH],
     80,
     "src/features/objects/host/activation/activation.ts",
     "    this.#ending = undefined;\n",
@@ -43,7 +43,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: save() in onAlarm clears the alarm",
-    [RINGS],
+    [SAVED_ALARMS_FIRE],
     90,
     "src/features/objects/host/activation/alarm.ts",
     "return this.atMs ?? this.#firingMs;",
@@ -51,7 +51,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: a hang is not reported",
-    [HANG_REPORTED],
+    [HANGING_CALLBACK_IS_REPORTED],
     130,
     "src/runtime/callbacks.ts",
     "      if (!isReported) this.#warn(pending, nowMs);\n",
@@ -59,7 +59,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: a long call holds up its shard in a drain",
-    [NOT_HELD_UP],
+    [LONG_CALL_BLOCKS_ONLY_ITS_OBJECT],
     1_150,
     "src/features/objects/host/shard-closer.ts",
     'if (serves) setGate("open");',
@@ -67,7 +67,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: inner waits ignore the deadline of a drain",
-    [KEPT, READS_LAST, SMOOTH],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     2_500,
     "src/node/shell.ts",
     "core.drainDeadline.set(deadlineMs, core.roundTrips);",
@@ -75,7 +75,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: a drain takes the default deadline",
-    [DEADLINE],
+    [DRAIN_MEETS_DEADLINE],
     650,
     "src/api/running-node.ts",
     'checkOptions(options, "drain")?.deadlineMs ?? ',
@@ -83,7 +83,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: the last host refuses calls from onStop",
-    [SMOOTH],
+    [GRACEFUL_RESTARTS_FAIL_NO_CALL],
     530,
     "src/features/objects/host/shard-closer.ts",
     "return chain.length > 0;",
@@ -91,7 +91,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "callbacks: a store request has no deadline",
-    [SERVED, RINGS],
+    [EVERY_OBJECT_IS_CALLABLE, SAVED_ALARMS_FIRE],
     510,
     "src/features/objects/stores/client/send-to-store.ts",
     "resolve({ failure, late });",
@@ -99,7 +99,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: isHeld does not ask the lease",
-    [ONE_HOLDER],
+    [AT_MOST_ONE_HOLDER],
     3_500,
     SINGLETON,
     "lease?.isHeld() !== false && !signal.aborted",
@@ -107,7 +107,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: a strict one moves on while its callback hangs",
-    [ONE_HOLDER],
+    [AT_MOST_ONE_HOLDER],
     650,
     SINGLETON,
     GIVES_UP,
@@ -115,7 +115,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: an available one waits for ever for its callback",
-    [MOVES_ON],
+    [HANGING_SINGLETON_FAILS_OVER],
     680,
     SINGLETON,
     GIVES_UP,
@@ -123,7 +123,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: the state is not offered to the next",
-    [HANDED],
+    [SINGLETON_STATE_IS_HANDED_OVER],
     140,
     SINGLETON,
     "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
@@ -131,7 +131,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: stop does not wait for the handler",
-    [HANDED],
+    [SINGLETON_STATE_IS_HANDED_OVER],
     480,
     SINGLETON,
     "HANDLER_GRACE_MS, role.idle)",
@@ -139,7 +139,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "singletons: handed is frozen",
-    [ONE_RUNS, HANDED],
+    [EXACTLY_ONE_SINGLETON_RUNS, SINGLETON_STATE_IS_HANDED_OVER],
     60,
     SINGLETON,
     "state?.mutableCopy()",
@@ -152,12 +152,12 @@ export const CALLBACKS: readonly Mutant[] = [
       { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
       { file: SINGLETON, find: "[hold.lost, this.#leaving.signal]", replace: "[this.#leaving.signal]" },
     ],
-    by: [ONE_RUNS],
+    by: [EXACTLY_ONE_SINGLETON_RUNS],
     seeds: 570,
   },
   planted(
     "strict names: a process that ends keeps its name",
-    [FREED],
+    [STRICT_NAMES_ARE_ACQUIRABLE],
     60,
     "src/node/strict/leases.ts",
     "if (leases.size > 0) void this.#release(",
@@ -165,7 +165,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   planted(
     "strict names: a lease has the node's own counter as its token",
-    [TOKENS_RISE],
+    [TOKENS_INCREASE],
     880,
     "src/node/strict/leases.ts",
     "token: BigInt(token), onLost",

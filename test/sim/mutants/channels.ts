@@ -1,16 +1,16 @@
 import {
-  AT_MOST_ONCE,
-  CALL_ORDER,
-  CLEANED_UP,
-  CONTIGUOUS,
-  CURRENT,
-  FORWARD,
-  INCLUDED,
-  NO_RESET,
-  SAVED,
-  SHARED,
-  WRITER_ORDER,
-} from "../../../tools/sim/channels/rules.ts";
+  BROADCASTS_KEEP_ORDER,
+  CALLERS_READ_THEIR_WRITES,
+  CALLS_APPLY_AT_MOST_ONCE,
+  CLIENT_CALLS_KEEP_ORDER,
+  CLIENTS_STAY_CURRENT,
+  MESSAGES_ARE_CONTIGUOUS,
+  NO_LEAKS_AFTER_CLIENTS_LEAVE,
+  ONLY_SAVED_DATA_IS_VISIBLE,
+  OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
+  VALID_CURSOR_CAUSES_NO_RESET,
+  VALUES_NEVER_GO_BACK,
+} from "../../../tools/sim/channels/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const LOG = "src/addons/channels/history/log.ts";
@@ -32,10 +32,17 @@ function planted(
 
 /** Bugs in watches, history and live objects. */
 export const CHANNELS: readonly Mutant[] = [
-  planted("every log has the same base cursor", [CURRENT], 1_500, LOG, "base: random()", 'base: "base"'),
+  planted(
+    "every log has the same base cursor",
+    [CLIENTS_STAY_CURRENT],
+    1_500,
+    LOG,
+    "base: random()",
+    'base: "base"',
+  ),
   planted(
     "a repeated batch is logged again",
-    [WRITER_ORDER],
+    [BROADCASTS_KEEP_ORDER],
     600,
     LOG,
     "if (number <= (state.writers.get(writer)?.[0] ?? 0)) return;",
@@ -43,16 +50,23 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "an unknown cursor causes a reset without a new read",
-    [NO_RESET],
+    [VALID_CURSOR_CAUSES_NO_RESET],
     600,
     MIRROR,
     "this.#completeRead >= firstRead",
     "firstRead > 0",
   ),
-  planted("a replay repeats the last message", [CONTIGUOUS], 60, MIRROR, "index > last", "index >= last"),
+  planted(
+    "a replay repeats the last message",
+    [MESSAGES_ARE_CONTIGUOUS],
+    60,
+    MIRROR,
+    "index > last",
+    "index >= last",
+  ),
   planted(
     "every join with an unknown cursor reads the log",
-    [SHARED],
+    [OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS],
     30,
     "src/addons/channels/history/history.ts",
     "if (!this.#isReading) void this.#readAll();",
@@ -60,7 +74,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "a watch accepts an older version",
-    [FORWARD],
+    [VALUES_NEVER_GO_BACK],
     1_500,
     "src/features/objects/version.ts",
     "return turn < other[2] || (turn === other[2] && seq < other[1]);",
@@ -68,7 +82,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "a watch keeps waiting for a dead owner",
-    [CURRENT],
+    [CLIENTS_STAY_CURRENT],
     600,
     LOOP,
     "return signal.aborted ? 0 : this.#onError(error);",
@@ -76,7 +90,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "waiting reads are not released when their object stops",
-    [CURRENT],
+    [CLIENTS_STAY_CURRENT],
     600,
     ACTIVATION,
     "this.waitingReads?.close();",
@@ -84,7 +98,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "a save does not wake waiting reads",
-    [CURRENT],
+    [CLIENTS_STAY_CURRENT],
     30,
     ACTIVATION,
     "this.waitingReads?.onSaved();",
@@ -92,7 +106,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "reads see changes that are not saved",
-    [SAVED],
+    [ONLY_SAVED_DATA_IS_VISIBLE],
     100,
     "src/features/objects/host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
@@ -100,7 +114,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "a watch that ends keeps its object active",
-    [CLEANED_UP],
+    [NO_LEAKS_AFTER_CLIENTS_LEAVE],
     30,
     LOOP,
     "if (request?.isWaiting === true)\n",
@@ -108,16 +122,23 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   planted(
     "a call is answered before the refresh",
-    [INCLUDED],
+    [CALLERS_READ_THEIR_WRITES],
     30,
     CALLS,
     "await value.refresh();",
     "await undefined;",
   ),
-  planted("a lost call is repeated after a later one", [CALL_ORDER], 1_500, CALLS, "lastCall = result;", ""),
+  planted(
+    "a lost call is repeated after a later one",
+    [CLIENT_CALLS_KEEP_ORDER],
+    1_500,
+    CALLS,
+    "lastCall = result;",
+    "",
+  ),
   planted(
     "a repeat that was forgotten runs again",
-    [AT_MOST_ONCE],
+    [CALLS_APPLY_AT_MOST_ONCE],
     200,
     "src/features/objects/host/activation/answers.ts",
     "return forgottenMs > 0 &&",

@@ -1,4 +1,8 @@
-import { LINEARIZABLE, ONE_HOLDER, TOKENS_RISE } from "../../../tools/sim/leases/invariants.ts";
+import {
+  AT_MOST_ONE_HOLDER,
+  HISTORY_IS_LINEARIZABLE,
+  TOKENS_INCREASE,
+} from "../../../tools/sim/leases/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const QUORUM = "src/lease/quorum";
@@ -36,7 +40,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "link.leftMs >= leftMs",
       },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -46,7 +50,7 @@ export const LEASES: readonly Mutant[] = [
     edits: [
       { file: `${QUORUM}/held-names.ts`, find: "this.#setMask(entry, mask & ~link.bit);", replace: "" },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -59,7 +63,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (session !== undefined) mask",
       },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 400,
   },
   {
@@ -73,7 +77,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "data.guardUntilMs = nowMs;",
       },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -87,7 +91,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (same.length >= 0) this.#win(granted);",
       },
     ],
-    by: [TOKENS_RISE, LINEARIZABLE],
+    by: [TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
     seeds: 3_000,
   },
   {
@@ -101,7 +105,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#recover(link, guard, 1, false);",
       },
     ],
-    by: [TOKENS_RISE],
+    by: [TOKENS_INCREASE],
     seeds: 3_000,
   },
   {
@@ -114,7 +118,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#core.elapsedMs + lifeMs",
       },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 1_720,
   },
   {
@@ -127,7 +131,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [ONE_HOLDER],
+    by: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
@@ -140,7 +144,7 @@ export const LEASES: readonly Mutant[] = [
         replace: "return Math.floor(servers / 2);",
       },
     ],
-    by: [ONE_HOLDER, TOKENS_RISE],
+    by: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE],
     seeds: 100,
   },
   {
@@ -170,7 +174,7 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     plan: "leases/a-token-under-way-while-a-floor-is-sought.json",
-    by: [TOKENS_RISE],
+    by: [TOKENS_INCREASE],
     seeds: 1_000,
   },
   {
@@ -184,7 +188,7 @@ export const LEASES: readonly Mutant[] = [
       },
     ],
     plan: "leases/a-release-of-an-earlier-connection.json",
-    by: [ONE_HOLDER, TOKENS_RISE, LINEARIZABLE],
+    by: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
     seeds: 320,
   },
 ];

@@ -1,18 +1,18 @@
 import {
-  CIRCLES,
-  IN_ORDER,
-  KEPT,
-  NOTHING_LEFT,
-  ON_TIME,
-  ONCE,
-  ONE_OWNER,
-  READS_ARE_FRESH,
-  READS_LAST,
-  REFUSED,
-  RINGS,
-  SERVED,
-  SMOOTH,
-} from "../../../tools/sim/objects/rules.ts";
+  ACKNOWLEDGED_WRITES_PERSIST,
+  ALARMS_FIRE_ON_TIME,
+  CALL_CYCLES_ARE_REJECTED,
+  CALLS_KEEP_ORDER,
+  EVERY_OBJECT_IS_CALLABLE,
+  GRACEFUL_RESTARTS_FAIL_NO_CALL,
+  IDLE_OBJECTS_DO_NOT_LEAK,
+  NO_CALL_ON_STALE_OWNER,
+  NO_DUPLICATE_EXECUTION,
+  READS_RETURN_SAVED_STATE,
+  REJECTED_CALLS_HAVE_NO_EFFECT,
+  SAVED_ALARMS_FIRE,
+  STRICT_READS_ARE_FRESH,
+} from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
 const OBJECTS_FOLDER = "src/features/objects";
@@ -33,7 +33,7 @@ function planted(
 export const OBJECTS: readonly Mutant[] = [
   planted(
     "what changes during a save is not saved",
-    [SERVED, SMOOTH],
+    [EVERY_OBJECT_IS_CALLABLE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     600,
     "host/activation/save-tracker.ts",
     "this.#savedVersion = version;",
@@ -41,7 +41,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "an answer leaves before the state is saved",
-    [KEPT],
+    [ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/activation/after-save.ts",
     "  if (saver.isSaved && owner.deferredEffects === 0) {",
@@ -49,7 +49,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a save that is repeated counts as the first try",
-    [REFUSED],
+    [REJECTED_CALLS_HAVE_NO_EFFECT],
     1_700,
     "host/activation/save-tracker.ts",
     "this.#inFlight.tries += 1;",
@@ -57,7 +57,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "those who wait for the next save go on with this one",
-    [KEPT, READS_ARE_FRESH],
+    [ACKNOWLEDGED_WRITES_PERSIST, STRICT_READS_ARE_FRESH],
     3_000,
     "host/activation/save-tracker.ts",
     "waiting.version > version",
@@ -65,7 +65,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "reads show what is not saved",
-    [READS_LAST],
+    [READS_RETURN_SAVED_STATE],
     1_300,
     "host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
@@ -73,7 +73,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a store takes late saves of an earlier try",
-    [KEPT, READS_LAST],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -81,7 +81,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a store takes saves of earlier owners",
-    [KEPT, READS_LAST],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
@@ -89,7 +89,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "only the last answer to a named call is kept",
-    [ONCE],
+    [NO_DUPLICATE_EXECUTION],
     600,
     "host/activation/answers.ts",
     "const MIN_CALLS = 64;\nconst MAX_CALLS = 1_024;",
@@ -97,7 +97,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a call that throws leaves what it has changed",
-    [REFUSED],
+    [REJECTED_CALLS_HAVE_NO_EFFECT],
     600,
     "host/activation/activation.ts",
     "    this.state.release();\n",
@@ -105,7 +105,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "the process of an object outlives it",
-    [NOTHING_LEFT],
+    [IDLE_OBJECTS_DO_NOT_LEAK],
     600,
     "host/activation/activation.ts",
     "    this.#process?.exit();\n",
@@ -113,7 +113,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "calls overtake each other when an object moves",
-    [IN_ORDER],
+    [CALLS_KEEP_ORDER],
     3_000,
     "caller/call-router.ts",
     "const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;",
@@ -121,7 +121,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "circles of more than two are not seen",
-    [CIRCLES],
+    [CALL_CYCLES_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "const MAX_CYCLE_LENGTH = 16;",
@@ -129,7 +129,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "it is looked for circles only once",
-    [CIRCLES],
+    [CALL_CYCLES_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "    if (!this.#isStopped) this.watch();\n",
@@ -137,7 +137,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "calls that come while an object is put away are forgotten",
-    [SMOOTH, SERVED],
+    [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
     600,
     "host/object-table.ts",
     "this.deliver(id, requestOf(turn));",
@@ -145,7 +145,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a shard is given away before its objects have ended",
-    [SMOOTH],
+    [GRACEFUL_RESTARTS_FAIL_NO_CALL],
     600,
     "host/ownership.ts",
     "    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
@@ -153,7 +153,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "states that nobody has called since they came are not handed on",
-    [KEPT],
+    [ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/object-table.ts",
     "    this.refuseQueued(shard);\n",
@@ -161,7 +161,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a strict node goes on when its lease is over",
-    [ONE_OWNER, READS_ARE_FRESH],
+    [NO_CALL_ON_STALE_OWNER, STRICT_READS_ARE_FRESH],
     2_200,
     "host/ownership.ts",
     " && held.lease?.isHeld() !== false",
@@ -169,7 +169,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "calls in line begin when the lease is over",
-    [ONE_OWNER],
+    [NO_CALL_ON_STALE_OWNER],
     2_200,
     "host/activation/activation.ts",
     "if (this.#ending !== undefined || !this.#host.owns(this)) {",
@@ -177,7 +177,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "calls that were sent back stand in line behind later ones",
-    [IN_ORDER],
+    [CALLS_KEEP_ORDER],
     1_400,
     "caller/call-router.ts",
     "if (calls.length > 1) calls.sort(",
@@ -185,7 +185,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "the alarms of a shard that comes are looked for late",
-    [ON_TIME],
+    [ALARMS_FIRE_ON_TIME],
     1_700,
     "host/alarm-search.ts",
     "seen.owner === owner && ",
@@ -193,7 +193,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "an alarm is forgotten when its object ends",
-    [ON_TIME, RINGS],
+    [ALARMS_FIRE_ON_TIME, SAVED_ALARMS_FIRE],
     1_200,
     "host/object-table.ts",
     "const alarmMs = activation.hasOnAlarm ?",
@@ -201,7 +201,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "an alarm in line rings in place of the next one",
-    [ONCE, ON_TIME],
+    [NO_DUPLICATE_EXECUTION, ALARMS_FIRE_ON_TIME],
     600,
     "host/activation/alarm.ts",
     "const { atMs, isDue } = this;",
@@ -209,7 +209,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   planted(
     "a node that leaves forgets what it has not begun",
-    [SMOOTH, SERVED],
+    [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
     3_700,
     "host/object-table.ts",
     "else turn.refuse([NOT_OWNER, shard]);",

@@ -14,10 +14,10 @@ describe("clocks", () => {
     world.run(3_000);
     const grant = world.take(a, "x");
     let sentMs = 0;
-    world.passes = (_node, server, { request }) => {
+    world.requestFilter = (_node, server, { request }) => {
       if (request.kind === "renew") {
         sentMs = world.nowMs;
-        world.line(a, server).isMute = world.nowMs > 7_000;
+        world.link(a, server).dropsReplies = world.nowMs > 7_000;
       }
       return true;
     };
@@ -37,7 +37,7 @@ describe("clocks", () => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       a.clock.setRate(rate);
-      a.rearm();
+      a.rescheduleTimer();
       const grant = world.take(a, "x");
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
       world.run(1_000);

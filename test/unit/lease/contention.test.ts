@@ -102,7 +102,7 @@ describe("contention for one name", () => {
     const grant = world.take(a, "x");
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
     world.run(1_000);
-    world.deafen(a, b, true);
+    world.setPeersBlocked(a, b, true);
     const releasedMs = world.nowMs;
     world.release(a, grant);
     world.granted(asked);
@@ -162,7 +162,7 @@ describe("contention for one name", () => {
     const asked = names.map((name) => world.acquire(b, name, { wait: true, timeoutMs: 120_000 }));
     world.run(5_000);
     let looks = 0;
-    world.passes = (node, _server, { request }) => {
+    world.requestFilter = (node, _server, { request }) => {
       if (node === b && request.kind === "acquire") looks += request.items.length;
       return true;
     };

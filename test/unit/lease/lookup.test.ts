@@ -32,7 +32,7 @@ describe("holder lookup", () => {
     world.cut(a, 2);
     world.take(a, "x");
     world.cut(b, 0);
-    world.deafen(a, b, true);
+    world.setPeersBlocked(a, b, true);
     expect(world.refused(world.lookup(b, "x", 3_000))).toEqual({ kind: "indeterminate" });
     expect(world.refused(world.acquire(b, "x", { timeoutMs: 3_000 }))).toEqual({ kind: "indeterminate" });
   });
@@ -79,8 +79,8 @@ describe("holder lookup", () => {
     // 4. Server 0 is read.
     world.cut(a, 0, 100_000);
     while (a.machine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
-    world.line(b, 1).isMute = true;
-    const letGo = world.keepRequests(b, 0);
+    world.link(b, 1).dropsReplies = true;
+    const letGo = world.holdRequests(b, 0);
     const asked = world.lookup(b, "x", 8_000);
     world.run(10);
     world.heal(a, 2);
@@ -105,7 +105,7 @@ describe("holder lookup", () => {
   test("a lookup does not revive the votes of a cancelled registration", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
-    const letGo = [1, 2].map((server) => world.keepRequests(a, server));
+    const letGo = [1, 2].map((server) => world.holdRequests(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 2_000 });
     world.run(100);
     expect(world.holder(b, "x")).toBeUndefined();

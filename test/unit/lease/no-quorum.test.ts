@@ -10,7 +10,7 @@ const FAILURE_MS = TTL_MS / 3 + 500;
 
 /** Makes servers answer each request with a delayed failure, as with a leaderless log or a full disk. */
 function fail(world: LeaseScenario, servers: readonly number[]): void {
-  world.passes = (node, server, { id }) => {
+  world.requestFilter = (node, server, { id }) => {
     if (!servers.includes(server)) return true;
     world.clock.after(300, () =>
       node.feed({ kind: "reply", server, id, reply: { kind: "failed", message: "no leader" } }),
@@ -21,7 +21,7 @@ function fail(world: LeaseScenario, servers: readonly number[]): void {
 
 /** Drops all requests to these servers, but keeps the connections open. */
 function silence(world: LeaseScenario, servers: readonly number[]): void {
-  world.passes = (_node, server) => !servers.includes(server);
+  world.requestFilter = (_node, server) => !servers.includes(server);
 }
 
 const STORES = [
@@ -60,7 +60,7 @@ test.each(STORES)(
     const before = world.sent(node, "read") + world.sent(node, "acquire");
     world.run(60_000);
     expect(world.sent(node, "read") + world.sent(node, "acquire")).toBe(before);
-    world.passes = () => true;
+    world.requestFilter = () => true;
     world.take(node, "x", { wait: true, timeoutMs: 60_000 });
   },
 );

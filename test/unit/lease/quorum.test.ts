@@ -128,14 +128,14 @@ describe("a name held on a majority of lease servers", () => {
   test("a name is granted as soon as a majority has voted, however slow the other servers are", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
-    world.line(a, 1).slowerByMs = 500;
+    world.link(a, 1).extraDelayMs = 500;
     const asked = world.acquire(a, "x");
     const beganMs = world.nowMs;
     world.granted(asked);
     expect(asked.endedMs - beganMs).toBeLessThan(10);
     // The vote of the slow server counts too.
     world.run(2_500);
-    world.line(a, 1).slowerByMs = 0;
+    world.link(a, 1).extraDelayMs = 0;
     world.cut(a, 0);
     world.run(3 * TTL_MS);
     expect(a.machine.size).toBe(1);

@@ -17,7 +17,8 @@ describe("recovery from server data loss", () => {
   test("all new lease servers become available even if most of their first recover requests are lost", () => {
     const world = new LeaseScenario({ nodes: 0 });
     const unheard = new Set([1, 2]);
-    world.passes = (_node, server, { request }) => request.kind !== "recover" || !unheard.delete(server);
+    world.requestFilter = (_node, server, { request }) =>
+      request.kind !== "recover" || !unheard.delete(server);
     const asked = world.acquire(world.start(), "x", { wait: true, timeoutMs: 30_000 });
     world.granted(asked);
     expect(unheard.size).toBe(0);
@@ -166,7 +167,7 @@ describe("recovery from server data loss", () => {
     const askedMs: number[] = [];
     world.restart(0, "lost");
     const restartedMs = world.nowMs;
-    world.passes = (_node, _server, { request }) => {
+    world.requestFilter = (_node, _server, { request }) => {
       if (request.kind === "status") askedMs.push(world.nowMs);
       return true;
     };
@@ -182,7 +183,7 @@ describe("recovery from server data loss", () => {
     const askedMs: number[] = [];
     world.restart(0, "lost");
     const restartedMs = world.nowMs;
-    world.passes = (_node, _server, { request }) => {
+    world.requestFilter = (_node, _server, { request }) => {
       if (request.kind === "recover") askedMs.push(world.nowMs);
       return true;
     };

@@ -22,10 +22,10 @@ test("a retried ballot wins on high-latency servers", () => {
   const world = new LeaseScenario({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
   world.run(3 * guardMs);
   const node = world.node(0);
-  world.passes = (_node, _server, { request }) => request.kind !== "acquire";
+  world.requestFilter = (_node, _server, { request }) => request.kind !== "acquire";
   const asked = world.acquire(node, "x", { timeoutMs: 25_000 });
   world.run(1.5 * delayMs);
-  world.passes = () => true;
+  world.requestFilter = () => true;
   world.granted(asked);
   expect(world.sent(node, "acquire")).toBeGreaterThan(3);
 });

@@ -9,10 +9,10 @@ describe("votes and renewals", () => {
     // and 2.
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.passes = (node, server, { request }) =>
+    world.requestFilter = (node, server, { request }) =>
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
     const grant = world.take(a, "x");
-    world.passes = (node, server, { request }) =>
+    world.requestFilter = (node, server, { request }) =>
       !(node === a && server === 0 && request.kind === "renew") &&
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
     world.cut(b, 1);
@@ -55,12 +55,12 @@ describe("votes and renewals", () => {
   test("votes whose replies were lost are released, so another node can acquire the name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.line(a, 0).isMute = true;
-    world.line(a, 1).isMute = true;
+    world.link(a, 0).dropsReplies = true;
+    world.link(a, 1).dropsReplies = true;
     const asked = world.acquire(a, "x", { timeoutMs: 3_000 });
     expect(world.refused(asked).kind).toMatch(/timeout|noQuorum/);
-    world.line(a, 0).isMute = false;
-    world.line(a, 1).isMute = false;
+    world.link(a, 0).dropsReplies = false;
+    world.link(a, 1).dropsReplies = false;
     world.run(TTL_MS);
     expect(world.take(b, "x")).toBeDefined();
   });
@@ -68,12 +68,12 @@ describe("votes and renewals", () => {
   test("a server refuses vote requests that arrive late from an earlier connection", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    const letGo = [0, 1, 2].map((server) => world.keepRequests(a, server));
+    const letGo = [0, 1, 2].map((server) => world.holdRequests(a, server));
     const asked = world.acquire(a, "x", { timeoutMs: 100 });
     world.refused(asked);
     for (const server of [0, 1, 2]) {
-      world.line(a, server).kept = undefined;
-      world.breakLine(a, server);
+      world.link(a, server).heldRequests = undefined;
+      world.breakConnection(a, server);
     }
     world.run(1_000);
     for (const go of letGo) go();
@@ -87,11 +87,11 @@ describe("late messages", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
-    const letGo = [0, 1].map((server) => world.keepRequests(a, server));
+    const letGo = [0, 1].map((server) => world.holdRequests(a, server));
     world.outcome(world.release(a, first));
     for (const server of [0, 1]) {
-      world.line(a, server).kept = undefined;
-      world.breakLine(a, server);
+      world.link(a, server).heldRequests = undefined;
+      world.breakConnection(a, server);
     }
     const second = world.take(a, "x");
     for (const go of letGo) go();
@@ -109,9 +109,9 @@ describe("late messages", () => {
     world.run(2 * TTL_MS);
     world.outcome(world.release(c, world.take(c, "x")));
     let letGo: (() => void)[] = [];
-    world.passes = (node, _server, { request }) => {
+    world.requestFilter = (node, _server, { request }) => {
       if (node === a && request.kind === "confirm" && letGo.length === 0) {
-        letGo = [0, 1, 2].map((server) => world.keepRequests(a, server));
+        letGo = [0, 1, 2].map((server) => world.holdRequests(a, server));
       }
       return true;
     };

@@ -2,10 +2,15 @@ import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
 import { generate } from "../../../tools/sim/generate.ts";
-import { generateLeases } from "../../../tools/sim/leases/generate.ts";
+import { generateLeasePlan } from "../../../tools/sim/leases/generate.ts";
 import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../tools/sim/leases/plan.ts";
-import { runLeases } from "../../../tools/sim/leases/run.ts";
-import { lastAnswer, lateRelease, type Story, tokenUnderWay } from "../../../tools/sim/leases/stories.ts";
+import { runLeasePlan } from "../../../tools/sim/leases/run.ts";
+import {
+  delayedReleaseScenario,
+  type LeaseScenarioGenerator,
+  slowLastReplyScenario,
+  tokenInFlightScenario,
+} from "../../../tools/sim/leases/scenarios.ts";
 import { parsePlan } from "../../../tools/sim/plan.ts";
 import { RandomPicker } from "../../../tools/sim/random-picker.ts";
 import {
@@ -22,7 +27,7 @@ const SEEDS = repeated(30);
 
 /** Nothing but one name that is held for long, and asked for again by another. */
 const CALM: LeasePlan = {
-  ...generateLeases("calm"),
+  ...generateLeasePlan("calm"),
   servers: 3,
   nodes: 3,
   areClocksSound: true,
@@ -57,7 +62,7 @@ describe("simulated leases", () => {
   test("no rule is broken, and most of what can happen does", () => {
     const marks = new Set<string>();
     for (let seed = 0; seed < SEEDS; seed += 1) {
-      const result = runLeases(generateLeases(`unit ${seed}`));
+      const result = runLeasePlan(generateLeasePlan(`unit ${seed}`));
       expect(result).toMatchObject({ violation: undefined });
       for (const mark of result.marks) marks.add(mark);
     }
@@ -68,18 +73,18 @@ describe("simulated leases", () => {
 
   test("a plan does the same each time, also when it comes from a file or is told", () => {
     for (let seed = 0; seed < 5; seed += 1) {
-      const plan = generateLeases(`unit ${seed}`);
-      const first = runLeases(plan);
+      const plan = generateLeasePlan(`unit ${seed}`);
+      const first = runLeasePlan(plan);
       expect(first.hash).toMatch(/^[0-9a-f]{16}$/);
       const again = parseLeasePlan(formatPlan(plan));
       expect(again).toEqual(plan);
-      expect(runLeases(again)).toEqual(first);
-      expect(runLeases(plan, () => undefined)).toEqual(first);
+      expect(runLeasePlan(again)).toEqual(first);
+      expect(runLeasePlan(plan, () => undefined)).toEqual(first);
     }
   });
 
   test("what would not repeat throws while a plan runs", () => {
-    const { violation } = runLeases(CALM, () => void Date.now());
+    const { violation } = runLeasePlan(CALM, () => void Date.now());
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now was used in a simulated run");
   });
@@ -88,17 +93,17 @@ describe("simulated leases", () => {
     const operation = { ...CALM.operations[1], node: 0 } as LeasePlan["operations"][number];
     const faults: LeaseFault[] = [{ kind: "crash", atMs: 500, forMs: 0, node: 0 }];
     const told: string[] = [];
-    runLeases({ ...CALM, operations: [operation], faults }, ({ text }) => told.push(text));
+    runLeasePlan({ ...CALM, operations: [operation], faults }, ({ text }) => told.push(text));
     expect(told).toContain("n0′ starts");
     expect(told.some((text) => text.startsWith("granted x"))).toBe(true);
   });
 });
 
 describe("a story is told", () => {
-  test.each<[what: string, story: Story, marks: string[]]>([
-    ["of a release that comes late", lateRelease, ["granted", "answer: stale"]],
-    ["of a token under way", tokenUnderWay, ["servers forget: lost", "a floor is given"]],
-    ["of a last answer that takes its time", lastAnswer, ["granted", "lost"]],
+  test.each<[what: string, story: LeaseScenarioGenerator, marks: string[]]>([
+    ["of a release that comes late", delayedReleaseScenario, ["granted", "answer: stale"]],
+    ["of a token under way", tokenInFlightScenario, ["servers forget: lost", "a floor is given"]],
+    ["of a last answer that takes its time", slowLastReplyScenario, ["granted", "lost"]],
   ])("%s, whatever is left to chance", (_what, story, marks) => {
     const draw = new RandomPicker(new SeededRandom("stories"));
     for (let count = 0; count < repeated(8); count += 1) {
@@ -106,7 +111,7 @@ describe("a story is told", () => {
       const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
       const plan: LeasePlan = { ...CALM, ...shape, ...story(draw, shape, CALM.settings), seed: `${count}` };
       expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
-      const result = runLeases(plan);
+      const result = runLeasePlan(plan);
       expect(result.violation).toBeUndefined();
       expect(result.marks).toEqual(expect.arrayContaining(marks));
     }
@@ -156,10 +161,10 @@ describe("a fault of leases counts as felt only when somebody felt it", () => {
     // Whoever asks for a name that only two of the servers say is taken asks who holds it.
     const faults: LeaseFault[] =
       felt.kind === "deaf" ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }] : [];
-    const { effective, injected } = runLeases({ ...CALM, faults: [...faults, felt] });
+    const { effective, injected } = runLeasePlan({ ...CALM, faults: [...faults, felt] });
     expect(injected.get(felt.kind)).toBe(1);
     expect(effective.has(felt.kind)).toBe(true);
-    const other = runLeases({ ...CALM, faults: [unfelt] });
+    const other = runLeasePlan({ ...CALM, faults: [unfelt] });
     expect(other.injected.get(felt.kind)).toBe(1);
     expect(other.effective.has(felt.kind)).toBe(false);
   });
@@ -225,7 +230,7 @@ describe("a failing plan of leases", () => {
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
       run: (plan) => ({
-        ...runLeases(plan),
+        ...runLeasePlan(plan),
         violation: plan.faults.some(({ kind }) => kind === "pause") ? sings : undefined,
       }),
     };
@@ -264,7 +269,7 @@ describe("a failing plan of leases", () => {
       ...TIERS.leases,
       shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
       run: (plan, tell) => {
-        const result = runLeases(plan, tell);
+        const result = runLeasePlan(plan, tell);
         const isAll = plan.faults.length === 4 && plan.operations.length === 2;
         const violation = isAll ? { invariant: "canary", seen: "x", atMs: 4_000 } : undefined;
         return { ...result, violation };

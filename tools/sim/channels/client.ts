@@ -1,42 +1,51 @@
 import { applyPatch, type Operation } from "../../../src/addons/channels/client/patch.ts";
 import type { FeedSubscription } from "../../../src/addons/channels/feed.ts";
 import type { LiveSubscription } from "../../../src/addons/channels/live/live-objects.ts";
-import { LARGE_LOG } from "./plan.ts";
-import { AT_MOST_ONCE, CALL_ORDER, INCLUDED, NO_RESET, WRITER_ORDER } from "./rules.ts";
-import type { ChannelWorld, Server } from "./world.ts";
+import {
+  BROADCASTS_KEEP_ORDER,
+  CALLERS_READ_THEIR_WRITES,
+  CALLS_APPLY_AT_MOST_ONCE,
+  CLIENT_CALLS_KEEP_ORDER,
+  VALID_CURSOR_CAUSES_NO_RESET,
+} from "./invariants.ts";
+import { LARGE_HISTORY_BYTES } from "./plan.ts";
+import type { ChannelWorld, SimulatedChannelServer } from "./world.ts";
 
-/** A client stops repeating a call after this long. */
-const CALL_MS = 10_000;
+/** A client stops retrying a call after this long. */
+const CALL_RETRY_LIMIT_MS = 10_000;
 
-const HOLD_BACK_MS = 1_000;
+const STALE_VALUE_RECONNECT_MS = 1_000;
 
-interface Connection {
-  readonly server: Server;
+interface ClientConnection {
+  readonly server: SimulatedChannelServer;
   readonly atMs: number;
   feed?: FeedSubscription;
   live?: LiveSubscription;
-  /** The value that patches apply to, even if it is held back. */
+  /** The value that the next patch applies to, even if the client is not showing it because its version is too old. */
   entries?: readonly string[];
 }
 
-interface Call {
+interface ClientCall {
   readonly text: string;
   sentMs?: number;
   outcome?: string;
 }
 
-/** A model of a browser in the topic and on the board. It rejoins with its cursor, and repeats unanswered calls with their age. */
-export class Client {
-  connection: Connection | undefined;
+/**
+ * A simulated browser that subscribes to a topic and to a live object (the board). It reconnects with its cursor, and
+ * retries unanswered calls, passing their age.
+ */
+export class SimulatedClient {
+  connection: ClientConnection | undefined;
   cursor: string | undefined;
-  /** The messages since the last `reset`. */
+  /** The messages received since the last `reset` event. */
   readonly messages = new Set<string>();
   resetAtMs = 0;
   entries: readonly string[] = [];
   isLive = false;
   readonly name: string;
   readonly #world: ChannelWorld;
-  readonly #calls: Call[] = [];
+  readonly #calls: ClientCall[] = [];
   readonly #lastOfWriter = new Map<string | undefined, number>();
   #version = "";
 
@@ -45,17 +54,17 @@ export class Client {
     this.name = name;
   }
 
-  connect(server: Server): void {
+  connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { board, key, marks, nodes } = this.#world;
-    const connection: Connection = { server, atMs: nodes.nowMs };
+    const { board, key, coverage, nodes } = this.#world;
+    const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
       push: (event: string, json: string) =>
         this.#isOpen(connection) && this.#onPush(connection, event, json),
       refuse: () => undefined,
     };
     this.connection = connection;
-    this.#world.see(server.member.name, `${this.name} joins since ${this.cursor}`);
+    this.#world.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
     this.#send(connection, async () => {
       const target = { type: board, key, read: "entries", args: [], calls: ["add"] };
       connection.live = server.live.subscribe(target, subscriber);
@@ -64,10 +73,10 @@ export class Client {
       if (connection.feed.ready !== undefined) await connection.feed.ready;
       const { size } = this.messages;
       connection.feed.start();
-      if (this.messages.size > size) marks.add("a replay");
+      if (this.messages.size > size) coverage.add("a replay");
     });
     for (const call of this.#calls)
-      if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_MS)
+      if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_LIMIT_MS)
         this.#call(call);
   }
 
@@ -93,7 +102,7 @@ export class Client {
     if (call !== undefined) this.#call(call);
   }
 
-  /** Compares the outcomes of this client's calls with the final board. */
+  /** Checks the outcomes of this client's calls against the final state of the shared list. */
   checkCalls(): void {
     const { entries, name } = this;
     let last = -1;
@@ -101,23 +110,24 @@ export class Client {
       const index = entries.indexOf(text);
       const isWrong = outcome === "done" ? index === -1 && this.#world.isDurable : index !== -1;
       if (outcome !== "unknown" && isWrong)
-        this.#world.fail(AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
+        this.#world.fail(CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
       if (outcome !== "done" || !this.#world.isDurable) continue;
-      if (index < last) this.#world.fail(CALL_ORDER, `${text} is out of order, ${name} has [${entries}]`);
+      if (index < last)
+        this.#world.fail(CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
       last = index;
     }
   }
 
-  #isOpen(connection: Connection): boolean {
+  #isOpen(connection: ClientConnection): boolean {
     return this.connection === connection && connection.server.member.state !== "gone";
   }
 
-  /** A paused server handles the frame when it resumes, and a dead one never. */
-  #send({ server }: Connection, handle: () => unknown): void {
+  /** Schedules the handler on the server's clock: a paused server runs it when it resumes, a crashed server never does. */
+  #send({ server }: ClientConnection, handle: () => unknown): void {
     server.member.clock.after(0, handle);
   }
 
-  #call(call: Call): void {
+  #call(call: ClientCall): void {
     const { connection } = this;
     if (connection === undefined) return;
     const world = this.#world;
@@ -128,33 +138,34 @@ export class Client {
     call.sentMs = sentMs;
     this.#send(connection, async () => {
       if (connection.live === undefined) return;
-      world.see(member.name, `call ${text}, age ${ageMs}`);
+      world.recordEvent(member.name, `call ${text}, age ${ageMs}`);
       const replied = connection.live.call({ name: "add", input: text, id: text, ageMs }, { id: this.name });
-      const { json, status } = await world.inTime(member, text, replied);
+      const { json, status } = await world.withSettleDeadline(member, text, replied);
       if (!this.#isOpen(connection)) return;
       const outcome = status === "ok" ? "done" : (JSON.parse(json) as { outcome: string }).outcome;
-      world.see(member.name, `call ${text}: ${outcome}`);
-      if (call.outcome === "done" && outcome === "unknown") world.marks.add("a forgotten repeat is refused");
+      world.recordEvent(member.name, `call ${text}: ${outcome}`);
+      if (call.outcome === "done" && outcome === "unknown")
+        world.coverage.add("a forgotten repeat is refused");
       if (call.outcome !== undefined) return;
       call.outcome = outcome;
       if (outcome !== "done") {
-        world.marks.add(`a call fails: ${outcome}`);
+        world.coverage.add(`a call fails: ${outcome}`);
         return world.onFailure(member, `${text}: ${json}`);
       }
-      if (ageMs !== undefined) world.marks.add("a repeat succeeds");
+      if (ageMs !== undefined) world.coverage.add("a repeat succeeds");
       world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
       if (world.isDurable && this.isLive && !this.entries.includes(text))
-        world.fail(INCLUDED, `${text} is not in [${this.entries}]`);
+        world.fail(CALLERS_READ_THEIR_WRITES, `${text} is not in [${this.entries}]`);
     });
   }
 
-  #onPush(connection: Connection, event: string, json: string): void {
-    this.#world.see(connection.server.member.name, `${this.name} gets ${event} ${json.slice(-70)}`);
-    const { _cursor, ops, text, value, version } = JSON.parse(json) as Payload;
+  #onPush(connection: ClientConnection, event: string, json: string): void {
+    this.#world.recordEvent(connection.server.member.name, `${this.name} gets ${event} ${json.slice(-70)}`);
+    const { _cursor, ops, text, value, version } = JSON.parse(json) as PushedEventPayload;
     if (event === "stale") this.isLive = false;
     else if (event === "value") this.#onValue(connection, value, version);
     else if (event === "patch") {
-      this.#world.marks.add("a patch");
+      this.#world.coverage.add("a patch");
       this.#onValue(connection, applyPatch(connection.entries, ops) as string[], version);
     } else {
       if (event === "reset") this.#onReset();
@@ -164,45 +175,48 @@ export class Client {
   }
 
   #onReset(): void {
-    const { isDurable, maySplit, marks, nodes, settings, storedCursors } = this.#world;
+    const { isDurable, mayPartition, coverage, nodes, settings, storedCursors } = this.#world;
     this.messages.clear();
     this.#lastOfWriter.clear();
     this.resetAtMs = nodes.nowMs;
     if (this.cursor === undefined || this.cursor === "") return;
-    marks.add("a later reset");
-    const isKept = settings.isStored ? storedCursors.has(this.cursor) : settings.historyBytes >= LARGE_LOG;
-    if (isKept && isDurable && !maySplit) this.#world.fail(NO_RESET, `${this.name} was at ${this.cursor}`);
+    coverage.add("a later reset");
+    const isKept = settings.isStored
+      ? storedCursors.has(this.cursor)
+      : settings.historyBytes >= LARGE_HISTORY_BYTES;
+    if (isKept && isDurable && !mayPartition)
+      this.#world.fail(VALID_CURSOR_CAUSES_NO_RESET, `${this.name} was at ${this.cursor}`);
   }
 
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
     this.#world.checkMessage(this.cursor, cursor, text);
     if (Number(number) <= (this.#lastOfWriter.get(writer) ?? 0))
-      this.#world.fail(WRITER_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
+      this.#world.fail(BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
     this.#lastOfWriter.set(writer, Number(number));
     this.messages.add(text);
   }
 
-  #onValue(connection: Connection, entries: readonly string[], version: string): void {
+  #onValue(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#world;
     connection.entries = entries;
-    this.isLive = !isLower(version, this.#version);
+    this.isLive = !isOlderVersion(version, this.#version);
     if (this.isLive) {
-      // Without a store, versions of different activations have no order.
+      // Without a store, versions from different activations of the object are not comparable.
       world.checkValue(this.name, entries, world.settings.isStored ? this.entries : []);
       this.entries = entries;
       this.#version = version;
       return;
     }
-    world.marks.add("a client holds back an older value");
-    world.nodes.clock.after(HOLD_BACK_MS, () => {
+    world.coverage.add("a client holds back an older value");
+    world.nodes.clock.after(STALE_VALUE_RECONNECT_MS, () => {
       if (this.#isOpen(connection) && !this.isLive) this.connect(connection.server);
     });
   }
 }
 
-/** The fields of all events. */
-interface Payload {
+/** The union of the fields of all events that the server pushes to a client. */
+interface PushedEventPayload {
   readonly _cursor: string;
   readonly text: string;
   readonly value: readonly string[];
@@ -210,7 +224,7 @@ interface Payload {
   readonly version: string;
 }
 
-function isLower(version: string, known: string): boolean {
+function isOlderVersion(version: string, known: string): boolean {
   const [[epoch, seq], [knownEpoch, knownSeq]] = [version.split("."), known.split(".")];
   return epoch === knownEpoch ? Number(seq) < Number(knownSeq) : Number(epoch) < Number(knownEpoch);
 }

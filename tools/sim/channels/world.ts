@@ -13,44 +13,51 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { OBJECTS } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { ObjectWorld } from "../objects/world.ts";
-import { type ChannelPlan, NODES } from "./plan.ts";
-import { AT_MOST_ONCE, CONTIGUOUS, FORWARD, SAVED, SETTLES, WRITER_ORDER } from "./rules.ts";
+import {
+  BROADCASTS_KEEP_ORDER,
+  CALLS_APPLY_AT_MOST_ONCE,
+  CALLS_SETTLE_IN_TIME,
+  MESSAGES_ARE_CONTIGUOUS,
+  ONLY_SAVED_DATA_IS_VISIBLE,
+  VALUES_NEVER_GO_BACK,
+} from "./invariants.ts";
+import { type ChannelPlan, NODE_COUNT } from "./plan.ts";
 
 export const BOARD_IDLE_MS = 1_000;
-const SETTLE_MS = 10_001;
+const SETTLE_DEADLINE_MS = 10_001;
 
-/** What runs on one node in place of a channels server. */
-export interface Server {
+/** The simulated channels server of one node: its history and live objects, without sockets. */
+export interface SimulatedChannelServer {
   readonly member: NodeInstance;
   readonly node: ClusterNode;
   readonly history: History;
   readonly live: LiveObjects;
-  /** A plain `node.watch` of the board. */
+  /** A plain `node.watch` subscription to the shared list object. */
   readonly watch: ObjectWatch<readonly string[]>;
 }
 
 /** A broadcast or call that has succeeded. */
-interface Acknowledged {
+interface AcknowledgedWrite {
   readonly text: string;
   readonly sentMs: number;
   readonly atMs: number;
 }
 
-/** Nodes with one history topic and one live board, and the record of what was saved and acknowledged. */
+/** A simulated cluster with one history topic and one live object (the board). Records what was saved and acknowledged. */
 export class ChannelWorld extends ObjectWorld {
   readonly settings: ChannelPlan;
-  /** The topic's name and the board's key. It varies, so that their owners do. */
+  /** The topic name and the object key. It varies by seed, so that different nodes own them. */
   readonly key: string;
   /** True if two nodes may own an object at the same time. */
-  readonly maySplit: boolean;
-  /** True if no state can be lost. */
+  readonly mayPartition: boolean;
+  /** True if none of the plan's faults can lose state. */
   readonly isDurable: boolean;
-  readonly broadcasts: Acknowledged[] = [];
-  readonly calls: Acknowledged[] = [];
-  /** The cursors in the stored log. */
+  readonly broadcasts: AcknowledgedWrite[] = [];
+  readonly calls: AcknowledgedWrite[] = [];
+  /** The cursors of the messages in the stored history log. */
   storedCursors = new Set<string>();
-  /** How many reads of the board and requests to objects there have been. */
-  work = 0;
+  /** Counts reads of the shared list and requests to objects, to check that load does not grow with clients. */
+  ownerLoad = 0;
   readonly board = defineObject("board", {
     state: () => ({ entries: [] as string[] }),
     idleMs: BOARD_IDLE_MS,
@@ -59,32 +66,32 @@ export class ChannelWorld extends ObjectWorld {
     },
     reads: {
       entries: ({ entries }): readonly string[] => {
-        this.work += 1;
+        this.ownerLoad += 1;
         return entries;
       },
     },
   });
-  readonly #servers = new Map<NodeInstance, Server>();
-  /** For each cursor, the cursor before it and the message. */
+  readonly #servers = new Map<NodeInstance, SimulatedChannelServer>();
+  /** Maps each cursor to its message and the previous cursor. */
   readonly #links = new Map<string, string>();
   readonly #storedTexts = new Set<string>();
   readonly #storedBoards = new Set([""]);
   #storedTurn = 0n;
   #texts = 0;
 
-  constructor(plan: ChannelPlan, tell: Tracer | undefined) {
+  constructor(plan: ChannelPlan, tracer: Tracer | undefined) {
     const variant = plan.isStored ? "available" : "memory";
-    const fixed = { nodes: NODES, idleMs: BOARD_IDLE_MS, listsShards: true };
-    super({ ...plan, ...fixed, workload: OBJECTS, variant, operations: [] }, tell);
+    const fixed = { nodes: NODE_COUNT, idleMs: BOARD_IDLE_MS, listsShards: true };
+    super({ ...plan, ...fixed, workload: OBJECTS, variant, operations: [] }, tracer);
     this.settings = plan;
     this.key = plan.seed;
-    this.maySplit = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
+    this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
     this.isDurable = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
     if (!plan.isStored) this.board = defineObject("board", { ...this.board.definition, idleMs: 3_600_000 });
   }
 
-  /** The servers that accept clients. */
-  get servers(): readonly Server[] {
+  /** The servers of the running nodes, which clients can connect to. */
+  get servers(): readonly SimulatedChannelServer[] {
     const running = this.nodes.present.filter(({ state }) => state === "running");
     return running.flatMap((member) => this.#servers.get(member) ?? []);
   }
@@ -95,50 +102,55 @@ export class ChannelWorld extends ObjectWorld {
     return `${sender}#${this.#texts}`;
   }
 
-  async broadcast({ history, member, node }: Server): Promise<void> {
+  async broadcast({ history, member, node }: SimulatedChannelServer): Promise<void> {
     const text = this.nextText(node.id);
     const sentMs = this.nodes.nowMs;
     try {
-      await this.inTime(member, text, history.append(this.key, "said", JSON.stringify({ text })));
-      if (this.settings.isStored && !this.#storedTexts.has(text)) this.fail(SAVED, `${text} has resolved`);
+      await this.withSettleDeadline(member, text, history.append(this.key, "said", JSON.stringify({ text })));
+      if (this.settings.isStored && !this.#storedTexts.has(text))
+        this.fail(ONLY_SAVED_DATA_IS_VISIBLE, `${text} has resolved`);
       this.broadcasts.push({ text, sentMs, atMs: this.nodes.nowMs });
     } catch (error) {
-      this.marks.add("a broadcast fails");
+      this.coverage.add("a broadcast fails");
       this.onFailure(member, `${text}: ${String(error)}`);
     }
   }
 
-  inTime<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
+  withSettleDeadline<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
     if (this.plan.faults.some(({ kind }) => kind === "pause")) return promise;
-    return promise.finally(member.clock.after(SETTLE_MS, () => this.fail(SETTLES, `${text} is still open`)));
+    return promise.finally(
+      member.clock.after(SETTLE_DEADLINE_MS, () => this.fail(CALLS_SETTLE_IN_TIME, `${text} is still open`)),
+    );
   }
 
   onFailure(member: NodeInstance, seen: string): void {
-    this.see(member.name, seen);
-    if (this.isGentle && member.state === "running") this.fail(SETTLES, seen);
+    this.recordEvent(member.name, seen);
+    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(CALLS_SETTLE_IN_TIME, seen);
   }
 
-  /** Checks a message against the store or, without one, against what other clients got. */
+  /** Checks a received message against the store or, without a store, against what other clients received. */
   checkMessage(before: string | undefined, cursor: string, text: string): void {
     const link = `${text} after ${before}`;
-    if (this.settings.isStored && !this.#links.has(cursor)) this.fail(SAVED, link);
+    if (this.settings.isStored && !this.#links.has(cursor)) this.fail(ONLY_SAVED_DATA_IS_VISIBLE, link);
     const known = this.#links.get(cursor) ?? link;
-    if (known !== link) this.fail(CONTIGUOUS, `${cursor} is ${known}, but came as ${link}`);
+    if (known !== link) this.fail(MESSAGES_ARE_CONTIGUOUS, `${cursor} is ${known}, but came as ${link}`);
     this.#links.set(cursor, link);
   }
 
-  checkValue(who: string, entries: readonly string[], before: readonly string[]): void {
-    const seen = `${who} has [${entries}]`;
-    if (new Set(entries).size < entries.length) this.fail(AT_MOST_ONCE, seen);
-    if (this.settings.isStored && !this.#storedBoards.has(entries.join())) this.fail(SAVED, seen);
-    if (this.isDurable && entries.length < before.length) this.fail(FORWARD, `${seen} after [${before}]`);
+  checkValue(source: string, entries: readonly string[], before: readonly string[]): void {
+    const seen = `${source} has [${entries}]`;
+    if (new Set(entries).size < entries.length) this.fail(CALLS_APPLY_AT_MOST_ONCE, seen);
+    if (this.settings.isStored && !this.#storedBoards.has(entries.join()))
+      this.fail(ONLY_SAVED_DATA_IS_VISIBLE, seen);
+    if (this.isDurable && entries.length < before.length)
+      this.fail(VALUES_NEVER_GO_BACK, `${seen} after [${before}]`);
   }
 
   protected override host(member: NodeInstance, node: ClusterNode): void {
     const store = this.settings.isStored ? this.#observedStore() : undefined;
     const random = this.nodes.random.fork(`tags:${node.id}`);
     const object: ClusterNode["object"] = (...args) => {
-      this.work += 1;
+      this.ownerLoad += 1;
       return node.object(...args);
     };
     const counted = { host: node.host.bind(node), watch: node.watch.bind(node), object } as ClusterNode;
@@ -149,20 +161,20 @@ export class ChannelWorld extends ObjectWorld {
     const live = new LiveObjects({ ...parts, limits: { outboundBytes: 1e6 } });
     const server = { member, node, history, live, watch: node.watch(this.board, this.key, "entries") };
     this.#servers.set(member, server);
-    void this.#follow(server);
+    void this.#checkWatch(server);
   }
 
-  async #follow({ member, watch }: Server): Promise<void> {
+  async #checkWatch({ member, watch }: SimulatedChannelServer): Promise<void> {
     let before: readonly string[] = [];
     for await (const { status, value = [] } of watch) {
-      this.see(member.name, `watch: ${status}, ${value.length} entries, version ${watch.version}`);
-      if (status === "stale") this.marks.add("a watch turns stale");
+      this.recordEvent(member.name, `watch: ${status}, ${value.length} entries, version ${watch.version}`);
+      if (status === "stale") this.coverage.add("a watch turns stale");
       this.checkValue(`the watch of ${member.name}`, value, before);
       before = value;
     }
   }
 
-  /** Records each state that the store confirms or returns. No other state may be shown. */
+  /** Wraps the store to record each state that it saves or loads. Clients must never see any other state. */
   #observedStore(): ObjectStore {
     return {
       claim: async (id, token, request) => {
@@ -192,7 +204,8 @@ export class ChannelWorld extends ObjectWorld {
     for (const batch of batches.map(parseBatch))
       for (const [index, [, json]] of batch.messages.entries()) {
         const [cursor, { text }] = [cursorOf(batch, index), JSON.parse(json) as { text: string }];
-        if (!this.#links.has(cursor) && this.#storedTexts.has(text)) this.fail(WRITER_ORDER, `${text} twice`);
+        if (!this.#links.has(cursor) && this.#storedTexts.has(text))
+          this.fail(BROADCASTS_KEEP_ORDER, `${text} twice`);
         this.#storedTexts.add(text);
         this.#links.set(cursor, `${text} after ${cursors.at(-1)}`);
         cursors.push(cursor);

@@ -1,28 +1,28 @@
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeasePlan } from "./plan.ts";
-import { placeOfFault, placeOfServer, wordsOfLeaseFault } from "./trace-lines.ts";
+import { describeLeaseFault, laneOfFault, laneOfServer } from "./trace-lines.ts";
 import type { LeaseWorld } from "./world.ts";
 
 type ServerFault = Extract<LeaseFault, { readonly kind: "restart" | "serverPause" | "serverStep" }>;
 type NodeFault = Exclude<LeaseFault, ServerFault>;
-type LineFault = Extract<NodeFault, { readonly server: number }>;
+type LinkFault = Extract<NodeFault, { readonly server: number }>;
 
-export interface LeaseFaultsOptions {
+export interface LeaseFaultInjectorOptions {
   readonly plan: LeasePlan;
   readonly world: LeaseWorld;
   crash(node: SimLeaseNode): void;
-  mark(mark: string): void;
+  cover(point: string): void;
 }
 
-/** Brings about what goes wrong, and ends it. */
-export class LeaseFaults {
-  /** How often each kind was injected. */
+/** Injects a plan's faults into the lease simulation, and ends them on schedule. */
+export class LeaseFaultInjector {
+  /** How many faults of each kind were injected. */
   readonly injected = new Map<LeaseFault["kind"], number>();
   readonly #plan: LeasePlan;
   readonly #world: LeaseWorld;
-  readonly #options: LeaseFaultsOptions;
+  readonly #options: LeaseFaultInjectorOptions;
 
-  constructor(options: LeaseFaultsOptions) {
+  constructor(options: LeaseFaultInjectorOptions) {
     this.#plan = options.plan;
     this.#world = options.world;
     this.#options = options;
@@ -30,54 +30,55 @@ export class LeaseFaults {
 
   inject(fault: LeaseFault): void {
     this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-    this.#world.teller?.line(placeOfFault(fault), "fault", wordsOfLeaseFault(fault));
+    this.#world.traceWriter?.line(laneOfFault(fault), "fault", describeLeaseFault(fault));
     if (!("node" in fault)) {
-      this.#failServer(fault);
+      this.#injectServerFault(fault);
       return;
     }
-    const node = this.#world.at(fault.node);
+    const node = this.#world.nodeAt(fault.node);
     if (node === undefined) return;
-    if ("server" in fault) this.#failLine(node, fault);
-    else this.#failNode(node, fault);
+    if ("server" in fault) this.#injectLinkFault(node, fault);
+    else this.#injectNodeFault(node, fault);
   }
 
-  /** Nothing goes wrong any more. Clocks that keep to the bound stay as they are. */
+  /** Ends all faults. Clock drift within the configured bound is left in place. */
   endAll(): void {
     const world = this.#world;
     for (const node of world.nodes) {
-      // A clock that is far too slow renews so seldom that servers which nobody else asks take themselves for stopped.
+      // A node with a very slow clock renews so rarely that otherwise idle lease servers would conclude that they had
+      // stalled.
       if (!this.#plan.areClocksSound && !node.isSuspended) {
         node.clock.setRate(1);
-        node.rearm();
+        node.rescheduleTimer();
       }
       for (const server of world.servers.keys()) {
-        Object.assign(world.line(node, server), { isMute: false, slowerByMs: 0 });
+        Object.assign(world.link(node, server), { dropsReplies: false, extraDelayMs: 0 });
         world.heal(node, server);
       }
-      for (const other of world.nodes) world.deafen(node, other, false);
+      for (const other of world.nodes) world.setPeersBlocked(node, other, false);
     }
   }
 
-  #later(fault: LeaseFault, run: () => void): void {
+  #whenFaultEnds(fault: LeaseFault, run: () => void): void {
     this.#world.clock.after(fault.forMs, run);
   }
 
-  #failServer(fault: ServerFault): void {
+  #injectServerFault(fault: ServerFault): void {
     const world = this.#world;
     const server = world.servers[fault.server];
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
-        if (!this.#mayForget()) return;
+        if (!this.#mayLoseData()) return;
         world.effective.add(fault.kind);
-        this.#options.mark(`servers forget: ${fault.data}`);
+        this.#options.cover(`servers forget: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
         else world.restart(fault.server, fault.data);
         return;
       case "serverPause":
         server.pause();
-        this.#later(fault, () => server.resume());
-        this.#showStandstill(placeOfServer(fault.server), fault);
+        this.#whenFaultEnds(fault, () => server.resume());
+        this.#tracePause(laneOfServer(fault.server), fault);
         return;
       case "serverStep":
         server.step(fault.byMs);
@@ -85,93 +86,93 @@ export class LeaseFaults {
     }
   }
 
-  /** Leases stand the loss of a minority's data, and of another's only when that minority is well again. */
-  #mayForget(): boolean {
+  /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
+  #mayLoseData(): boolean {
     const { servers } = this.#world;
-    const unwell = servers.filter(({ isReady }) => !isReady).length;
-    return unwell + 1 <= (servers.length - 1) / 2;
+    const recovering = servers.filter(({ isReady }) => !isReady).length;
+    return recovering + 1 <= (servers.length - 1) / 2;
   }
 
-  #failLine(node: SimLeaseNode, fault: LineFault): void {
+  #injectLinkFault(node: SimLeaseNode, fault: LinkFault): void {
     const world = this.#world;
     const { forMs, server } = fault;
-    const line = world.line(node, server);
+    const link = world.link(node, server);
     switch (fault.kind) {
       case "cut":
         world.cut(node, server, forMs / 3);
-        this.#later(fault, () => world.heal(node, server));
+        this.#whenFaultEnds(fault, () => world.heal(node, server));
         return;
       case "mute":
-        line.isMute = true;
-        this.#later(fault, () => {
-          line.isMute = false;
+        link.dropsReplies = true;
+        this.#whenFaultEnds(fault, () => {
+          link.dropsReplies = false;
         });
         return;
       case "late": {
-        const letGo = world.keepRequests(node, server);
+        const deliverHeld = world.holdRequests(node, server);
         world.clock.after(forMs / 2, () => {
-          line.kept = undefined;
-          world.breakLine(node, server);
+          link.heldRequests = undefined;
+          world.breakConnection(node, server);
         });
-        this.#later(fault, letGo);
+        this.#whenFaultEnds(fault, deliverHeld);
         return;
       }
       case "slow":
-        line.slowerByMs = fault.byMs;
-        this.#later(fault, () => {
-          line.slowerByMs = 0;
+        link.extraDelayMs = fault.byMs;
+        this.#whenFaultEnds(fault, () => {
+          link.extraDelayMs = 0;
         });
         return;
       case "break":
-        if (line.isUp) world.effective.add(fault.kind);
-        world.breakLine(node, server);
+        if (link.isUp) world.effective.add(fault.kind);
+        world.breakConnection(node, server);
         return;
     }
   }
 
-  #failNode(node: SimLeaseNode, fault: Exclude<NodeFault, LineFault>): void {
+  #injectNodeFault(node: SimLeaseNode, fault: Exclude<NodeFault, LinkFault>): void {
     const world = this.#world;
     switch (fault.kind) {
       case "pause":
         node.pause();
-        this.#later(fault, () => node.resume());
-        this.#showStandstill(node.place, fault);
+        this.#whenFaultEnds(fault, () => node.resume());
+        this.#tracePause(node.nodeIndex, fault);
         return;
       case "crash": {
         this.#options.crash(node);
-        const next = world.start(node.place);
-        world.teller?.started(next);
+        const next = world.start(node.nodeIndex);
+        world.traceWriter?.started(next);
         return;
       }
       case "suspend":
         node.suspend();
-        this.#later(fault, () => node.wake());
-        this.#showStandstill(node.place, fault);
+        this.#whenFaultEnds(fault, () => node.wake());
+        this.#tracePause(node.nodeIndex, fault);
         return;
       case "deaf": {
-        const other = world.at(fault.other);
+        const other = world.nodeAt(fault.other);
         if (other === undefined) return;
-        world.deafen(node, other, true);
-        this.#later(fault, () => world.deafen(node, other, false));
+        world.setPeersBlocked(node, other, true);
+        this.#whenFaultEnds(fault, () => world.setPeersBlocked(node, other, false));
         return;
       }
       case "step":
-        // Seen by the node before it falls asleep: two things that hide each other are more than it can stand.
+        // Let the node read its clock now: it could not detect a wall-clock step that a later suspend cancels out.
         if (!node.isSuspended) node.clock.stepWall(fault.byMs);
         node.machine.quorum(node.now());
         if (!node.isSuspended && fault.byMs !== 0) world.effective.add(fault.kind);
         return;
       case "drift":
         if (!node.isSuspended) node.clock.setRate(fault.rate);
-        node.rearm();
+        node.rescheduleTimer();
         return;
     }
   }
 
-  /** To a reader, until it goes on: of two that overlap, the first that ends. */
-  #showStandstill(place: number, fault: LeaseFault): void {
-    const { teller } = this.#world;
-    teller?.line(place, "standstill", "stands still", [], "paused");
-    this.#later(fault, () => teller?.line(place, "standstill", "goes on", [], "up"));
+  /** Shows the pause in the trace. If two pauses overlap, the trace shows a resume when the first one ends. */
+  #tracePause(lane: number, fault: LeaseFault): void {
+    const { traceWriter } = this.#world;
+    traceWriter?.line(lane, "standstill", "stands still", [], "paused");
+    this.#whenFaultEnds(fault, () => traceWriter?.line(lane, "standstill", "goes on", [], "up"));
   }
 }

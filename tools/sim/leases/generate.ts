@@ -3,104 +3,116 @@ import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { LEASES } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
-import { type Deeds, type Shape, STORIES } from "./stories.ts";
+import { LEASE_SCENARIOS, type PlanActions, type PlanDimensions } from "./scenarios.ts";
 
-/** Short, so that many ttls go by in one run. */
-const SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
-const NAMES = ["x", "y", "z"];
-/** A server that has lost its data is to be well again before another one does: longer than it keeps out. */
-const BETWEEN_LOSSES_MS = 2_600;
+/** A short TTL, so that one simulation run covers many lease periods. */
+const LEASE_SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
+const LEASE_NAMES = ["x", "y", "z"];
+/** Time between data losses on lease servers. Longer than the guard period, so that one recovers before the next fails. */
+const DATA_LOSS_INTERVAL_MS = 2_600;
 
-/** In so many plans one of the stories is told, and little else happens. */
-const STORIES_IN = 0.2;
+/** The share of plans that consist of one scripted scenario and few other events. */
+const SCENARIO_PROBABILITY = 0.2;
 
-export function generateLeases(seed: string): LeasePlan {
+export function generateLeasePlan(seed: string): LeasePlan {
   const random = new SeededRandom(`leases ${seed}`);
   const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pick([3, 3, 3, 5]);
   const nodes = shape.between(2, 4);
-  const isStory = shape.chance(STORIES_IN);
-  const areClocksSound = isStory || shape.chance(0.8);
+  const isScenario = shape.chance(SCENARIO_PROBABILITY);
+  const areClocksSound = isScenario || shape.chance(0.8);
   const restAtMs = shape.between(4_000, 12_000);
   const common = { servers, nodes, restAtMs };
-  const deeds = isStory
-    ? drawStory(new RandomPicker(random.fork("story")), common)
-    : drawDeeds(random, shape, common, areClocksSound);
+  const actions = isScenario
+    ? generateScenario(new RandomPicker(random.fork("story")), common)
+    : generateRandomActions(random, shape, common, areClocksSound);
   return {
     format: 1,
     workload: LEASES,
-    ...{ seed, servers, nodes, areClocksSound, restAtMs, settings: SETTINGS },
-    delayMs: [0.1, shape.pick(isStory ? [1, 5] : [1, 5, 20, 40])],
-    operations: deeds.operations.sort((left, right) => left.atMs - right.atMs),
-    faults: deeds.faults,
+    ...{ seed, servers, nodes, areClocksSound, restAtMs, settings: LEASE_SETTINGS },
+    delayMs: [0.1, shape.pick(isScenario ? [1, 5] : [1, 5, 20, 40])],
+    operations: actions.operations.sort((left, right) => left.atMs - right.atMs),
+    faults: actions.faults,
   };
 }
 
-function drawDeeds(random: Random, shape: RandomPicker, common: Shape, areClocksSound: boolean): Deeds {
-  const draw = new RandomPicker(random.fork("faults"));
-  const kinds = KINDS.filter(() => shape.chance(0.45));
+function generateRandomActions(
+  random: Random,
+  shape: RandomPicker,
+  common: PlanDimensions,
+  areClocksSound: boolean,
+): PlanActions {
+  const picker = new RandomPicker(random.fork("faults"));
+  const kinds = FAULT_KINDS.filter(() => shape.chance(0.45));
   const faults = Array.from({ length: shape.between(0, 14) }, () =>
-    drawFault(draw, kinds, common, areClocksSound),
+    generateFault(picker, kinds, common, areClocksSound),
   );
-  const losses = shape.chance(0.5) ? drawLosses(new RandomPicker(random.fork("losses")), common) : [];
-  const names = NAMES.slice(0, shape.between(1, NAMES.length));
-  const race = drawRace(new RandomPicker(random.fork("race")), losses, names, common);
-  const slow = areClocksSound ? [] : drawSlowClock(new RandomPicker(random.fork("clock")), names, common);
-  const operations = drawOperations(new RandomPicker(random.fork("operations")), common, names, [10, 60]);
+  const losses = shape.chance(0.5) ? generateDataLosses(new RandomPicker(random.fork("losses")), common) : [];
+  const names = LEASE_NAMES.slice(0, shape.between(1, LEASE_NAMES.length));
+  const race = generateDataLossRace(new RandomPicker(random.fork("race")), losses, names, common);
+  const slow = areClocksSound
+    ? []
+    : generateSlowClockHolder(new RandomPicker(random.fork("clock")), names, common);
+  const operations = generateOperations(new RandomPicker(random.fork("operations")), common, names, [10, 60]);
   return {
     operations: [...operations, ...race.operations, ...slow.filter(isOperation)],
     faults: [...faults.flat(), ...losses, ...race.faults, ...slow.filter(isFault)],
   };
 }
 
-function drawStory(draw: RandomPicker, common: Shape): Deeds {
-  const { faults, operations } = draw.pick(STORIES)(draw, common, SETTINGS);
-  const besides = Array.from({ length: draw.between(0, 2) }, () => drawFault(draw, KINDS, common, true));
+function generateScenario(picker: RandomPicker, common: PlanDimensions): PlanActions {
+  const { faults, operations } = picker.pick(LEASE_SCENARIOS)(picker, common, LEASE_SETTINGS);
+  const otherFaults = Array.from({ length: picker.between(0, 2) }, () =>
+    generateFault(picker, FAULT_KINDS, common, true),
+  );
   return {
-    operations: [...operations, ...drawOperations(draw, common, NAMES, [0, 5])],
-    faults: [...faults, ...besides.flat()],
+    operations: [...operations, ...generateOperations(picker, common, LEASE_NAMES, [0, 5])],
+    faults: [...faults, ...otherFaults.flat()],
   };
 }
 
-const KINDS = [
+const FAULT_KINDS = [
   ...["cut", "mute", "late", "slow", "break", "pause", "crash", "suspend", "deaf"],
   ...["serverPause", "serverStep", "step", "drift", "isolate", "fade"],
 ] as const;
 
-function drawOperations(
-  draw: RandomPicker,
-  { nodes, restAtMs }: Shape,
+function generateOperations(
+  picker: RandomPicker,
+  { nodes, restAtMs }: PlanDimensions,
   names: readonly string[],
   [least, most]: readonly [number, number],
 ): LeaseOperation[] {
-  return Array.from({ length: draw.between(least, most) }, (): LeaseOperation => {
+  return Array.from({ length: picker.between(least, most) }, (): LeaseOperation => {
     const common = {
-      atMs: draw.between(0, restAtMs),
-      node: draw.between(0, nodes - 1),
-      name: draw.pick(names),
-      timeoutMs: draw.between(50, 3_000),
+      atMs: picker.between(0, restAtMs),
+      node: picker.between(0, nodes - 1),
+      name: picker.pick(names),
+      timeoutMs: picker.between(50, 3_000),
     };
-    if (draw.chance(0.4)) return { ...common, kind: "lookup" };
-    const holdMs = draw.chance(0.3) ? 100_000 : draw.between(1, 2_000);
-    return { ...common, kind: "acquire", wait: draw.chance(0.5), holdMs };
+    if (picker.chance(0.4)) return { ...common, kind: "lookup" };
+    const holdMs = picker.chance(0.3) ? 100_000 : picker.between(1, 2_000);
+    return { ...common, kind: "acquire", wait: picker.chance(0.5), holdMs };
   });
 }
 
-function drawFault(
-  draw: RandomPicker,
-  kinds: readonly (typeof KINDS)[number][],
-  { nodes, restAtMs, servers }: Shape,
+function generateFault(
+  picker: RandomPicker,
+  kinds: readonly (typeof FAULT_KINDS)[number][],
+  { nodes, restAtMs, servers }: PlanDimensions,
   areClocksSound: boolean,
 ): LeaseFault[] {
   if (kinds.length === 0) return [];
-  const { clockRateBound: bound, serverStepMs, ttlMs } = SETTINGS;
-  const kind = draw.pick(kinds);
+  const { clockRateBound: bound, serverStepMs, ttlMs } = LEASE_SETTINGS;
+  const kind = picker.pick(kinds);
   const [node, other, server] = [
-    draw.between(0, nodes - 1),
-    draw.between(0, nodes - 1),
-    draw.between(0, servers - 1),
+    picker.between(0, nodes - 1),
+    picker.between(0, nodes - 1),
+    picker.between(0, servers - 1),
   ];
-  const at = { atMs: draw.between(0, restAtMs), forMs: draw.between(10, draw.pick([200, 1_500, 4_000])) };
+  const at = {
+    atMs: picker.between(0, restAtMs),
+    forMs: picker.between(10, picker.pick([200, 1_500, 4_000])),
+  };
   switch (kind) {
     case "cut":
     case "mute":
@@ -108,7 +120,7 @@ function drawFault(
     case "break":
       return [{ kind, ...at, node, server }];
     case "slow":
-      return [{ kind, ...at, node, server, byMs: draw.between(5, 150) }];
+      return [{ kind, ...at, node, server, byMs: picker.between(5, 150) }];
     case "pause":
     case "crash":
     case "suspend":
@@ -122,60 +134,60 @@ function drawFault(
         { length: servers },
         (_, index): LeaseFault => ({ kind: "cut", ...at, node, server: index }),
       );
-    // Farther and farther away, and gone.
+    // The node's links to all servers first become slow, and are then cut.
     case "fade": {
-      const goneMs = at.atMs + draw.between(300, 900);
+      const goneMs = at.atMs + picker.between(300, 900);
       return Array.from({ length: servers }, (_, index): LeaseFault[] => [
-        { kind: "slow", atMs: at.atMs, forMs: 2_500, node, server: index, byMs: draw.between(80, 200) },
+        { kind: "slow", atMs: at.atMs, forMs: 2_500, node, server: index, byMs: picker.between(80, 200) },
         { kind: "cut", atMs: goneMs, forMs: 1_600, node, server: index },
       ]).flat();
     }
     case "step":
-      return [{ kind, ...at, node, byMs: draw.between(-5_000, 5_000) }];
+      return [{ kind, ...at, node, byMs: picker.between(-5_000, 5_000) }];
     case "serverStep": {
-      // Ahead by what is allowed for, or by so much that it is noticed; back by anything.
-      const byMs = draw.pick([
-        draw.between(1, serverStepMs),
-        draw.between(ttlMs / 2 + 1, 3 * ttlMs),
-        -draw.between(1, 3 * ttlMs),
+      // Step the clock forward within the tolerance, forward far enough to be detected, or backward by any amount.
+      const byMs = picker.pick([
+        picker.between(1, serverStepMs),
+        picker.between(ttlMs / 2 + 1, 3 * ttlMs),
+        -picker.between(1, 3 * ttlMs),
       ]);
       return [{ kind, ...at, server, byMs }];
     }
     case "drift": {
       const most = areClocksSound ? bound / 2 : 0.6;
-      return [{ kind, ...at, forMs: 100_000, node, rate: 1 + (2 * draw.fraction() - 1) * most }];
+      return [{ kind, ...at, forMs: 100_000, node, rate: 1 + (2 * picker.fraction() - 1) * most }];
     }
   }
 }
 
-/** No more than a minority within the time that one keeps out. */
-function drawLosses(draw: RandomPicker, { restAtMs, servers }: Shape): LeaseFault[] {
+/** Generates server restarts and wipes, hitting at most a minority of the servers per guard period. */
+function generateDataLosses(picker: RandomPicker, { restAtMs, servers }: PlanDimensions): LeaseFault[] {
   const losses: LeaseFault[] = [];
   const minority = (servers - 1) / 2;
   for (
-    let atMs = draw.between(0, 2_000);
+    let atMs = picker.between(0, 2_000);
     atMs < restAtMs;
-    atMs += BETWEEN_LOSSES_MS + draw.between(0, 1_500)
+    atMs += DATA_LOSS_INTERVAL_MS + picker.between(0, 1_500)
   ) {
-    const first = draw.between(0, servers - 1);
-    for (let index = 0; index < draw.between(1, minority); index += 1) {
-      const data = draw.pick(["kept", "older", "lost", "wiped"] as const);
+    const first = picker.between(0, servers - 1);
+    for (let index = 0; index < picker.between(1, minority); index += 1) {
+      const data = picker.pick(["kept", "older", "lost", "wiped"] as const);
       losses.push({ kind: "restart", atMs, forMs: 0, server: (first + index) % servers, data });
     }
   }
   return losses;
 }
 
-/** A holder whose clock is far too slow is cut off, and somebody else waits for its name. */
-function drawSlowClock(
-  draw: RandomPicker,
+/** Partitions a lease holder whose clock is far too slow, while another node waits for its name. */
+function generateSlowClockHolder(
+  picker: RandomPicker,
   names: readonly string[],
-  { restAtMs, servers }: Shape,
+  { restAtMs, servers }: PlanDimensions,
 ): readonly (LeaseOperation | LeaseFault)[] {
-  const atMs = draw.between(600, restAtMs);
-  const common = { name: draw.pick(names), timeoutMs: 3_000, wait: true } as const;
+  const atMs = picker.between(600, restAtMs);
+  const common = { name: picker.pick(names), timeoutMs: 3_000, wait: true } as const;
   return [
-    { kind: "drift", atMs: 0, forMs: 100_000, node: 0, rate: 0.4 + draw.fraction() * 0.4 },
+    { kind: "drift", atMs: 0, forMs: 100_000, node: 0, rate: 0.4 + picker.fraction() * 0.4 },
     { kind: "acquire", ...common, atMs: atMs - 500, node: 0, holdMs: 100_000 },
     { kind: "acquire", ...common, atMs, node: 1, holdMs: 2_000 },
     ...Array.from(
@@ -194,25 +206,25 @@ function isFault(each: LeaseOperation | LeaseFault): each is LeaseFault {
 }
 
 /**
- * A name is asked for just when a server is about to forget, and another is slow to hear of it; later that other one is away. Left
- * to chance alone this is rare, and all that tokens stand on when servers forget is about it.
+ * Acquires a name just before one server loses its data, while a second server receives the request late and is later
+ * unreachable. Random plans rarely hit this race, and it is what tests that fencing tokens survive data loss.
  */
-function drawRace(
-  draw: RandomPicker,
+function generateDataLossRace(
+  picker: RandomPicker,
   losses: readonly LeaseFault[],
   names: readonly string[],
-  { nodes, servers }: Shape,
-): Deeds {
+  { nodes, servers }: PlanDimensions,
+): PlanActions {
   const operations: LeaseOperation[] = [];
   const faults: LeaseFault[] = [];
   for (const loss of losses) {
-    if (!("server" in loss) || draw.chance(0.4)) continue;
+    if (!("server" in loss) || picker.chance(0.4)) continue;
     const { atMs } = loss;
-    const node = draw.between(0, nodes - 1);
-    const name = draw.pick(names);
-    const server = (loss.server + draw.between(1, servers - 1)) % servers;
-    const slowMs = draw.between(20, 150);
-    const beganMs = Math.max(0, atMs - draw.between(1, slowMs));
+    const node = picker.between(0, nodes - 1);
+    const name = picker.pick(names);
+    const server = (loss.server + picker.between(1, servers - 1)) % servers;
+    const slowMs = picker.between(20, 150);
+    const beganMs = Math.max(0, atMs - picker.between(1, slowMs));
     faults.push({
       kind: "slow",
       atMs: Math.max(0, beganMs - 5),
@@ -221,29 +233,29 @@ function drawRace(
       server,
       byMs: slowMs,
     });
-    // The rest hear nothing of it at first: the token is on these two servers alone.
+    // Cut off the other servers at first, so that only these two servers store the token.
     for (let third = 0; third < servers; third += 1) {
-      if (third === server || third === loss.server || draw.chance(0.3)) continue;
+      if (third === server || third === loss.server || picker.chance(0.3)) continue;
       faults.push({
         kind: "cut",
         atMs: Math.max(0, beganMs - 20),
-        forMs: draw.between(100, 1_500),
+        forMs: picker.between(100, 1_500),
         node,
         server: third,
       });
     }
     const common = { node, name, timeoutMs: 1_000, wait: false } as const;
-    operations.push({ kind: "acquire", ...common, atMs: beganMs, holdMs: draw.between(50, 900) });
-    const laterMs = atMs + SETTINGS.ttlMs + draw.between(50, 600);
+    operations.push({ kind: "acquire", ...common, atMs: beganMs, holdMs: picker.between(50, 900) });
+    const laterMs = atMs + LEASE_SETTINGS.ttlMs + picker.between(50, 600);
     for (let other = 0; other < nodes; other += 1) {
       faults.push({ kind: "cut", atMs: laterMs, forMs: 700, node: other, server });
     }
-    const next = draw.between(0, nodes - 1);
+    const next = picker.between(0, nodes - 1);
     operations.push({
       kind: "acquire",
       ...common,
       node: next,
-      atMs: laterMs + draw.between(20, 500),
+      atMs: laterMs + picker.between(20, 500),
       holdMs: 50,
     });
   }

@@ -1,64 +1,69 @@
 import { findLinearizabilityViolation, type NameOperation, SearchLimitError } from "../linearizable.ts";
 
-interface Registered {
+interface GrantRecord {
   readonly beganMs: number;
   readonly endedMs: number;
   readonly token: number;
 }
 
-/** What was done with each name, by everyone. */
+/** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
   readonly #operations = new Map<string, NameOperation[]>();
-  readonly #registered = new Map<string, Registered[]>();
+  readonly #registered = new Map<string, GrantRecord[]>();
   readonly #released = new Map<string, Map<number, { readonly beganMs: number; readonly endedMs: number }>>();
 
   add(name: string, operation: NameOperation): void {
-    this.#of(this.#operations, name).push(operation);
+    this.#listFor(this.#operations, name).push(operation);
   }
 
-  /** @returns what is wrong with its token */
-  register(name: string, registered: Registered, areClocksSound: boolean): string | undefined {
-    const earlier = this.#of(this.#registered, name);
-    // If clocks are not sound, two may overlap; and then the one that began first may be granted its lower token last.
+  /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
+  register(name: string, registered: GrantRecord, areClocksSound: boolean): string | undefined {
+    const earlier = this.#listFor(this.#registered, name);
+    // With clock drift beyond the bound, two acquisitions may overlap, and the earlier one may get its lower token
+    // last.
     const before = areClocksSound ? earlier : earlier.filter(({ endedMs }) => endedMs <= registered.beganMs);
     const highest = Math.max(0, ...before.map(({ token }) => token));
-    const isTwice = earlier.some(({ token }) => token === registered.token);
+    const isDuplicate = earlier.some(({ token }) => token === registered.token);
     earlier.push(registered);
     this.add(name, { kind: "registered", ...registered });
-    if (isTwice) return "it has been granted before";
+    if (isDuplicate) return "it has been granted before";
     return registered.token > highest ? undefined : `${highest} has been granted before`;
   }
 
-  /** May be said again, once more is known. */
+  /** Records a release. May be called again for the same token once its end time is known. */
   release(name: string, token: number, beganMs: number, endedMs: number): void {
     const released = this.#released.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
     this.#released.set(name, released.set(token, { beganMs, endedMs }));
   }
 
-  /** Of each name whose history has no order: what does not fit. */
-  *unexplained(): Iterable<readonly [string, string]> {
+  /** Yields each name whose history is not linearizable, with the operations that cannot be ordered. */
+  *linearizabilityViolations(): Iterable<readonly [string, string]> {
     for (const name of this.#operations.keys()) {
       try {
-        const unexplained = findLinearizabilityViolation(this.#complete(name));
+        const unexplained = findLinearizabilityViolation(this.#completedOperations(name));
         if (unexplained === undefined) continue;
-        const last = unexplained.explained.slice(-4).map(written);
-        yield [name, `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(written).join(", ")} fits`];
+        const last = unexplained.explained.slice(-4).map(formatOperation);
+        yield [
+          name,
+          `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(formatOperation).join(", ")} fits`,
+        ];
       } catch (error) {
         if (!(error instanceof SearchLimitError)) throw error;
       }
     }
   }
 
-  #complete(name: string): readonly NameOperation[] {
-    const operations = [...this.#of(this.#operations, name)];
-    const granted = new Set(this.#of(this.#registered, name).map(({ token }) => token));
+  #completedOperations(name: string): readonly NameOperation[] {
+    const operations = [...this.#listFor(this.#operations, name)];
+    const granted = new Set(this.#listFor(this.#registered, name).map(({ token }) => token));
     const known = new Set<number>();
     for (const [token, span] of this.#released.get(name) ?? [])
       operations.push({ kind: "released", token, ...span });
     for (const operation of operations) {
       for (const token of tokensOf(operation)) {
         if (granted.has(token) || known.has(token)) continue;
-        // Seen, though nobody was granted it: an attempt that failed, or was given up, and took effect for a while all the same.
+        // A token that was observed but never granted: a failed or cancelled attempt that still took effect for a
+        // while.
         known.add(token);
         const open = { beganMs: 0, endedMs: Number.POSITIVE_INFINITY, token };
         operations.push({ kind: "registered", ...open }, { kind: "released", ...open });
@@ -67,7 +72,7 @@ export class LeaseHistory {
     return operations;
   }
 
-  #of<T>(lists: Map<string, T[]>, name: string): T[] {
+  #listFor<T>(lists: Map<string, T[]>, name: string): T[] {
     const list = lists.get(name) ?? [];
     lists.set(name, list);
     return list;
@@ -79,7 +84,7 @@ function tokensOf(operation: NameOperation): readonly number[] {
   return "token" in operation ? [operation.token] : [];
 }
 
-function written(operation: NameOperation): string {
+function formatOperation(operation: NameOperation): string {
   const { beganMs, endedMs, kind } = operation;
   const tokens = tokensOf(operation).map((token) => ` ${token}`);
   return `${kind}${tokens.join()} (${beganMs.toFixed(1)} to ${endedMs.toFixed(1)})`;

@@ -1,10 +1,10 @@
-/** What must hold of leases, by the names that failures are told by. */
+/** The invariants of leases. Failures are reported under these names. */
 
-/** Unless clocks are worse than the bound that is configured. */
-export const ONE_HOLDER = "no two hold a name";
-/** Whatever clocks do. */
-export const TOKENS_RISE = "tokens of a name rise";
-/** Unless clocks are worse than the bound. */
-export const LINEARIZABLE = "what is done with a name has an order";
-export const SERVED = "a free name can be had when nothing goes wrong";
-export const SETTLES = "every command ends";
+/** Mutual exclusion holds unless clock drift exceeds the configured bound. */
+export const AT_MOST_ONE_HOLDER = "no two hold a name";
+/** Fencing tokens increase regardless of clock faults. */
+export const TOKENS_INCREASE = "tokens of a name rise";
+/** Linearizability holds unless clock drift exceeds the configured bound. */
+export const HISTORY_IS_LINEARIZABLE = "what is done with a name has an order";
+export const FREE_NAME_IS_GRANTED = "a free name can be had when nothing goes wrong";
+export const EVERY_COMMAND_COMPLETES = "every command ends";

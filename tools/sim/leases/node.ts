@@ -6,38 +6,38 @@ import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
 export interface SimLeaseNodeOptions {
-  /** Who comes when it has crashed has the same. */
-  readonly place: number;
+  /** The node's index in the plan. After a crash, the replacement node has the same index. */
+  readonly nodeIndex: number;
   readonly owner: string;
   readonly clock: Clock;
   readonly servers: number;
   readonly settings: LeaseSettings;
-  carryOut(node: SimLeaseNode, effect: LeaseEffect): void;
-  stepped(node: SimLeaseNode): void;
-  /** A fault has made a difference. */
-  felt(kind: LeaseFault["kind"]): void;
+  executeEffect(node: SimLeaseNode, effect: LeaseEffect): void;
+  onStepped(node: SimLeaseNode): void;
+  /** Called when an injected fault has actually affected the node. */
+  onFaultEffect(kind: LeaseFault["kind"]): void;
 }
 
-const GRAIN_MS = 0.001;
+const CLOCK_RESOLUTION_MS = 0.001;
 
-/** One node of a simulated world, as far as leases go: the machine, its clock and its timer. */
+/** The lease client of one simulated node: its state machine, its clock and its timer. */
 export class SimLeaseNode {
   readonly owner: string;
-  readonly place: number;
+  readonly nodeIndex: number;
   readonly clock: SkewedClock;
   readonly machine: QuorumMachine;
   readonly #options: SimLeaseNodeOptions;
   #inputs: LeaseInput[] = [];
   #isStepping = false;
   #pauses = 0;
-  #sleptMs: number | undefined;
+  #suspendedAtMs: number | undefined;
   #isAlive = true;
   #lastCommand = 0;
   #cancel: Cancel | undefined;
 
   constructor(options: SimLeaseNodeOptions) {
     this.owner = options.owner;
-    this.place = options.place;
+    this.nodeIndex = options.nodeIndex;
     this.#options = options;
     this.clock = new SkewedClock(options.clock);
     this.machine = new QuorumMachine(options);
@@ -51,12 +51,12 @@ export class SimLeaseNode {
     return this.#pauses > 0;
   }
 
-  /** Its clocks cannot be read. */
+  /** True while the host is suspended. The node's clocks must not be read then. */
   get isSuspended(): boolean {
-    return this.#sleptMs !== undefined;
+    return this.#suspendedAtMs !== undefined;
   }
 
-  /** Calendars tell whole milliseconds. */
+  /** Rounds the wall clock down to whole milliseconds, like a real one. */
   now(): Now {
     const { monotonicMs, wallMs } = this.clock.now();
     return { monotonicMs, wallMs: Math.floor(wallMs) };
@@ -69,12 +69,12 @@ export class SimLeaseNode {
 
   feed(input: LeaseInput): void {
     if (!this.#isAlive) return;
-    if (this.isPaused) this.#options.felt(this.isSuspended ? "suspend" : "pause");
+    if (this.isPaused) this.#options.onFaultEffect(this.isSuspended ? "suspend" : "pause");
     this.#inputs.push(input);
     this.#run();
   }
 
-  /** The OS process stands still: nothing is read, no timer fires. Its clocks go on. */
+  /** Pauses the process: it handles no input and fires no timers, but its clocks keep running. */
   pause(): void {
     this.#pauses += 1;
   }
@@ -84,20 +84,23 @@ export class SimLeaseNode {
     this.feed({ kind: "tick" });
   }
 
-  /** The whole machine sleeps, and its monotonic clock with it. Nothing when it sleeps already, or its clock is not right. */
+  /**
+   * Suspends the host, which also stops its monotonic clock. Does nothing if it is already suspended or its clock
+   * drifts.
+   */
   suspend(): void {
     if (this.isSuspended || this.clock.isDrifting) return;
-    this.#sleptMs = this.#options.clock.now().monotonicMs;
+    this.#suspendedAtMs = this.#options.clock.now().monotonicMs;
     this.clock.setRate(1e-9);
     this.pause();
   }
 
-  /** The calendar, which a battery keeps going, is right again. */
+  /** Wakes the host. Its wall clock jumps to the correct time, as a battery-backed hardware clock would. */
   wake(): void {
-    if (this.#sleptMs === undefined) return;
+    if (this.#suspendedAtMs === undefined) return;
     this.clock.setRate(1);
-    this.clock.stepWall(this.#options.clock.now().monotonicMs - this.#sleptMs);
-    this.#sleptMs = undefined;
+    this.clock.stepWall(this.#options.clock.now().monotonicMs - this.#suspendedAtMs);
+    this.#suspendedAtMs = undefined;
     this.resume();
   }
 
@@ -107,17 +110,17 @@ export class SimLeaseNode {
     this.#cancel?.();
   }
 
-  /** The rate of its clock has changed. */
-  rearm(): void {
+  /** Reschedules the node's timer. Call this after changing its clock rate. */
+  rescheduleTimer(): void {
     this.#cancel?.();
     const { deadlineMs } = this.machine;
     if (deadlineMs === undefined || !this.#isAlive) return;
-    // Less than a clock can tell would be no time at all, over and over.
-    const delayMs = Math.max(GRAIN_MS, this.clock.globalDelayUntil(deadlineMs));
+    // A delay below the clock's resolution would not advance time, and the timer would fire in an endless loop.
+    const delayMs = Math.max(CLOCK_RESOLUTION_MS, this.clock.globalDelayUntil(deadlineMs));
     this.#cancel = this.#options.clock.after(delayMs, () => this.feed({ kind: "tick" }));
   }
 
-  /** Commands that have piled up go in one step, as those of one turn do on a real node. */
+  /** Batches queued commands into one step, as a real node does with the commands of one event-loop turn. */
   #next(): LeaseInput | undefined {
     const commands = this.#inputs.findIndex(
       ({ kind }) => !["acquire", "cancel", "release", "releaseAll", "yourTurn"].includes(kind),
@@ -130,12 +133,12 @@ export class SimLeaseNode {
   #run(): void {
     if (this.#isStepping || this.isPaused) return;
     this.#isStepping = true;
-    if (this.clock.isDrifting) this.#options.felt("drift");
+    if (this.clock.isDrifting) this.#options.onFaultEffect("drift");
     for (let input = this.#next(); input !== undefined; input = this.#next()) {
-      for (const effect of this.machine.step(input, this.now())) this.#options.carryOut(this, effect);
-      this.#options.stepped(this);
+      for (const effect of this.machine.step(input, this.now())) this.#options.executeEffect(this, effect);
+      this.#options.onStepped(this);
     }
     this.#isStepping = false;
-    this.rearm();
+    this.rescheduleTimer();
   }
 }

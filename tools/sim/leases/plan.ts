@@ -3,58 +3,64 @@ import { leaseTimes } from "../../../src/lease/settings.ts";
 import { LEASES, parseWorkloadPlan } from "../any-plan.ts";
 
 /**
- * Everything that a simulated run of leases does, as plain JSON. Nodes and servers are named by their places; who comes when one
- * has crashed has its place. Only how long each message takes comes from the seed.
+ * A plan describes a whole lease simulation as plain JSON. Nodes and servers are identified by index, and a crashed
+ * node's replacement keeps its index. Only message delays come from the seed.
  */
 
-const place = z.number().int().min(0).max(63);
+const indexSchema = z.number().int().min(0).max(63);
 const ms = z.number().min(0).max(600_000);
-const asked = { atMs: ms, node: place, name: z.string(), timeoutMs: ms };
+const operationFields = { atMs: ms, node: indexSchema, name: z.string(), timeoutMs: ms };
 
-/** Something a program does. */
+/** An operation that application code performs on a name. */
 const operation = z.discriminatedUnion("kind", [
-  /** Releases the name after a while, if it gets it. `wait`: stands in line while somebody has it. */
-  z.object({ kind: z.literal("acquire"), ...asked, wait: z.boolean(), holdMs: ms }),
-  z.object({ kind: z.literal("lookup"), ...asked }),
+  /** Acquires the name, and releases it after `holdMs`. With `wait`, it queues while another node holds the name. */
+  z.object({ kind: z.literal("acquire"), ...operationFields, wait: z.boolean(), holdMs: ms }),
+  z.object({ kind: z.literal("lookup"), ...operationFields }),
 ]);
 export type LeaseOperation = z.infer<typeof operation>;
 
-const lasting = { atMs: ms, forMs: ms };
-const line = { ...lasting, node: place, server: place };
+const timing = { atMs: ms, forMs: ms };
+const linkFields = { ...timing, node: indexSchema, server: indexSchema };
 
-/** Something that goes wrong, and mostly ends after a while. */
+/** An injected fault. Most kinds end after `forMs`. */
 const fault = z.discriminatedUnion("kind", [
-  /** Nothing passes between them. The node notices after a third of the time. */
-  z.object({ kind: z.literal("cut"), ...line }),
-  /** Replies vanish, and the connection stays. */
-  z.object({ kind: z.literal("mute"), ...line }),
-  /** What the node sends arrives at the end. Half way through, the connection breaks, and the next one is as fast as ever. */
-  z.object({ kind: z.literal("late"), ...line }),
-  z.object({ kind: z.literal("slow"), ...line, byMs: ms }),
-  /** The connection ends, and is made again. */
-  z.object({ kind: z.literal("break"), ...line }),
-  /** The OS process stands still; its clocks go on. */
-  z.object({ kind: z.literal("pause"), ...lasting, node: place }),
-  /** Another takes its place at once. */
-  z.object({ kind: z.literal("crash"), ...lasting, node: place }),
-  /** The whole machine sleeps, and its monotonic clock with it. */
-  z.object({ kind: z.literal("suspend"), ...lasting, node: place }),
-  /** The two nodes do not hear each other. */
-  z.object({ kind: z.literal("deaf"), ...lasting, node: place, other: place }),
-  /** It carries out later what comes meanwhile. */
-  z.object({ kind: z.literal("serverPause"), ...lasting, server: place }),
-  /** `older`: with the data of when its calendar stepped last. `wiped`: it runs on, without any. */
+  /** Drops all traffic between the node and the server. The node detects it after a third of the fault's duration. */
+  z.object({ kind: z.literal("cut"), ...linkFields }),
+  /** The server's replies are dropped, but the connection stays open. */
+  z.object({ kind: z.literal("mute"), ...linkFields }),
+  /**
+   * The node's requests are delayed until the fault ends. Halfway through, the connection breaks, and the new one has
+   * no delay.
+   */
+  z.object({ kind: z.literal("late"), ...linkFields }),
+  z.object({ kind: z.literal("slow"), ...linkFields, byMs: ms }),
+  /** The connection to the server closes, and the node reconnects. */
+  z.object({ kind: z.literal("break"), ...linkFields }),
+  /** The node's process is paused, while its clocks keep running. */
+  z.object({ kind: z.literal("pause"), ...timing, node: indexSchema }),
+  /** The node crashes, and a new node replaces it immediately. */
+  z.object({ kind: z.literal("crash"), ...timing, node: indexSchema }),
+  /** The node's host is suspended, which also stops its monotonic clock. */
+  z.object({ kind: z.literal("suspend"), ...timing, node: indexSchema }),
+  /** Messages between the two nodes are dropped in both directions. */
+  z.object({ kind: z.literal("deaf"), ...timing, node: indexSchema, other: indexSchema }),
+  /** The server is paused. It queues incoming requests and executes them when it resumes. */
+  z.object({ kind: z.literal("serverPause"), ...timing, server: indexSchema }),
+  /**
+   * Restarts a server. `older`: with the data it had at its last wall-clock step. `wiped`: it loses all data but keeps
+   * running.
+   */
   z.object({
     kind: z.literal("restart"),
-    ...lasting,
-    server: place,
+    ...timing,
+    server: indexSchema,
     data: z.enum(["kept", "older", "lost", "wiped"]),
   }),
-  /** Its calendar steps, for good. */
-  z.object({ kind: z.literal("serverStep"), ...lasting, server: place, byMs: z.number() }),
-  z.object({ kind: z.literal("step"), ...lasting, node: place, byMs: z.number() }),
-  /** Its clock runs faster or slower by this factor, for good. */
-  z.object({ kind: z.literal("drift"), ...lasting, node: place, rate: z.number().min(0.1).max(4) }),
+  /** The server's wall clock jumps permanently by `byMs`. */
+  z.object({ kind: z.literal("serverStep"), ...timing, server: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...timing, node: indexSchema, byMs: z.number() }),
+  /** The node's clock permanently runs faster or slower by this factor. */
+  z.object({ kind: z.literal("drift"), ...timing, node: indexSchema, rate: z.number().min(0.1).max(4) }),
 ]);
 export type LeaseFault = z.infer<typeof fault>;
 
@@ -77,11 +83,14 @@ export const leasePlanSchema = z
     servers: z.number().int().min(1).max(9),
     nodes: z.number().int().min(1).max(16),
     settings,
-    /** How long each message is under way. */
+    /** The minimum and maximum network delay of a message. */
     delayMs: z.tuple([ms, ms]),
-    /** Whether clocks keep to the bound that leases count on. If not, two may hold a name; tokens must tell them apart. */
+    /**
+     * Whether clock drift stays within the bound that leases assume. If not, two nodes may hold a name, but with
+     * different tokens.
+     */
     areClocksSound: z.boolean(),
-    /** From here on nothing goes wrong, and nothing new is asked. */
+    /** The start of quiescence: no faults and no new operations after this time. */
     restAtMs: ms,
     operations: z.array(operation),
     faults: z.array(fault),
@@ -103,7 +112,7 @@ export const leasePlanSchema = z
   });
 export type LeasePlan = z.infer<typeof leasePlanSchema>;
 
-/** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
+/** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid lease plan */
 export function parseLeasePlan(text: string): LeasePlan {
   return parseWorkloadPlan(text, leasePlanSchema, LEASES);
 }

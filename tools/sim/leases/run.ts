@@ -4,37 +4,43 @@ import type { Tracer } from "../machine/trace-lines.ts";
 import { NO_THROW_RULE, type RunResult, type ViolationData } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
-import { LeaseFaults } from "./faults.ts";
+import { LeaseFaultInjector } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
-import { LINEARIZABLE, ONE_HOLDER, SERVED, SETTLES, TOKENS_RISE } from "./invariants.ts";
+import {
+  AT_MOST_ONE_HOLDER,
+  EVERY_COMMAND_COMPLETES,
+  FREE_NAME_IS_GRANTED,
+  HISTORY_IS_LINEARIZABLE,
+  TOKENS_INCREASE,
+} from "./invariants.ts";
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
-import { LeaseTeller, wordsOfLeaseEffect, wordsOfLeaseOperation } from "./trace-lines.ts";
+import { describeLeaseEffect, describeLeaseOperation, LeaseTraceWriter } from "./trace-lines.ts";
 import { LeaseWorld } from "./world.ts";
 
-/** Longer than a session and a guard, one after the other, and whatever is tried again in between. */
-const REST_MS = 12_000;
-/** First the servers are used for the first time. */
-const START_MS = 300;
+/** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
+const SETTLE_MS = 12_000;
+/** Time for the lease servers' initial setup, before the plan starts. */
+const SERVER_SETUP_MS = 300;
 
-/** Marks are made of these: a server knows something that the node does not. */
-const TELLING_REPLIES: ReadonlySet<string> = new Set(["noSession", "stale"]);
+/** Replies that count as coverage points: they show that the node's view of a server was out of date. */
+const COVERED_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"]);
 
 /**
- * Carries one plan out.
+ * Runs one lease simulation plan.
  *
- * @param tell for a reader: a line for each thing that happens
+ * @param tracer receives a readable trace line for each event
  */
-export function runLeases(plan: LeasePlan, tell?: Tracer): RunResult {
+export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
   return withDeterminismGuard(() => {
-    const run = new LeaseRun(plan, tell);
-    const violation = attempt(run);
+    const run = new LeaseRun(plan, tracer);
+    const violation = runAndCatchViolation(run);
     const { events, injected } = run;
     return {
       seed: plan.seed,
       events,
       hash: run.trace.value,
-      marks: [...run.marks].sort(),
+      marks: [...run.coverage].sort(),
       injected,
       effective: run.effective,
       violation,
@@ -42,7 +48,7 @@ export function runLeases(plan: LeasePlan, tell?: Tracer): RunResult {
   });
 }
 
-function attempt(run: LeaseRun): ViolationData | undefined {
+function runAndCatchViolation(run: LeaseRun): ViolationData | undefined {
   try {
     run.run();
     return undefined;
@@ -54,7 +60,7 @@ function attempt(run: LeaseRun): ViolationData | undefined {
   }
 }
 
-interface Holding {
+interface HeldLease {
   readonly node: SimLeaseNode;
   readonly name: string;
   readonly claim: number;
@@ -63,42 +69,42 @@ interface Holding {
 }
 
 class LeaseRun {
-  readonly marks = new Set<string>();
+  readonly coverage = new Set<string>();
   readonly trace = new TraceHash();
   events = 0;
   readonly #plan: LeasePlan;
   readonly #world: LeaseWorld;
-  readonly #faults: LeaseFaults;
-  readonly #teller: LeaseTeller | undefined;
+  readonly #faults: LeaseFaultInjector;
+  readonly #traceWriter: LeaseTraceWriter | undefined;
   readonly #history = new LeaseHistory();
-  /** By name: those that were granted, and are not known to be over. */
-  readonly #holdings = new Map<string, Set<Holding>>();
-  readonly #open = new Map<
+  /** Granted leases that are not known to have ended, by name. */
+  readonly #holdings = new Map<string, Set<HeldLease>>();
+  readonly #openCommands = new Map<
     string,
     { readonly operation: LeaseOperation | undefined; readonly beganMs: number }
   >();
 
-  constructor(plan: LeasePlan, tell: Tracer | undefined) {
+  constructor(plan: LeasePlan, tracer: Tracer | undefined) {
     this.#plan = plan;
     this.#world = new LeaseWorld(plan);
-    this.#world.onEffect = (node, effect) => this.#effect(node, effect);
-    this.#world.onStep = () => this.#look();
+    this.#world.onEffect = (node, effect) => this.#onEffect(node, effect);
+    this.#world.onStep = () => this.#checkMutualExclusion();
     this.#world.onReply = ({ kind }) => {
-      if (TELLING_REPLIES.has(kind)) this.marks.add(`answer: ${kind}`);
+      if (COVERED_REPLY_KINDS.has(kind)) this.coverage.add(`answer: ${kind}`);
     };
-    this.#faults = new LeaseFaults({
+    this.#faults = new LeaseFaultInjector({
       plan,
       world: this.#world,
       crash: (node) => this.#crash(node),
-      mark: (mark) => void this.marks.add(mark),
+      cover: (point) => void this.coverage.add(point),
     });
-    this.#teller = tell && new LeaseTeller(tell, () => this.atMs);
-    this.#world.teller = this.#teller;
+    this.#traceWriter = tracer && new LeaseTraceWriter(tracer, () => this.atMs);
+    this.#world.traceWriter = this.#traceWriter;
   }
 
-  /** By the clock of the plan. */
+  /** The current time, relative to the start of the plan. */
   get atMs(): number {
-    return this.#world.nowMs - START_MS;
+    return this.#world.nowMs - SERVER_SETUP_MS;
   }
 
   get injected(): ReadonlyMap<LeaseFault["kind"], number> {
@@ -112,62 +118,64 @@ class LeaseRun {
   run(): void {
     const { faults, operations, restAtMs } = this.#plan;
     const world = this.#world;
-    for (const node of world.nodes) this.#teller?.started(node);
-    for (const server of world.servers.keys()) this.#teller?.serverStarted(server);
-    world.run(START_MS);
-    for (const operation of operations) world.clock.after(operation.atMs, () => this.#operate(operation));
+    for (const node of world.nodes) this.#traceWriter?.started(node);
+    for (const server of world.servers.keys()) this.#traceWriter?.serverStarted(server);
+    world.run(SERVER_SETUP_MS);
+    for (const operation of operations)
+      world.clock.after(operation.atMs, () => this.#startOperation(operation));
     for (const fault of faults) world.clock.after(fault.atMs, () => this.#faults.inject(fault));
     world.run(restAtMs);
     this.#faults.endAll();
-    world.run(REST_MS);
-    this.#endAll();
-    world.run(REST_MS);
-    if (this.#open.size > 0) this.#violated(SETTLES, [...this.#open.keys()].join());
-    this.#serve();
+    world.run(SETTLE_MS);
+    this.#releaseAll();
+    world.run(SETTLE_MS);
+    if (this.#openCommands.size > 0)
+      this.#fail(EVERY_COMMAND_COMPLETES, [...this.#openCommands.keys()].join());
+    this.#checkNamesAreAcquirable();
     if (!this.#plan.areClocksSound) return;
-    for (const [name, unexplained] of this.#history.unexplained())
-      this.#violated(LINEARIZABLE, `${name}: ${unexplained}`);
+    for (const [name, unexplained] of this.#history.linearizabilityViolations())
+      this.#fail(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
-  #violated(invariant: string, seen: string): never {
+  #fail(invariant: string, seen: string): never {
     throw new Violation(invariant, seen, this.atMs);
   }
 
-  #operate(operation: LeaseOperation): void {
-    const node = this.#world.at(operation.node);
+  #startOperation(operation: LeaseOperation): void {
+    const node = this.#world.nodeAt(operation.node);
     if (node === undefined) return;
-    this.#teller?.line(node.place, "input", wordsOfLeaseOperation(operation), [operation.name]);
+    this.#traceWriter?.line(node.nodeIndex, "input", describeLeaseOperation(operation), [operation.name]);
     const command = node.nextCommand();
     const { kind, name, timeoutMs } = operation;
-    this.#open.set(keyOf(node, command), { operation, beganMs: this.atMs });
+    this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
     if (kind === "lookup") node.feed({ kind, command, name, timeoutMs });
     else node.feed({ kind, command, name, timeoutMs, wait: operation.wait, value: Buffer.from(node.owner) });
   }
 
-  #effect(node: SimLeaseNode, effect: LeaseEffect): void {
+  #onEffect(node: SimLeaseNode, effect: LeaseEffect): void {
     this.events += 1;
     this.trace.addText(`${node.owner} ${effect.kind} ${this.atMs}`);
     if (effect.kind === "send") {
       if (effect.request.kind === "confirm" || effect.request.kind === "attach")
-        this.marks.add(effect.request.kind);
+        this.coverage.add(effect.request.kind);
       if (effect.request.kind === "recover")
-        this.marks.add(effect.request.first ? "first use" : "a floor is given");
+        this.coverage.add(effect.request.first ? "first use" : "a floor is given");
       return;
     }
-    if (this.#teller !== undefined) this.#tellEffect(this.#teller, node, effect);
-    this.marks.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
-    if (effect.kind === "lost") this.#over(node, effect.name, effect.claim);
+    if (this.#traceWriter !== undefined) this.#traceEffect(this.#traceWriter, node, effect);
+    this.coverage.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
+    if (effect.kind === "lost") this.#onLeaseLost(node, effect.name, effect.claim);
     if (!("command" in effect)) return;
-    const key = keyOf(node, effect.command);
-    const open = this.#open.get(key);
-    this.#open.delete(key);
+    const key = commandKey(node, effect.command);
+    const open = this.#openCommands.get(key);
+    this.#openCommands.delete(key);
     if (open === undefined) return;
     const span = { beganMs: open.beganMs, endedMs: this.atMs };
     const name = open.operation?.name ?? "";
     switch (effect.kind) {
       case "granted":
-        this.#granted(node, effect, open.beganMs);
-        if (open.operation?.kind === "acquire") this.#holdFor(node, effect, open.operation.holdMs);
+        this.#onGranted(node, effect, open.beganMs);
+        if (open.operation?.kind === "acquire") this.#scheduleRelease(node, effect, open.operation.holdMs);
         return;
       case "refused":
         if (effect.refusal.kind === "taken")
@@ -182,7 +190,7 @@ class LeaseRun {
     }
   }
 
-  #granted(
+  #onGranted(
     node: SimLeaseNode,
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     beganMs: number,
@@ -193,19 +201,19 @@ class LeaseRun {
       this.#plan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#violated(TOKENS_RISE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
-    const holdings = this.#holdings.get(name) ?? new Set<Holding>();
+      this.#fail(TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
+    const holdings = this.#holdings.get(name) ?? new Set<HeldLease>();
     this.#holdings.set(name, holdings);
     holdings.add({ node, name, claim, token, lastHeldMs: this.atMs });
-    this.#look();
+    this.#checkMutualExclusion();
   }
 
-  #holdFor(
+  #scheduleRelease(
     node: SimLeaseNode,
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     holdMs: number,
   ): void {
-    const until = Math.min(holdMs, this.#plan.restAtMs + REST_MS);
+    const until = Math.min(holdMs, this.#plan.restAtMs + SETTLE_MS);
     this.#world.clock.after(until, () => this.#release(node, name, claim, token));
   }
 
@@ -227,21 +235,21 @@ class LeaseRun {
     if (isHeld) this.#history.release(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 
-  #over(node: SimLeaseNode, name: string, claim: number): void {
+  #onLeaseLost(node: SimLeaseNode, name: string, claim: number): void {
     for (const holding of this.#holdings.get(name) ?? []) {
       if (holding.node === node && holding.claim === claim) this.#forget(holding);
     }
   }
 
-  #forget(holding: Holding): void {
+  #forget(holding: HeldLease): void {
     this.#holdings.get(holding.name)?.delete(holding);
     this.#history.release(holding.name, holding.token, holding.lastHeldMs, Number.POSITIVE_INFINITY);
   }
 
-  /** Everyone is asked at this moment, as their own code could ask. */
-  #look(): void {
+  /** Asks every node whether it still holds its leases, as application code could, and fails if two hold the same name. */
+  #checkMutualExclusion(): void {
     for (const [name, holdings] of this.#holdings) {
-      const holding: Holding[] = [];
+      const holding: HeldLease[] = [];
       for (const each of holdings) {
         const { claim, node } = each;
         if (!node.isAlive) {
@@ -252,40 +260,42 @@ class LeaseRun {
         }
       }
       if (holding.length < 2) continue;
-      this.marks.add("two hold a name");
+      this.coverage.add("two hold a name");
       if (this.#plan.areClocksSound)
-        this.#violated(
-          ONE_HOLDER,
+        this.#fail(
+          AT_MOST_ONE_HOLDER,
           `${name}: ${holding.map(({ node, token }) => `${node.owner} with ${token}`).join(" and ")}`,
         );
     }
   }
 
   #crash(node: SimLeaseNode): void {
-    const asked = [...this.#open.keys()].filter((key) => key.startsWith(`${node.owner} `));
+    const pending = [...this.#openCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
     const holdings = [...this.#holdings.values()].flatMap((each) => [...each]);
-    if (asked.length > 0 || holdings.some((holding) => holding.node === node))
+    if (pending.length > 0 || holdings.some((holding) => holding.node === node))
       this.#world.effective.add("crash");
-    for (const key of asked) this.#open.delete(key);
+    for (const key of pending) this.#openCommands.delete(key);
     node.crash();
   }
 
-  #tellEffect(teller: LeaseTeller, node: SimLeaseNode, effect: LeaseEffect): void {
-    const asked = "command" in effect ? this.#open.get(keyOf(node, effect.command))?.operation : undefined;
-    const name = "name" in effect ? effect.name : asked?.name;
-    const text = wordsOfLeaseEffect(effect, name ?? "");
-    if (text !== undefined) teller.line(node.place, effect.kind, text, name === undefined ? [] : [name]);
+  #traceEffect(traceWriter: LeaseTraceWriter, node: SimLeaseNode, effect: LeaseEffect): void {
+    const pending =
+      "command" in effect ? this.#openCommands.get(commandKey(node, effect.command))?.operation : undefined;
+    const name = "name" in effect ? effect.name : pending?.name;
+    const text = describeLeaseEffect(effect, name ?? "");
+    if (text !== undefined)
+      traceWriter.line(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
   }
 
-  /** Everyone lets go of everything. */
-  #endAll(): void {
+  /** Releases every lease that any node still holds. */
+  #releaseAll(): void {
     for (const holdings of this.#holdings.values()) {
       for (const { claim, name, node, token } of [...holdings]) this.#release(node, name, claim, token);
     }
   }
 
-  #serve(): void {
-    const node = this.#world.at(0);
+  #checkNamesAreAcquirable(): void {
+    const node = this.#world.nodeAt(0);
     for (const name of new Set(this.#plan.operations.map((operation) => operation.name))) {
       if (node === undefined) return;
       const command = node.nextCommand();
@@ -295,26 +305,26 @@ class LeaseRun {
         node: 0,
         name,
         wait: false,
-        timeoutMs: REST_MS,
+        timeoutMs: SETTLE_MS,
         holdMs: 1e9,
       } as const;
-      this.#open.set(keyOf(node, command), { operation, beganMs: this.atMs });
+      this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
       node.feed({
         kind: "acquire",
         command,
         name,
         wait: false,
-        timeoutMs: REST_MS,
+        timeoutMs: SETTLE_MS,
         value: Buffer.from(node.owner),
       });
-      this.#world.run(REST_MS, () => !this.#open.has(keyOf(node, command)));
+      this.#world.run(SETTLE_MS, () => !this.#openCommands.has(commandKey(node, command)));
       const holdings = [...(this.#holdings.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
-        this.#violated(SERVED, `${name} is not granted to ${node.owner}`);
+        this.#fail(FREE_NAME_IS_GRANTED, `${name} is not granted to ${node.owner}`);
     }
   }
 }
 
-function keyOf(node: SimLeaseNode, command: number): string {
+function commandKey(node: SimLeaseNode, command: number): string {
   return `${node.owner} ${command}`;
 }

@@ -6,18 +6,18 @@ import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { LeaseFault } from "./plan.ts";
 
-/** For how long servers have been running when a run begins. */
-const LONG_MS = 86_400_000;
+/** The uptime of the lease servers at the start of a simulation. */
+const INITIAL_UPTIME_MS = 86_400_000;
 
 export interface SimLeaseServerOptions {
   readonly index: number;
   readonly clock: Clock;
   readonly settings: LeaseSettings;
-  /** A fault has made a difference. */
-  felt(kind: LeaseFault["kind"]): void;
+  /** Called when an injected fault has actually affected the server. */
+  onFaultEffect(kind: LeaseFault["kind"]): void;
 }
 
-/** One lease server of a simulated world, with a clock of its own. */
+/** One simulated lease server, with its own clock. */
 export class SimLeaseServer {
   readonly index: number;
   readonly clock: SkewedClock;
@@ -25,20 +25,20 @@ export class SimLeaseServer {
   #waiting: (() => void)[] | undefined;
   #saved: ServerData | undefined;
   #hasStepped = false;
-  readonly #felt: SimLeaseServerOptions["felt"];
+  readonly #onFaultEffect: SimLeaseServerOptions["onFaultEffect"];
 
-  constructor({ index, clock, settings, felt }: SimLeaseServerOptions) {
+  constructor({ index, clock, settings, onFaultEffect }: SimLeaseServerOptions) {
     this.index = index;
     this.clock = new SkewedClock(clock);
-    this.#felt = felt;
+    this.#onFaultEffect = onFaultEffect;
     const now = (): number => this.clock.now().wallMs;
-    this.#server = new MemoryLeaseServer({ settings, now, startedMs: now() - LONG_MS });
+    this.#server = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_UPTIME_MS });
   }
 
-  /** Carries it out, or keeps it until it goes on. */
+  /** Executes the request, or queues it while the server is paused. */
   receive(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
     const run = (): void => {
-      if (this.#hasStepped) this.#felt("serverStep");
+      if (this.#hasStepped) this.#onFaultEffect("serverStep");
       this.#hasStepped = false;
       answer(this.#server.execute(request, configuration));
     };
@@ -46,7 +46,7 @@ export class SimLeaseServer {
       run();
       return;
     }
-    this.#felt("serverPause");
+    this.#onFaultEffect("serverPause");
     this.#waiting.push(run);
   }
 
@@ -54,12 +54,12 @@ export class SimLeaseServer {
     return this.#server.isReady;
   }
 
-  /** What a restart with `older` data finds. */
+  /** Takes the snapshot that a restart with `older` data restores. */
   save(): void {
     this.#saved = this.#server.snapshot();
   }
 
-  /** Its calendar steps. */
+  /** Makes the server's wall clock jump by `byMs`. */
   step(byMs: number): void {
     this.save();
     this.#hasStepped = byMs !== 0;
@@ -76,7 +76,7 @@ export class SimLeaseServer {
     this.#server.wipe();
   }
 
-  /** It stands still, and carries out later what comes meanwhile. */
+  /** Pauses the server. Incoming requests are queued until it resumes. */
   pause(): void {
     this.#waiting ??= [];
   }

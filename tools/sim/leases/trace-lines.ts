@@ -4,56 +4,56 @@ import type { LaneState, Tracer } from "../machine/trace-lines.ts";
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation } from "./plan.ts";
 
-/** Lanes of servers stand to the right of those of nodes. */
-const FIRST_SERVER = 100;
+/** Offset that places the servers' diagram lanes to the right of the nodes' lanes. */
+const FIRST_SERVER_LANE = 100;
 
-export function placeOfServer(server: number): number {
-  return FIRST_SERVER + server;
+export function laneOfServer(server: number): number {
+  return FIRST_SERVER_LANE + server;
 }
 
 export function laneTitle(place: number): string {
-  return place < FIRST_SERVER ? `n${place}` : `s${place - FIRST_SERVER}`;
+  return place < FIRST_SERVER_LANE ? `n${place}` : `s${place - FIRST_SERVER_LANE}`;
 }
 
-/** Makes of what happens in a world of leases lines for a reader. */
-export class LeaseTeller {
-  readonly #tell: Tracer;
+/** Turns the events of a lease simulation into readable trace lines. */
+export class LeaseTraceWriter {
+  readonly #tracer: Tracer;
   readonly #nowMs: () => number;
-  readonly #ready = new Map<number, boolean>();
+  readonly #isReadyByServer = new Map<number, boolean>();
 
-  constructor(tell: Tracer, nowMs: () => number) {
-    this.#tell = tell;
+  constructor(tracer: Tracer, nowMs: () => number) {
+    this.#tracer = tracer;
     this.#nowMs = nowMs;
   }
 
-  /** @param kind as of a `TraceLine` */
+  /** @param kind see `TraceLine.kind` */
   line(place: number, kind: string, text: string, about: readonly string[] = [], lane?: LaneState): void {
-    this.#tell({ atMs: this.#nowMs(), place, kind, text, about, lane });
+    this.#tracer({ atMs: this.#nowMs(), place, kind, text, about, lane });
   }
 
   started(node: SimLeaseNode): void {
-    this.line(node.place, "start", `${node.owner} starts`, [], "up");
+    this.line(node.nodeIndex, "start", `${node.owner} starts`, [], "up");
   }
 
   serverStarted(server: number): void {
-    this.line(placeOfServer(server), "start", `s${server} starts`, [], "up");
+    this.line(laneOfServer(server), "start", `s${server} starts`, [], "up");
   }
 
   connection(node: SimLeaseNode, server: number, isUp: boolean): void {
-    this.line(node.place, "connection", `${isUp ? "connected to" : "disconnected from"} s${server}`);
+    this.line(node.nodeIndex, "connection", `${isUp ? "connected to" : "disconnected from"} s${server}`);
   }
 
-  /** It has answered something. */
+  /** Called after each reply of a server. Traces when the server enters or leaves its guard period. */
   server(server: number, isReady: boolean): void {
-    if (this.#ready.get(server) === isReady) return;
-    this.#ready.set(server, isReady);
+    if (this.#isReadyByServer.get(server) === isReady) return;
+    this.#isReadyByServer.set(server, isReady);
     const text = isReady ? "takes part" : "keeps out: it may have forgotten";
-    this.line(placeOfServer(server), "server", text, [], isReady ? "up" : "offline");
+    this.line(laneOfServer(server), "server", text, [], isReady ? "up" : "offline");
   }
 
   request(node: SimLeaseNode, server: number, request: LeaseRequest, how: "arrives" | "late" | "lost"): void {
-    const text = `${wordsOfRequest(request)}${how === "late" ? ", of an earlier connection" : ""}`;
-    this.#message(node.place, placeOfServer(server), text, namesIn(request), how !== "lost");
+    const text = `${describeRequest(request)}${how === "late" ? ", of an earlier connection" : ""}`;
+    this.#message(node.nodeIndex, laneOfServer(server), text, namesInRequest(request), how !== "lost");
   }
 
   reply(
@@ -63,25 +63,25 @@ export class LeaseTeller {
     reply: LeaseReply,
     how: "arrives" | "lost",
   ): void {
-    const text = wordsOfReply(request, reply);
-    this.#message(placeOfServer(server), node.place, text, namesIn(request), how !== "lost");
+    const text = describeReply(request, reply);
+    this.#message(laneOfServer(server), node.nodeIndex, text, namesInRequest(request), how !== "lost");
   }
 
-  message(from: SimLeaseNode, to: SimLeaseNode, text: string, about: string, isHeard: boolean): void {
-    this.#message(from.place, to.place, text, [about], isHeard);
+  message(from: SimLeaseNode, to: SimLeaseNode, text: string, about: string, isDelivered: boolean): void {
+    this.#message(from.nodeIndex, to.nodeIndex, text, [about], isDelivered);
   }
 
-  #message(from: number, place: number, text: string, about: readonly string[], isHeard: boolean): void {
-    this.#tell({ atMs: this.#nowMs(), place, from, kind: isHeard ? "receive" : "lost", text, about });
+  #message(from: number, place: number, text: string, about: readonly string[], isDelivered: boolean): void {
+    this.#tracer({ atMs: this.#nowMs(), place, from, kind: isDelivered ? "receive" : "lost", text, about });
   }
 }
 
-function namesIn(request: LeaseRequest): readonly string[] {
+function namesInRequest(request: LeaseRequest): readonly string[] {
   if (request.kind === "read") return request.names;
   return "items" in request ? request.items.map(({ name }) => name) : [];
 }
 
-function wordsOfRequest(request: LeaseRequest): string {
+function describeRequest(request: LeaseRequest): string {
   switch (request.kind) {
     case "recover":
       return `${request.first ? "first use" : "recover"}: tokens above ${request.floor}`;
@@ -98,7 +98,7 @@ function wordsOfRequest(request: LeaseRequest): string {
   }
 }
 
-function wordsOfReply(request: LeaseRequest, reply: LeaseReply): string {
+function describeReply(request: LeaseRequest, reply: LeaseReply): string {
   switch (reply.kind) {
     case "guarded":
       return `keeps out for ${Math.ceil(reply.waitMs)} ms${reply.needsFloor ? ", needs a floor" : ""}`;
@@ -108,17 +108,17 @@ function wordsOfReply(request: LeaseRequest, reply: LeaseReply): string {
     case "confirmed":
     case "released":
     case "read":
-      return namesIn(request)
-        .map((name, index) => `${name}: ${wordsOfItem(reply.items[index])}`)
+      return namesInRequest(request)
+        .map((name, index) => `${name}: ${describeReplyItem(reply.items[index])}`)
         .join(", ");
     default:
       return reply.kind;
   }
 }
 
-type Item = Extract<LeaseReply, { readonly items: readonly unknown[] }>["items"][number];
+type ReplyItem = Extract<LeaseReply, { readonly items: readonly unknown[] }>["items"][number];
 
-function wordsOfItem(item: Item | undefined): string {
+function describeReplyItem(item: ReplyItem | undefined): string {
   if (item === undefined) return "no answer";
   if ("next" in item && item.next !== undefined) return `next is ${ownerOf(item.next)}`;
   if (!("kind" in item)) return "released";
@@ -126,13 +126,13 @@ function wordsOfItem(item: Item | undefined): string {
   return "token" in item ? `${item.kind} ${item.token}` : item.kind;
 }
 
-export function wordsOfLeaseOperation(operation: LeaseOperation): string {
+export function describeLeaseOperation(operation: LeaseOperation): string {
   const { kind, name } = operation;
   return kind === "acquire" && operation.wait ? `acquire ${name}, waiting for it` : `${kind} ${name}`;
 }
 
-/** Undefined: it shows where it arrives. */
-export function wordsOfLeaseEffect(effect: LeaseEffect, name: string): string | undefined {
+/** Returns undefined for messages, which are traced on arrival instead. */
+export function describeLeaseEffect(effect: LeaseEffect, name: string): string | undefined {
   switch (effect.kind) {
     case "send":
     case "ask":
@@ -155,8 +155,8 @@ export function wordsOfLeaseEffect(effect: LeaseEffect, name: string): string | 
   }
 }
 
-/** What goes wrong. */
-export function wordsOfLeaseFault(fault: LeaseFault): string {
+/** Describes an injected fault for the trace. */
+export function describeLeaseFault(fault: LeaseFault): string {
   const { forMs, kind } = fault;
   const lasts = forMs > 0 ? `, for ${forMs} ms` : "";
   switch (kind) {
@@ -186,7 +186,7 @@ export function wordsOfLeaseFault(fault: LeaseFault): string {
   }
 }
 
-/** Which lane it is shown on. */
-export function placeOfFault(fault: LeaseFault): number {
-  return "node" in fault ? fault.node : placeOfServer(fault.server);
+/** Returns the diagram lane on which the fault is shown. */
+export function laneOfFault(fault: LeaseFault): number {
+  return "node" in fault ? fault.node : laneOfServer(fault.server);
 }

@@ -6,59 +6,59 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { SimLeaseNode } from "./node.ts";
 import type { LeaseFault } from "./plan.ts";
 import { SimLeaseServer } from "./server.ts";
-import type { LeaseTeller } from "./trace-lines.ts";
+import type { LeaseTraceWriter } from "./trace-lines.ts";
 
 export interface LeaseWorldOptions {
   readonly servers?: number | undefined;
   readonly nodes?: number | undefined;
   readonly settings?: Partial<LeaseSettings> | undefined;
   readonly seed?: string | undefined;
-  /** How long each message is under way, in milliseconds. Default 0.2 to 2. */
+  /** The minimum and maximum network delay of a message, in milliseconds. Default 0.2 to 2. */
   readonly delayMs?: readonly [number, number] | undefined;
 }
 
 /** A node's connection to a server. */
-interface Line {
+interface ServerLink {
   isUp: boolean;
-  /** No packets pass. Neither side is told until it notices. */
+  /** All packets are dropped. Neither side is notified until it detects the failure. */
   isCut: boolean;
-  /** What the node sends is kept, and arrives when `letGo` is called, whatever has become of the connection. */
-  kept: (() => void)[] | undefined;
-  /** Replies vanish, and the connection stays. */
-  isMute: boolean;
-  slowerByMs: number;
+  /** Requests held back by `holdRequests`. They arrive when released, even if the connection has closed since. */
+  heldRequests: (() => void)[] | undefined;
+  /** The server's replies are dropped, but the connection stays open. */
+  dropsReplies: boolean;
+  extraDelayMs: number;
   connection: number;
   requestsUntilMs: number;
   repliesUntilMs: number;
 }
 
 const RECONNECT_MS = 20;
-const CONFIGURATION = "simulated";
+const SERVER_CONFIGURATION_ID = "simulated";
 
-/** Lease servers, nodes, and the network between all of them, in virtual time. Everything that goes wrong is done from outside. */
+/** Simulates lease servers, nodes and the network between them in virtual time. The caller injects all faults. */
 export class LeaseWorld {
   readonly clock = new VirtualClock();
   readonly settings: LeaseSettings;
   readonly servers: readonly SimLeaseServer[];
   readonly nodes: SimLeaseNode[] = [];
-  /** Called after each effect has been carried out. */
+  /** Called after each effect of a node's state machine has been executed. */
   onEffect: ((node: SimLeaseNode, effect: LeaseEffect) => void) | undefined;
   onStep: ((node: SimLeaseNode) => void) | undefined;
-  /** What a server answers, whether it arrives or not. */
+  /** Called with every server reply, whether or not it is delivered. */
   onReply: ((reply: LeaseReply) => void) | undefined;
-  /** False: the request is lost, or the reply. */
-  passes: (node: SimLeaseNode, server: number, effect: LeaseEffect & { kind: "send" }) => boolean = () =>
-    true;
-  /** The kinds of fault that have made a difference to somebody. */
+  /** A filter for outgoing requests. Returning false drops the request. */
+  requestFilter: (node: SimLeaseNode, server: number, effect: LeaseEffect & { kind: "send" }) => boolean =
+    () => true;
+  /** The fault kinds that have actually affected a node or a server. */
   readonly effective = new Set<LeaseFault["kind"]>();
-  teller: LeaseTeller | undefined;
+  traceWriter: LeaseTraceWriter | undefined;
   readonly #delayMs: readonly [number, number];
   readonly #random: Random;
-  readonly #lines = new Map<SimLeaseNode, Line[]>();
-  /** Pairs of nodes that do not hear each other. */
-  readonly #deaf = new Set<string>();
+  readonly #links = new Map<SimLeaseNode, ServerLink[]>();
+  /** Pairs of nodes whose messages to each other are dropped. */
+  readonly #blockedPairs = new Set<string>();
 
-  readonly #felt = (kind: LeaseFault["kind"]): void => void this.effective.add(kind);
+  readonly #onFaultEffect = (kind: LeaseFault["kind"]): void => void this.effective.add(kind);
 
   constructor(options: LeaseWorldOptions = {}) {
     this.settings = { ...DEFAULT_LEASE_SETTINGS, ...options.settings };
@@ -67,7 +67,12 @@ export class LeaseWorld {
     this.servers = Array.from(
       { length: options.servers ?? 3 },
       (_, index) =>
-        new SimLeaseServer({ index, clock: this.clock, settings: this.settings, felt: this.#felt }),
+        new SimLeaseServer({
+          index,
+          clock: this.clock,
+          settings: this.settings,
+          onFaultEffect: this.#onFaultEffect,
+        }),
     );
     for (let node = 0; node < (options.nodes ?? 2); node += 1) this.start();
   }
@@ -76,26 +81,35 @@ export class LeaseWorld {
     return this.clock.now().monotonicMs;
   }
 
-  /** Who has this place now. */
-  at(place: number): SimLeaseNode | undefined {
-    return this.nodes.find((node) => node.place === place && node.isAlive);
+  /** Returns the live node with this index. */
+  nodeAt(nodeIndex: number): SimLeaseNode | undefined {
+    return this.nodes.find((node) => node.nodeIndex === nodeIndex && node.isAlive);
   }
 
-  /** Another node. It connects to all servers that it reaches. @param place of one that has crashed, or else a new one */
-  start(place = Math.max(-1, ...this.nodes.map((node) => node.place)) + 1): SimLeaseNode {
+  /**
+   * Starts a node, which connects to all reachable servers. @param nodeIndex a crashed node's index; a new one by
+   * default
+   */
+  start(nodeIndex = Math.max(-1, ...this.nodes.map((node) => node.nodeIndex)) + 1): SimLeaseNode {
     const { clock, settings } = this;
-    const earlier = this.nodes.filter((node) => node.place === place).length;
+    const earlier = this.nodes.filter((node) => node.nodeIndex === nodeIndex).length;
     const node = new SimLeaseNode({
-      ...{ owner: `n${place}${"′".repeat(earlier)}`, place, clock, settings, servers: this.servers.length },
-      felt: this.#felt,
-      carryOut: (from, effect) => this.#carryOut(from, effect),
-      stepped: (stepped) => this.onStep?.(stepped),
+      ...{
+        owner: `n${nodeIndex}${"′".repeat(earlier)}`,
+        nodeIndex,
+        clock,
+        settings,
+        servers: this.servers.length,
+      },
+      onFaultEffect: this.#onFaultEffect,
+      executeEffect: (from, effect) => this.#executeEffect(from, effect),
+      onStepped: (stepped) => this.onStep?.(stepped),
     });
     this.nodes.push(node);
-    this.#lines.set(
+    this.#links.set(
       node,
       this.servers.map(() => ({
-        ...{ isUp: false, isCut: false, isMute: false, kept: undefined, slowerByMs: 0 },
+        ...{ isUp: false, isCut: false, dropsReplies: false, heldRequests: undefined, extraDelayMs: 0 },
         ...{ connection: 0, requestsUntilMs: 0, repliesUntilMs: 0 },
       })),
     );
@@ -103,7 +117,7 @@ export class LeaseWorld {
     return node;
   }
 
-  /** @param until ends it early */
+  /** Advances virtual time by `ms`. @param until stops early when it returns true */
   run(ms: number, until: () => boolean = () => false): void {
     const endMs = this.nowMs + ms;
     while (!until()) {
@@ -116,101 +130,101 @@ export class LeaseWorld {
     }
   }
 
-  line(node: SimLeaseNode, server: number): Line {
-    const line = this.#lines.get(node)?.[server];
-    if (line === undefined) throw new Error(`there is no server ${server}`);
-    return line;
+  link(node: SimLeaseNode, server: number): ServerLink {
+    const link = this.#links.get(node)?.[server];
+    if (link === undefined) throw new Error(`there is no server ${server}`);
+    return link;
   }
 
-  /** Nothing passes between them. The node notices after a while, if at all. */
+  /** Drops all traffic between the node and the server. The node detects it after `noticeMs`, unless it heals first. */
   cut(node: SimLeaseNode, server: number, noticeMs = 0): void {
-    const line = this.line(node, server);
-    line.isCut = true;
-    const { connection } = line;
+    const link = this.link(node, server);
+    link.isCut = true;
+    const { connection } = link;
     this.clock.after(noticeMs, () => {
-      if (line.isCut && line.connection === connection) this.breakLine(node, server);
+      if (link.isCut && link.connection === connection) this.breakConnection(node, server);
     });
   }
 
   heal(node: SimLeaseNode, server: number): void {
-    this.line(node, server).isCut = false;
+    this.link(node, server).isCut = false;
     this.#reconnect(node, server);
   }
 
-  /** The connection ends, and the node hears of it. It is made again, unless it is cut. */
-  breakLine(node: SimLeaseNode, server: number): void {
-    const line = this.line(node, server);
-    if (!line.isUp) return;
-    line.isUp = false;
-    this.teller?.connection(node, server, false);
+  /** Closes the connection and notifies the node. The node reconnects unless the link is cut. */
+  breakConnection(node: SimLeaseNode, server: number): void {
+    const link = this.link(node, server);
+    if (!link.isUp) return;
+    link.isUp = false;
+    this.traceWriter?.connection(node, server, false);
     node.feed({ kind: "disconnected", server });
     this.#reconnect(node, server);
   }
 
-  /** What the node sends to the server from here on arrives later than it should. @returns what lets it go on */
-  keepRequests(node: SimLeaseNode, server: number): () => void {
-    const kept: (() => void)[] = [];
-    const line = this.line(node, server);
-    line.kept = kept;
+  /** Holds back the node's requests to the server from now on. @returns a function that delivers them */
+  holdRequests(node: SimLeaseNode, server: number): () => void {
+    const heldRequests: (() => void)[] = [];
+    const link = this.link(node, server);
+    link.heldRequests = heldRequests;
     return () => {
-      if (line.kept === kept) line.kept = undefined;
-      for (const arrive of kept.splice(0)) arrive();
+      if (link.heldRequests === heldRequests) link.heldRequests = undefined;
+      for (const arrive of heldRequests.splice(0)) arrive();
     };
   }
 
-  /** The server is started again, and all connections to it break. */
+  /** Restarts the server, which breaks all connections to it. */
   restart(server: number, data: "kept" | "older" | "lost"): void {
     this.servers[server]?.restart(data);
-    for (const node of this.nodes) this.breakLine(node, server);
+    for (const node of this.nodes) this.breakConnection(node, server);
   }
 
-  /** What one tells the other vanishes, both ways. */
-  deafen(one: SimLeaseNode, other: SimLeaseNode, isDeaf: boolean): void {
+  /** Blocks or unblocks messages between two nodes, in both directions. */
+  setPeersBlocked(one: SimLeaseNode, other: SimLeaseNode, isBlocked: boolean): void {
     for (const pair of [`${one.owner} ${other.owner}`, `${other.owner} ${one.owner}`]) {
-      if (isDeaf) this.#deaf.add(pair);
-      else this.#deaf.delete(pair);
+      if (isBlocked) this.#blockedPairs.add(pair);
+      else this.#blockedPairs.delete(pair);
     }
   }
 
-  delay(): number {
+  randomDelayMs(): number {
     const [least, most] = this.#delayMs;
     return least + fraction(this.#random) * (most - least);
   }
 
   #reconnect(node: SimLeaseNode, server: number): void {
-    this.clock.after(RECONNECT_MS + this.delay(), () => {
-      const line = this.line(node, server);
-      if (line.isUp || !node.isAlive) return;
-      if (line.isCut) {
-        this.#felt("cut");
+    this.clock.after(RECONNECT_MS + this.randomDelayMs(), () => {
+      const link = this.link(node, server);
+      if (link.isUp || !node.isAlive) return;
+      if (link.isCut) {
+        this.#onFaultEffect("cut");
         return;
       }
-      line.isUp = true;
-      line.connection += 1;
-      line.requestsUntilMs = 0;
-      line.repliesUntilMs = 0;
-      this.teller?.connection(node, server, true);
+      link.isUp = true;
+      link.connection += 1;
+      link.requestsUntilMs = 0;
+      link.repliesUntilMs = 0;
+      this.traceWriter?.connection(node, server, true);
       node.feed({ kind: "connected", server });
     });
   }
 
-  #carryOut(node: SimLeaseNode, effect: LeaseEffect): void {
+  #executeEffect(node: SimLeaseNode, effect: LeaseEffect): void {
     switch (effect.kind) {
       case "send":
         this.#send(node, effect);
         break;
       case "ask":
-        this.#tell(node, effect.owner, [`who holds ${effect.name}?`, effect.name], (other) => {
+        this.#sendToPeer(node, effect.owner, [`who holds ${effect.name}?`, effect.name], (other) => {
           const holds = other.machine.holds(effect, other.now());
           const { question } = effect;
           const answer = `${holds ? "holds" : "does not hold"} ${effect.name}`;
-          this.#tell(other, node.owner, [answer, effect.name], () =>
+          this.#sendToPeer(other, node.owner, [answer, effect.name], () =>
             node.feed({ kind: "answer", question, holds }),
           );
         });
         break;
       case "passOn":
-        this.#tell(node, effect.owner, [`your turn: ${effect.name}`, effect.name], (other) =>
+        this.#sendToPeer(node, effect.owner, [`your turn: ${effect.name}`, effect.name], (other) =>
           other.feed({ kind: "yourTurn", name: effect.name }),
         );
         break;
@@ -220,28 +234,31 @@ export class LeaseWorld {
 
   #send(node: SimLeaseNode, effect: LeaseEffect & { kind: "send" }): void {
     const { id, request, server } = effect;
-    const line = this.line(node, server);
-    if (!line.isUp || !this.passes(node, server, effect)) return;
-    if (line.isCut) {
-      this.#felt("cut");
-      this.teller?.request(node, server, request, "lost");
+    const link = this.link(node, server);
+    if (!link.isUp || !this.requestFilter(node, server, effect)) return;
+    if (link.isCut) {
+      this.#onFaultEffect("cut");
+      this.traceWriter?.request(node, server, request, "lost");
       return;
     }
-    const { connection, kept } = line;
+    const { connection, heldRequests } = link;
     const arrive = (): void => {
-      this.teller?.request(node, server, request, line.connection === connection ? "arrives" : "late");
-      this.servers[server]?.receive(request, CONFIGURATION, (reply) =>
+      this.traceWriter?.request(node, server, request, link.connection === connection ? "arrives" : "late");
+      this.servers[server]?.receive(request, SERVER_CONFIGURATION_ID, (reply) =>
         this.#reply(node, server, { id, request, reply, connection }),
       );
     };
-    if (kept !== undefined) {
-      this.#felt("late");
-      kept.push(arrive);
+    if (heldRequests !== undefined) {
+      this.#onFaultEffect("late");
+      heldRequests.push(arrive);
       return;
     }
-    if (line.slowerByMs > 0) this.#felt("slow");
-    line.requestsUntilMs = Math.max(line.requestsUntilMs, this.nowMs + this.delay() + line.slowerByMs);
-    this.clock.after(line.requestsUntilMs - this.nowMs, arrive);
+    if (link.extraDelayMs > 0) this.#onFaultEffect("slow");
+    link.requestsUntilMs = Math.max(
+      link.requestsUntilMs,
+      this.nowMs + this.randomDelayMs() + link.extraDelayMs,
+    );
+    this.clock.after(link.requestsUntilMs - this.nowMs, arrive);
   }
 
   #reply(
@@ -257,24 +274,27 @@ export class LeaseWorld {
       readonly connection: number;
     },
   ): void {
-    const line = this.line(node, server);
+    const link = this.link(node, server);
     this.onReply?.(reply);
-    this.teller?.server(server, this.servers[server]?.isReady === true);
-    if (line.isCut || line.isMute) {
-      this.#felt(line.isCut ? "cut" : "mute");
-      this.teller?.reply(node, server, request, reply, "lost");
+    this.traceWriter?.server(server, this.servers[server]?.isReady === true);
+    if (link.isCut || link.dropsReplies) {
+      this.#onFaultEffect(link.isCut ? "cut" : "mute");
+      this.traceWriter?.reply(node, server, request, reply, "lost");
       return;
     }
-    if (line.slowerByMs > 0) this.#felt("slow");
-    line.repliesUntilMs = Math.max(line.repliesUntilMs, this.nowMs + this.delay() + line.slowerByMs);
-    this.clock.after(line.repliesUntilMs - this.nowMs, () => {
-      const isHeard = line.isUp && line.connection === connection;
-      this.teller?.reply(node, server, request, reply, isHeard ? "arrives" : "lost");
-      if (isHeard) node.feed({ kind: "reply", server, id, reply });
+    if (link.extraDelayMs > 0) this.#onFaultEffect("slow");
+    link.repliesUntilMs = Math.max(
+      link.repliesUntilMs,
+      this.nowMs + this.randomDelayMs() + link.extraDelayMs,
+    );
+    this.clock.after(link.repliesUntilMs - this.nowMs, () => {
+      const isDelivered = link.isUp && link.connection === connection;
+      this.traceWriter?.reply(node, server, request, reply, isDelivered ? "arrives" : "lost");
+      if (isDelivered) node.feed({ kind: "reply", server, id, reply });
     });
   }
 
-  #tell(
+  #sendToPeer(
     from: SimLeaseNode,
     to: string,
     [text, about]: readonly [string, string],
@@ -282,12 +302,12 @@ export class LeaseWorld {
   ): void {
     const other = this.nodes.find(({ owner }) => owner === to);
     if (other === undefined) return;
-    this.clock.after(this.delay(), () => {
-      const isDeaf = this.#deaf.has(`${from.owner} ${to}`);
-      const isHeard = other.isAlive && !other.isPaused && !isDeaf;
-      if (isDeaf) this.#felt("deaf");
-      this.teller?.message(from, other, text, about, isHeard);
-      if (isHeard) arrive(other);
+    this.clock.after(this.randomDelayMs(), () => {
+      const isBlocked = this.#blockedPairs.has(`${from.owner} ${to}`);
+      const isDelivered = other.isAlive && !other.isPaused && !isBlocked;
+      if (isBlocked) this.#onFaultEffect("deaf");
+      this.traceWriter?.message(from, other, text, about, isDelivered);
+      if (isDelivered) arrive(other);
     });
   }
 }

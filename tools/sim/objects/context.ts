@@ -1,17 +1,17 @@
 import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { ObjectPlan } from "./plan.ts";
 
-/** What the checks of one run share. */
+/** The state that the checkers of one object simulation share. */
 export interface RunContext {
   readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
-  readonly marks: Set<string>;
-  /** Whether nodes only come and go in good order. */
-  readonly isGentle: boolean;
-  /** Whether clock rates stay within the bound of leases. */
-  readonly hasSoundClocks: boolean;
+  readonly coverage: Set<string>;
+  /** Whether the plan's only faults are graceful shutdowns and slightly slow links. */
+  readonly hasOnlyGracefulFaults: boolean;
+  /** Whether clock drift stays within the bound that leases assume. */
+  readonly isDriftWithinBound: boolean;
   fail(invariant: string, seen: string): void;
-  see(who: string, what: string): void;
+  recordEvent(source: string, what: string): void;
 }
 
 export function stackOf(error: unknown): string {

@@ -1,123 +1,126 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { DRAIN_MEETS_DEADLINE } from "./invariants.ts";
 import type { ObjectFault } from "./plan.ts";
-import { DEADLINE } from "./rules.ts";
-import { isDetour } from "./store.ts";
+import { isStoreNetworkFault } from "./unreliable-store.ts";
 import type { ObjectWorld } from "./world.ts";
 
-/** Until all know that a node runs objects, however slow a link is. */
-const TAKING_MS = 2_000;
-const DRAIN_MS = 30_000;
-/** After the deadline a node stops: it hands over its part in granting names, and says goodbye. */
-const STOP_MS = 2_500;
+/** Time until all nodes know that a node hosts objects, even over a slow link. */
+const HOST_DISCOVERY_MS = 2_000;
+const DEFAULT_DRAIN_DEADLINE_MS = 30_000;
+/** Time for a node to stop after its drain deadline: it hands over its role in granting names, and notifies its peers. */
+const STOP_AFTER_DRAIN_MS = 2_500;
 
-/** Makes go wrong what a plan says, and puts it right again. */
-export class ObjectFaults {
+/** Injects a plan's faults into the object simulation, and ends them on schedule. */
+export class ObjectFaultInjector {
   readonly injected = new Map<string, number>();
   readonly #world: ObjectWorld;
-  readonly #lasting = new Set<() => void>();
+  readonly #activeFaults = new Set<() => void>();
   #isOver = false;
 
   constructor(world: ObjectWorld) {
     this.#world = world;
   }
 
-  /** Everything is put right. */
+  /** Ends all faults that are still active. */
   endAll(): void {
     this.#isOver = true;
-    for (const end of this.#lasting) end();
-    this.#lasting.clear();
+    for (const end of this.#activeFaults) end();
+    this.#activeFaults.clear();
   }
 
   async inject(fault: ObjectFault): Promise<void> {
     this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
     const { leases, nodes, singletons, store } = this.#world;
     const { network } = nodes;
-    this.#world.see("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
+    this.#world.recordEvent("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
     const starter =
-      "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.lastStarter : undefined;
+      "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.lastStartedOn : undefined;
     const name = starter?.name ?? ("node" in fault ? `n${fault.node}` : "");
     const member = nodes.at(name);
-    const lasts = (end: () => void): void => this.#last(fault.forMs, end);
+    const endLater = (end: () => void): void => this.#scheduleEnd(fault.forMs, end);
     switch (fault.kind) {
       case "crash":
         nodes.kill(name);
-        return lasts(() => void this.#world.startAgain(fault.node));
+        return endLater(() => void this.#world.restartIfDown(fault.node));
       case "drain":
       case "deploy": {
         if (member?.state !== "running" || !this.#mayLeave(member)) return;
-        const calm = this.#world.disturb();
+        const endFault = this.#world.beginFault();
         await this.#drain(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
-        calm();
+        endFault();
         if (fault.kind === "deploy") this.#world.deploy(fault.node);
-        if (this.#isOver) await this.#world.startAgain(fault.node);
-        else lasts(() => void this.#world.startAgain(fault.node));
+        if (this.#isOver) await this.#world.restartIfDown(fault.node);
+        else endLater(() => void this.#world.restartIfDown(fault.node));
         return;
       }
       case "hang":
-        return lasts(this.#world.hangs.begin(fault.callback));
+        return endLater(this.#world.hangs.begin(fault.callback));
       case "pause":
         if (member === undefined || member.clock.isPaused) return;
         nodes.pause(member);
-        return lasts(() => nodes.resume(member));
+        return endLater(() => nodes.resume(member));
       case "disconnect":
         if (member === undefined) return;
         network.disconnect(name);
-        return lasts(() => network.reconnect(name));
+        return endLater(() => network.reconnect(name));
       case "clog":
-        return lasts(network.clog(name, `n${fault.to}`, fault.byMs));
+        return endLater(network.clog(name, `n${fault.to}`, fault.byMs));
       case "deaf":
-        return lasts(network.deafen(name, `n${fault.to}`, fault.share));
+        return endLater(network.deafen(name, `n${fault.to}`, fault.share));
       case "cut": {
         const id = member?.node?.id;
         if (fault.leases && id !== undefined) {
           for (const server of leases.servers) leases.cut(server, id);
-          lasts(() => leases.heal());
+          endLater(() => leases.heal());
         }
-        return lasts(network.cut([[name]], { apart: true }));
+        return endLater(network.cut([[name]], { apart: true }));
       }
       case "clock": {
         if (member === undefined) return;
         member.clock.setRate(fault.rate);
         member.clock.stepWall(fault.stepMs);
-        return lasts(() => {
+        return endLater(() => {
           member.clock.setRate(1);
           member.clock.stepWall(nodes.clock.now().wallMs - member.clock.now().wallMs);
         });
       }
       case "store":
-        if (isDetour(fault.what)) store.take(fault.what);
+        if (isStoreNetworkFault(fault.what)) store.enableFault(fault.what);
         else store.store[fault.what]();
-        return lasts(() => store.heal());
+        return endLater(() => store.heal());
     }
   }
 
-  async #drain(member: NodeInstance, deadlineMs = DRAIN_MS): Promise<void> {
+  async #drain(member: NodeInstance, deadlineMs = DEFAULT_DRAIN_DEADLINE_MS): Promise<void> {
     const { nodes, plan } = this.#world;
     const canBeLate = plan.faults.some(({ kind }) => kind === "pause" || kind === "clock");
-    const cancel = member.clock.after(deadlineMs + STOP_MS, () => {
+    const cancel = member.clock.after(deadlineMs + STOP_AFTER_DRAIN_MS, () => {
       if (!canBeLate)
-        this.#world.fail(DEADLINE, `${member.name} still drains, with a deadline of ${deadlineMs} ms`);
+        this.#world.fail(
+          DRAIN_MEETS_DEADLINE,
+          `${member.name} still drains, with a deadline of ${deadlineMs} ms`,
+        );
     });
     await nodes.stop(member, true, deadlineMs);
     cancel();
   }
 
-  #last(forMs: number, end: () => void): void {
-    const calm = this.#world.disturb();
+  #scheduleEnd(forMs: number, end: () => void): void {
+    const endFault = this.#world.beginFault();
     const over = (): void => {
       end();
-      calm();
+      endFault();
     };
-    this.#lasting.add(over);
+    this.#activeFaults.add(over);
     this.#world.nodes.clock.after(forMs, () => {
-      if (this.#lasting.delete(over)) over();
+      if (this.#activeFaults.delete(over)) over();
     });
   }
 
-  /** States in memory need somebody who takes them. */
+  /** Without a store, a node may leave only if another node can take over its in-memory states. */
   #mayLeave(member: NodeInstance): boolean {
     const isSettled = (other: NodeInstance): boolean =>
-      other !== member && other.state === "running" && this.#world.hasHosted(other, TAKING_MS);
+      other !== member && other.state === "running" && this.#world.hasHosted(other, HOST_DISCOVERY_MS);
     return this.#world.plan.variant !== "memory" || this.#world.nodes.present.some(isSettled);
   }
 }

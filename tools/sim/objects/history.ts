@@ -1,114 +1,125 @@
 import type { Outcome } from "../../../src/kernel/errors.ts";
 import type { Violation } from "../violation.ts";
-import { IN_ORDER, KEPT, ONCE, ONE_OWNER, READS_ARE_FRESH, READS_LAST, REFUSED, RINGS } from "./rules.ts";
+import {
+  ACKNOWLEDGED_WRITES_PERSIST,
+  CALLS_KEEP_ORDER,
+  NO_CALL_ON_STALE_OWNER,
+  NO_DUPLICATE_EXECUTION,
+  READS_RETURN_SAVED_STATE,
+  REJECTED_CALLS_HAVE_NO_EFFECT,
+  SAVED_ALARMS_FIRE,
+  STRICT_READS_ARE_FRESH,
+} from "./invariants.ts";
 
-/** One entry that somebody asked an object to keep. */
-export interface Entry {
+/** One entry that a caller asked a list object to append. */
+export interface ListEntry {
   readonly key: string;
   readonly text: string;
-  /** Who asked: a node, from its start to its end. */
+  /** The id of the calling node, which changes when the node restarts. */
   readonly caller: string;
-  /** By a named call, which may have been made several times. */
+  /** Whether the call has an idempotency id, and so may have been sent several times. */
   readonly named: boolean;
   readonly isAlarm: boolean;
-  /** Asked for by another object. */
+  /** Whether the call came from another object. */
   readonly isNested?: boolean;
-  begun: number;
-  /** Calls that are under way, or whose caller is no more. */
-  open: number;
-  readonly answers: Set<"done" | Outcome>;
+  startCount: number;
+  /** The number of calls that are still in flight, or whose caller has crashed. */
+  pendingCalls: number;
+  readonly outcomes: Set<"done" | Outcome>;
 }
 
-type Fail = (rule: string, seen: string) => Violation;
+type ReportViolation = (rule: string, seen: string) => Violation;
 
-/** What was asked for, and what came of it: compared with what the objects keep in the end. */
+/** Records calls and their outcomes, and compares them with the objects' final states. */
 export class ObjectHistory {
-  readonly #entries = new Map<string, Entry>();
-  /** By key, all that anybody has read. */
+  readonly #entries = new Map<string, ListEntry>();
+  /** All entries that any read has returned, by object key. */
   readonly #read = new Map<string, Set<string>>();
   readonly #tokens = new Map<string, bigint>();
   readonly #isStrict: boolean;
-  readonly #fail: Fail;
+  readonly #fail: ReportViolation;
 
-  /** @param isStrict whether there is one owner at any instant */
-  constructor(isStrict: boolean, fail: Fail) {
+  /** @param isStrict whether an object is guaranteed to have at most one owner at a time */
+  constructor(isStrict: boolean, fail: ReportViolation) {
     this.#isStrict = isStrict;
     this.#fail = fail;
   }
 
-  ask(asked: Omit<Entry, "begun" | "open" | "answers">): Entry {
-    const entry: Entry = this.#entries.get(asked.text) ?? {
-      ...asked,
-      begun: 0,
-      open: 0,
-      answers: new Set(),
+  recordCall(call: Omit<ListEntry, "startCount" | "pendingCalls" | "outcomes">): ListEntry {
+    const entry: ListEntry = this.#entries.get(call.text) ?? {
+      ...call,
+      startCount: 0,
+      pendingCalls: 0,
+      outcomes: new Set(),
     };
-    entry.open += 1;
+    entry.pendingCalls += 1;
     this.#entries.set(entry.text, entry);
     return entry;
   }
 
-  answered(entry: Entry, answer: "done" | Outcome): void {
-    entry.open -= 1;
-    entry.answers.add(answer);
+  recordOutcome(entry: ListEntry, outcome: "done" | Outcome): void {
+    entry.pendingCalls -= 1;
+    entry.outcomes.add(outcome);
   }
 
-  /** A call has begun to add it. @returns how often that has happened */
-  begins(text: string, token: bigint | undefined): number {
+  /** Records that a call started to add this entry. @returns how many times it has started */
+  recordStart(text: string, token: bigint | undefined): number {
     const entry = this.#entries.get(text);
     if (entry === undefined) return 0;
-    entry.begun += 1;
-    if (entry.begun > 1 && !entry.named && !entry.isAlarm)
-      this.#fail(ONCE, `${text} began ${entry.begun} times`);
-    if (token === undefined || !this.#isStrict) return entry.begun;
+    entry.startCount += 1;
+    if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
+      this.#fail(NO_DUPLICATE_EXECUTION, `${text} began ${entry.startCount} times`);
+    if (token === undefined || !this.#isStrict) return entry.startCount;
     const highest = this.#tokens.get(entry.key) ?? 0n;
     if (token < highest)
-      this.#fail(ONE_OWNER, `${text} began with token ${token}, after one with ${highest}`);
+      this.#fail(NO_CALL_ON_STALE_OWNER, `${text} began with token ${token}, after one with ${highest}`);
     this.#tokens.set(entry.key, token);
-    return entry.begun;
+    return entry.startCount;
   }
 
-  /** What a strict object must show to whoever begins to read it now: what anybody was told of it. */
-  known(key: string): readonly string[] {
+  /** The entries that a read of a strict object must return if it starts now: all that were acknowledged or read before. */
+  requiredEntries(key: string): readonly string[] {
     const read = [...(this.#read.get(key) ?? [])];
     if (!this.#isStrict) return [];
     for (const entry of this.#entries.values())
-      if (entry.key === key && entry.answers.has("done") && !entry.isAlarm) read.push(entry.text);
+      if (entry.key === key && entry.outcomes.has("done") && !entry.isAlarm) read.push(entry.text);
     return read;
   }
 
-  /** @param known when the read began */
-  read(key: string, entries: readonly string[], known: readonly string[]): void {
+  /** @param known the entries that were acknowledged or read before this read started */
+  checkRead(key: string, entries: readonly string[], known: readonly string[]): void {
     const missing = known.find((text) => !entries.includes(text));
     if (missing !== undefined)
-      this.#fail(READS_ARE_FRESH, `${missing} is not in ${key}: ${entries.join(" ")}`);
+      this.#fail(STRICT_READS_ARE_FRESH, `${missing} is not in ${key}: ${entries.join(" ")}`);
     const read = this.#read.get(key) ?? new Set();
     for (const text of entries) read.add(text);
     this.#read.set(key, read);
   }
 
-  /** @param kept what the object has in the end */
-  check(key: string, kept: readonly string[]): void {
-    const places = new Map(kept.map((text, place) => [text, place] as const));
-    const list = `${key}: ${kept.join(" ")}`;
-    if (places.size < kept.length) this.#fail(ONCE, `an entry is twice in ${list}`);
-    const last = new Map<string, { readonly text: string; readonly place: number }>();
+  /** @param finalEntries the object's entries at the end of the run */
+  checkFinalState(key: string, finalEntries: readonly string[]): void {
+    const positions = new Map(finalEntries.map((text, position) => [text, position] as const));
+    const list = `${key}: ${finalEntries.join(" ")}`;
+    if (positions.size < finalEntries.length)
+      this.#fail(NO_DUPLICATE_EXECUTION, `an entry is twice in ${list}`);
+    const last = new Map<string, { readonly text: string; readonly position: number }>();
     for (const entry of this.#entries.values()) {
       if (entry.key !== key) continue;
-      const { answers, caller, isAlarm, isNested = false, named, open, text } = entry;
-      const place = places.get(text);
-      if (answers.has("done") && place === undefined)
-        this.#fail(isAlarm ? RINGS : KEPT, `${text} is not in ${list}`);
-      const isRefused = open === 0 && !answers.has("done") && !answers.has("unknown");
-      if (isRefused && place !== undefined) this.#fail(REFUSED, `${text} (${[...answers]}) is in ${list}`);
-      // One that was given up may begin late.
-      if (isAlarm || isNested || named || place === undefined || !answers.has("done")) continue;
+      const { outcomes, caller, isAlarm, isNested = false, named, pendingCalls, text } = entry;
+      const position = positions.get(text);
+      if (outcomes.has("done") && position === undefined)
+        this.#fail(isAlarm ? SAVED_ALARMS_FIRE : ACKNOWLEDGED_WRITES_PERSIST, `${text} is not in ${list}`);
+      const isRefused = pendingCalls === 0 && !outcomes.has("done") && !outcomes.has("unknown");
+      if (isRefused && position !== undefined)
+        this.#fail(REJECTED_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
+      // Only acknowledged direct calls have a guaranteed order: a cancelled call may still start late.
+      if (isAlarm || isNested || named || position === undefined || !outcomes.has("done")) continue;
       const before = last.get(caller);
-      if (before !== undefined && before.place > place)
-        this.#fail(IN_ORDER, `${text} stands before ${before.text} in ${list}`);
-      last.set(caller, { text, place });
+      if (before !== undefined && before.position > position)
+        this.#fail(CALLS_KEEP_ORDER, `${text} stands before ${before.text} in ${list}`);
+      last.set(caller, { text, position });
     }
-    const gone = [...(this.#read.get(key) ?? [])].find((text) => !places.has(text));
-    if (gone !== undefined) this.#fail(READS_LAST, `${gone} was read, and is not in ${list}`);
+    const gone = [...(this.#read.get(key) ?? [])].find((text) => !positions.has(text));
+    if (gone !== undefined) this.#fail(READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
   }
 }

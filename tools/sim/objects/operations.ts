@@ -3,51 +3,57 @@ import { objectNamed } from "../../../src/features/objects/define.ts";
 import type { Remote } from "../../../src/features/objects/types.ts";
 import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
 import { stackOf } from "./context.ts";
-import { LIST, type ListType } from "./definition.ts";
-import type { Entry } from "./history.ts";
-import { lock } from "./locks.ts";
-import { isGentle, keysOf, type ObjectOperation } from "./plan.ts";
-import { CIRCLES, NO_SURPRISE, NOT_HELD_UP, SLOW_STORE, SMOOTH } from "./rules.ts";
+import type { ListEntry } from "./history.ts";
+import {
+  CALL_CYCLES_ARE_REJECTED,
+  GRACEFUL_RESTARTS_FAIL_NO_CALL,
+  LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+  NO_UNEXPECTED_ERRORS,
+  SLOW_STORE_IS_TOLERATED,
+} from "./invariants.ts";
+import { LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
+import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
+import { holdStrictName } from "./strict-names.ts";
 import type { ObjectWorld } from "./world.ts";
 
-export const CALL_MS = 20_000;
-/** An object without other work answers within this time, also while it moves. */
-const PROMPT_MS = 3_000;
+export const CALL_TIMEOUT_MS = 20_000;
+/** An idle object must answer within this time, even while it moves to another node. */
+const MAX_IDLE_RESPONSE_MS = 3_000;
 
-type Add = Extract<ObjectOperation, { kind: "add" }>;
+type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
 
-/** Carries out what a plan says that programs ask objects for, and notes what they are told. */
-export class ObjectOperations {
+/** Executes a plan's operations on objects, and records their outcomes. */
+export class ObjectOperationRunner {
   readonly #world: ObjectWorld;
-  /** Objects that may have to wait for a call that takes time. */
-  readonly #busy: ReadonlySet<string>;
-  /** Whether a drain may end calls that still run. */
-  readonly #cutsCalls: boolean;
-  #asked = 0;
+  /** The keys of objects whose calls may queue behind a slow call. */
+  readonly #busyKeys: ReadonlySet<string>;
+  /** Whether a drain deadline may abort running calls. */
+  readonly #drainMayAbortCalls: boolean;
+  #operationCount = 0;
 
   constructor(world: ObjectWorld) {
     this.#world = world;
     const { faults, operations } = world.plan;
     const slow = operations.filter((each) => each.kind === "ask" || (each.kind === "add" && each.workMs > 0));
-    this.#busy = new Set(slow.flatMap(keysOf));
-    this.#cutsCalls = faults.some((fault) => "deadlineMs" in fault);
+    this.#busyKeys = new Set(slow.flatMap(objectKeysOf));
+    this.#drainMayAbortCalls = faults.some((fault) => "deadlineMs" in fault);
   }
 
-  async carryOut(operation: ObjectOperation): Promise<void> {
+  async execute(operation: ObjectOperation): Promise<void> {
     const member = this.#world.nodes.at(`n${operation.node}`);
     const node = this.#nodeAt(operation.node);
     if (member === undefined || node === undefined) return;
-    if (operation.kind === "lock") return void lock(this.#world, member, operation);
+    if (operation.kind === "lock") return void holdStrictName(this.#world, member, operation);
     if (operation.kind === "resign") return this.#world.singletons?.leaveAndJoin(member);
     if (operation.kind === "note") return void this.#world.singletons?.call(member, `at ${operation.atMs}`);
     const { key } = operation;
-    this.#asked += 1;
-    const text = `${key}:${this.#asked}`;
+    this.#operationCount += 1;
+    const text = `${key}:${this.#operationCount}`;
     switch (operation.kind) {
       case "read":
         return this.#read(node, key);
       case "patient":
-        return this.#readPatiently(node, key);
+        return this.#readFromSlowStore(node, key);
       case "add": {
         const { again } = operation;
         if (again !== undefined)
@@ -58,15 +64,25 @@ export class ObjectOperations {
         return this.#add(node, operation, text);
       }
       case "alarm": {
-        const entry = this.#world.history.ask({ key, text, caller: node.id, named: false, isAlarm: true });
-        return this.#end(entry, node, listAt(node, key).ring(text, operation.afterMs, operation.afterSave));
+        const entry = this.#world.history.recordCall({
+          key,
+          text,
+          caller: node.id,
+          named: false,
+          isAlarm: true,
+        });
+        return this.#awaitOutcome(
+          entry,
+          node,
+          listProxy(node, key).ring(text, operation.afterMs, operation.afterSave),
+        );
       }
       case "postpone":
         return this.#postpone(node, key, operation.afterMs);
       case "ask": {
         const path = [key, ...operation.others];
         const last = path.at(-1) ?? key;
-        const entry = this.#world.history.ask({
+        const entry = this.#world.history.recordCall({
           key: last,
           text: text.replace(/^\w+/, last),
           caller: node.id,
@@ -74,104 +90,126 @@ export class ObjectOperations {
           isAlarm: false,
           isNested: true,
         });
-        const isCircle = new Set(path).size < path.length;
-        return this.#end(entry, node, listAt(node, key).ask(operation.others, entry.text), isCircle);
+        const isCycle = new Set(path).size < path.length;
+        return this.#awaitOutcome(
+          entry,
+          node,
+          listProxy(node, key).ask(operation.others, entry.text),
+          isCycle,
+        );
       }
     }
   }
 
-  #nodeAt(place: number): ClusterNode | undefined {
-    const member = this.#world.nodes.at(`n${place}`);
+  #nodeAt(nodeIndex: number): ClusterNode | undefined {
+    const member = this.#world.nodes.at(`n${nodeIndex}`);
     return member?.state === "running" ? member.node : undefined;
   }
 
-  #add(node: ClusterNode, { key, last, named, workMs }: Add, text: string): Promise<void> {
-    const entry = this.#world.history.ask({ key, text, caller: node.id, named, isAlarm: false });
-    // In memory nothing is left of what has ended.
+  #add(node: ClusterNode, { key, last, named, workMs }: AddOperation, text: string): Promise<void> {
+    const entry = this.#world.history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
+    // Without a store, an object that stops itself loses its state, so skip that step.
     const isKept = this.#world.plan.variant === "memory" && last === "end";
-    const list = listAt(node, key, named ? text : undefined);
-    return this.#end(entry, node, list.add(text, workMs, isKept ? "return" : last));
+    const list = listProxy(node, key, named ? text : undefined);
+    return this.#awaitOutcome(entry, node, list.add(text, workMs, isKept ? "return" : last));
   }
 
-  async #end(entry: Entry, node: ClusterNode, call: Promise<unknown>, isCircle = false): Promise<void> {
-    const { history, isGentle, marks, nodes } = this.#world;
+  async #awaitOutcome(
+    entry: ListEntry,
+    node: ClusterNode,
+    call: Promise<unknown>,
+    isCycle = false,
+  ): Promise<void> {
+    const { history, hasOnlyGracefulFaults, coverage, nodes } = this.#world;
     const { text } = entry;
-    const isBusy = this.#busy.has(entry.key);
+    const isBusy = this.#busyKeys.has(entry.key);
     const beganMs = nodes.nowMs;
     try {
       await call;
-      if (isGentle && !isBusy && nodes.nowMs - beganMs > PROMPT_MS)
-        this.#world.fail(NOT_HELD_UP, `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`);
-      if (isCircle)
-        this.#world.fail(CIRCLES, `${text} came back to an object that waited for it, and was answered`);
-      if (entry.answers.has("done")) marks.add("a named call was answered before");
-      history.answered(entry, "done");
-      this.#world.see(node.name, `is told that ${text} is done`);
+      if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_RESPONSE_MS)
+        this.#world.fail(
+          LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+          `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
+        );
+      if (isCycle)
+        this.#world.fail(
+          CALL_CYCLES_ARE_REJECTED,
+          `${text} came back to an object that waited for it, and was answered`,
+        );
+      if (entry.outcomes.has("done")) coverage.add("a named call was answered before");
+      history.recordOutcome(entry, "done");
+      this.#world.recordEvent(node.name, `is told that ${text} is done`);
     } catch (error) {
-      // What an object's call says of itself says nothing of those that it called.
+      // The outcome of the outer call does not reveal whether its nested calls took effect.
       const outcome = entry.isNested ? "unknown" : outcomeOf(error);
-      history.answered(entry, outcome);
-      this.#world.see(node.name, `is told that ${text} failed (${outcome}): ${String(error)}`);
-      if (error instanceof RollcallError) marks.add(`${error.code}, ${error.outcome}`);
-      const isForeseen = error instanceof RollcallError && error.outcome !== undefined;
-      if (!isForeseen && !isClosed(error)) this.#world.fail(NO_SURPRISE, `${text}: ${stackOf(error)}`);
-      if (isGentle && !(isBusy && this.#cutsCalls) && !(error instanceof CallFailedError) && !isClosed(error))
-        this.#world.fail(SMOOTH, `${text}: ${stackOf(error)}`);
-      if (isCircle && isCircleError(error)) marks.add("a circle");
+      history.recordOutcome(entry, outcome);
+      this.#world.recordEvent(node.name, `is told that ${text} failed (${outcome}): ${String(error)}`);
+      if (error instanceof RollcallError) coverage.add(`${error.code}, ${error.outcome}`);
+      const isExpected = error instanceof RollcallError && error.outcome !== undefined;
+      if (!isExpected && !isBusClosedError(error))
+        this.#world.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackOf(error)}`);
+      if (
+        hasOnlyGracefulFaults &&
+        !(isBusy && this.#drainMayAbortCalls) &&
+        !(error instanceof CallFailedError) &&
+        !isBusClosedError(error)
+      )
+        this.#world.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackOf(error)}`);
+      if (isCycle && isCallCycleError(error)) coverage.add("a circle");
     }
   }
 
   async #postpone(node: ClusterNode, key: string, afterMs: number): Promise<void> {
     try {
-      if (await listAt(node, key).postpone(afterMs)) this.#world.marks.add("an alarm is put off");
+      if (await listProxy(node, key).postpone(afterMs)) this.#world.coverage.add("an alarm is put off");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_SURPRISE, stackOf(error));
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
     }
   }
 
-  /** The first try times out, and the second has time enough. */
-  async #readPatiently(node: ClusterNode, key: string): Promise<void> {
+  /** Reads from a slow store: the first store request times out, and the retry has a long enough deadline. */
+  async #readFromSlowStore(node: ClusterNode, key: string): Promise<void> {
     const { faults, operations } = this.#world.plan;
     const isOnlySlow =
       faults.every((fault) => fault.kind === "store" && fault.what === "crawl") &&
-      isGentle({ faults: [], operations });
+      hasOnlyGracefulFaults({ faults: [], operations });
     try {
-      await listAt(node, key).entries();
-      this.#world.marks.add("a slow store answers");
+      await listProxy(node, key).entries();
+      this.#world.coverage.add("a slow store answers");
     } catch (error) {
-      if (isOnlySlow) this.#world.fail(SLOW_STORE, `${key}: ${String(error)}`);
+      if (isOnlySlow) this.#world.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
     }
   }
 
   async #read(node: ClusterNode, key: string): Promise<void> {
     const { history } = this.#world;
-    const known = history.known(key);
+    const known = history.requiredEntries(key);
     try {
-      const entries = await listAt(node, key).entries();
-      this.#world.see(node.name, `reads ${key}: ${entries.join(" ")}`);
-      history.read(key, entries, known);
-      this.#world.marks.add("a read");
+      const entries = await listProxy(node, key).entries();
+      this.#world.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
+      history.checkRead(key, entries, known);
+      this.#world.coverage.add("a read");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_SURPRISE, stackOf(error));
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
     }
   }
 }
 
-export function listAt(node: ClusterNode, key: string, id?: string): Remote<ListType> {
-  return node.object(objectNamed<ListType>(LIST), key, { timeoutMs: CALL_MS, id });
+export function listProxy(node: ClusterNode, key: string, id?: string): Remote<ListObjectType> {
+  return node.object(objectNamed<ListObjectType>(LIST_TYPE_NAME), key, { timeoutMs: CALL_TIMEOUT_MS, id });
 }
 
 function outcomeOf(error: unknown): Outcome {
   return error instanceof RollcallError ? (error.outcome ?? "unknown") : "unknown";
 }
 
-/** The caller has stopped. */
-function isClosed(error: unknown): boolean {
+/** True if the call failed because the calling node has stopped. */
+function isBusClosedError(error: unknown): boolean {
   return error instanceof RollcallError && error.code === "BUS_CLOSED";
 }
 
-/** Refused to the object that asked, and told by it to whoever asked that. */
-function isCircleError(error: unknown): boolean {
+/** True if a nested call was rejected as a call cycle. That error reaches the outer caller wrapped in others. */
+function isCallCycleError(error: unknown): boolean {
   for (let cause = error; cause instanceof Error; cause = cause.cause)
     if (cause instanceof CallCircleError || cause.name === "CallCircleError") return true;
   return error instanceof CallFailedError && String(error.message).includes("wait for itself");

@@ -2,47 +2,50 @@ import { z } from "zod";
 import { OBJECTS, parseWorkloadPlan } from "../any-plan.ts";
 
 const ms = z.number().min(0);
-const place = z.number().int().min(0);
-const asked = { atMs: ms, node: place, key: z.string() };
+const nodeIndex = z.number().int().min(0);
+const operationFields = { atMs: ms, node: nodeIndex, key: z.string() };
 
-/** What a program asks an object for. */
+/** An operation that application code performs on an object, a singleton or a strict name. */
 const operation = z.discriminatedUnion("kind", [
   /**
-   * Adds an entry to its list. `named`: it is repeated until the time is up, and done once. `again`: the program makes the same
-   * call itself so much later, from that node.
+   * Appends an entry to the object's list. `named`: the call has an idempotency id, so it is retried until its timeout
+   * and applied once. `again`: the application repeats the same call after `afterMs`, from that node.
    */
   z.object({
     kind: z.literal("add"),
-    ...asked,
+    ...operationFields,
     named: z.boolean(),
-    again: z.object({ afterMs: ms, node: place }).optional(),
+    again: z.object({ afterMs: ms, node: nodeIndex }).optional(),
     workMs: ms,
-    /** `poll`: its work ends early when `self.signal` aborts. */
+    /** How the call ends. With `poll`, its work stops early when `self.signal` aborts. */
     last: z.enum(["return", "throw", "save", "end", "forgetAndThrow", "poll"]),
   }),
-  z.object({ kind: z.literal("read"), ...asked }),
-  /** A read that must be answered although the store crawls. */
-  z.object({ kind: z.literal("patient"), ...asked }),
-  /** Sets its alarm, which adds an entry. `afterSave`: the first time, `onAlarm` calls `self.save()`, and then this happens. */
+  z.object({ kind: z.literal("read"), ...operationFields }),
+  /** A read that must succeed even though the store is very slow. */
+  z.object({ kind: z.literal("patient"), ...operationFields }),
+  /**
+   * Sets the object's alarm, which appends an entry. `afterSave`: the failure that follows `self.save()` in the first
+   * `onAlarm`.
+   */
   z.object({
     kind: z.literal("alarm"),
-    ...asked,
+    ...operationFields,
     afterMs: ms,
     afterSave: z.enum(["throw", "crash"]).optional(),
   }),
-  /** Sets the alarm that it has, if any, to another time. */
-  z.object({ kind: z.literal("postpone"), ...asked, afterMs: ms }),
-  /** The object asks another one, that one the next, and the last adds an entry. The first may be among them once more. */
-  z.object({ kind: z.literal("ask"), ...asked, others: z.array(z.string()).min(1) }),
+  /** Reschedules the object's alarm, if it has one. */
+  z.object({ kind: z.literal("postpone"), ...operationFields, afterMs: ms }),
+  /** A chain of calls from object to object, whose last object appends an entry. The chain may contain a cycle. */
+  z.object({ kind: z.literal("ask"), ...operationFields, others: z.array(z.string()).min(1) }),
   /** Calls the singleton. */
-  z.object({ kind: z.literal("note"), atMs: ms, node: place }),
-  /** The node leaves the singleton, and then takes part again. */
-  z.object({ kind: z.literal("resign"), atMs: ms, node: place }),
-  /** A new process takes a strict name, and gives it up after `holdMs`. */
+  z.object({ kind: z.literal("note"), atMs: ms, node: nodeIndex }),
+  /** The node withdraws as a candidate for the singleton, and then joins again. */
+  z.object({ kind: z.literal("resign"), atMs: ms, node: nodeIndex }),
+  /** A new process acquires a strict name, and releases it after `holdMs`. */
   z.object({
     kind: z.literal("lock"),
     atMs: ms,
-    node: place,
+    node: nodeIndex,
     name: z.string(),
     wait: z.boolean(),
     holdMs: ms,
@@ -51,46 +54,52 @@ const operation = z.discriminatedUnion("kind", [
 ]);
 export type ObjectOperation = z.infer<typeof operation>;
 
-/** Two of the singleton, then those of objects. */
-export const CALLBACKS = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
-export type Callback = (typeof CALLBACKS)[number];
+/** The callbacks that can be made to hang. The first two belong to the singleton, the others to objects. */
+export const HANGABLE_CALLBACKS = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
+export type CallbackName = (typeof HANGABLE_CALLBACKS)[number];
 
-const lasting = { atMs: ms, forMs: ms };
+const timing = { atMs: ms, forMs: ms };
 
-/** Something that goes wrong, and ends after a while. */
+/** An injected fault, which ends after `forMs`. */
 export const faultSchema = z.discriminatedUnion("kind", [
-  /** The OS process ends, and another of the same name begins after that time. */
-  z.object({ kind: z.literal("crash"), ...lasting, node: place }),
-  /** The same in good order. */
-  z.object({ kind: z.literal("drain"), ...lasting, node: place, deadlineMs: ms.optional() }),
-  /** The same, and the next one has a higher `deployment`. */
-  z.object({ kind: z.literal("deploy"), ...lasting, node: place }),
-  /** On the next node that runs such a callback, all of them wait until the fault ends. */
-  z.object({ kind: z.literal("hang"), ...lasting, callback: z.enum(CALLBACKS) }),
-  /** `ofSingleton`: the node that has started the singleton last, if any has. */
-  z.object({ kind: z.literal("pause"), ...lasting, node: place, ofSingleton: z.boolean().optional() }),
-  z.object({ kind: z.literal("disconnect"), ...lasting, node: place }),
-  /** The node is alone; with `leases` it does not reach the lease servers either. */
-  z.object({ kind: z.literal("cut"), ...lasting, node: place, leases: z.boolean() }),
-  z.object({ kind: z.literal("clog"), ...lasting, node: place, to: place, byMs: ms }),
+  /** The node crashes, and a node with the same name starts after `forMs`. */
+  z.object({ kind: z.literal("crash"), ...timing, node: nodeIndex }),
+  /** The node shuts down gracefully, and a node with the same name starts after `forMs`. */
+  z.object({ kind: z.literal("drain"), ...timing, node: nodeIndex, deadlineMs: ms.optional() }),
+  /** Like a drain, but the replacement node has a higher `deployment` number. */
+  z.object({ kind: z.literal("deploy"), ...timing, node: nodeIndex }),
+  /** This callback hangs on the next node that runs it, until the fault ends. */
+  z.object({ kind: z.literal("hang"), ...timing, callback: z.enum(HANGABLE_CALLBACKS) }),
+  /** Pauses a node. `ofSingleton`: pause the node that last started the singleton instead, if there is one. */
+  z.object({ kind: z.literal("pause"), ...timing, node: nodeIndex, ofSingleton: z.boolean().optional() }),
+  z.object({ kind: z.literal("disconnect"), ...timing, node: nodeIndex }),
+  /** Partitions the node from all others. With `leases`, it cannot reach the lease servers either. */
+  z.object({ kind: z.literal("cut"), ...timing, node: nodeIndex, leases: z.boolean() }),
+  z.object({ kind: z.literal("clog"), ...timing, node: nodeIndex, to: nodeIndex, byMs: ms }),
   /** The link from `node` to `to` loses this share of its frames. */
-  z.object({ kind: z.literal("deaf"), ...lasting, node: place, to: place, share: z.number().min(0).max(1) }),
-  /** Its clocks run at another rate, and its calendar steps at the beginning. Leases allow for a rate of 1 percent. */
+  z.object({
+    kind: z.literal("deaf"),
+    ...timing,
+    node: nodeIndex,
+    to: nodeIndex,
+    share: z.number().min(0).max(1),
+  }),
+  /** The node's clocks run at `rate`, and its wall clock first jumps by `stepMs`. Leases tolerate 1% drift. */
   z.object({
     kind: z.literal("clock"),
-    ...lasting,
-    node: place,
+    ...timing,
+    node: nodeIndex,
     rate: z.number().positive(),
     stepMs: z.number(),
   }),
   /**
-   * `slow`: what it is asked for comes late and in another order. `double`: it comes a second time, later. `rob`: another owner takes
-   * over what was saved, and the answer to the save may be lost. `hang`: requests are never answered. `crawl`: each takes longer
-   * than the first deadline.
+   * Store faults. `slow`: requests are delayed and reordered. `double`: requests are delivered again later. `rob`:
+   * another owner claims the object right after a save, whose reply may be lost. `hang`: requests are never answered.
+   * `crawl`: each request takes longer than its first timeout.
    */
   z.object({
     kind: z.literal("store"),
-    ...lasting,
+    ...timing,
     what: z.enum(["stall", "refuse", "loseAnswers", "slow", "double", "rob", "hang", "crawl"]),
   }),
 ]);
@@ -102,17 +111,17 @@ export const objectPlanSchema = z
     workload: z.literal(OBJECTS),
     seed: z.string(),
     nodes: z.number().int().min(1).max(16),
-    /** `memory`: without a store. */
+    /** The kind of objects. `memory` objects have no store. */
     variant: z.enum(["available", "strict", "memory"]),
-    /** All nodes take part in one. Its `start`, `stop` and `handle` each take `workMs`. */
+    /** A singleton for which all nodes are candidates. Its `start`, `stop` and `handle` each take `workMs`. */
     singleton: z.object({ strict: z.boolean(), workMs: ms }).optional(),
-    /** Whether the store has `dueShards`. */
+    /** Whether the store implements the optional `dueShards` method. */
     listsShards: z.boolean().optional(),
     /** Whether `onStop` calls another object. */
     onStopCalls: z.boolean().optional(),
     idleMs: z.number().positive(),
     delayMs: z.tuple([ms, ms]),
-    /** From here on nothing goes wrong, and nothing new is asked. */
+    /** The start of quiescence: no faults and no new operations after this time. */
     restAtMs: ms,
     operations: z.array(operation),
     faults: z.array(faultSchema),
@@ -129,7 +138,7 @@ export const objectPlanSchema = z
   });
 export type ObjectPlan = z.infer<typeof objectPlanSchema>;
 
-/** The places of the nodes that it needs. */
+/** Returns the indexes of the nodes that an operation or fault refers to. */
 export function nodesOf(each: ObjectOperation | ObjectFault): readonly number[] {
   const nodes = "node" in each ? [each.node] : [];
   if ("to" in each) nodes.push(each.to);
@@ -137,24 +146,32 @@ export function nodesOf(each: ObjectOperation | ObjectFault): readonly number[] 
   return nodes;
 }
 
-/** A node that starts behind a slower link may take itself for alone. Without a store nothing is left of one side then. */
-export const CALM_CLOG_MS = 90;
+/**
+ * The longest link delay that counts as harmless. With more, a starting node may believe it is alone, and without a
+ * store one side's state is then lost.
+ */
+export const MAX_HARMLESS_DELAY_MS = 90;
 
-/** Whether nodes only come and go in good order. */
-export function isGentle({ faults, operations }: Pick<ObjectPlan, "faults" | "operations">): boolean {
+/** Whether the plan's only faults are graceful shutdowns and slightly slow links. */
+export function hasOnlyGracefulFaults({
+  faults,
+  operations,
+}: Pick<ObjectPlan, "faults" | "operations">): boolean {
   const isOrderly = (each: ObjectFault): boolean =>
-    each.kind === "clog" ? each.byMs <= CALM_CLOG_MS : each.kind === "drain" || each.kind === "deploy";
+    each.kind === "clog"
+      ? each.byMs <= MAX_HARMLESS_DELAY_MS
+      : each.kind === "drain" || each.kind === "deploy";
   return (
     faults.every(isOrderly) && !operations.some((each) => "afterSave" in each && each.afterSave === "crash")
   );
 }
 
-/** The objects that it calls. */
-export function keysOf(operation: ObjectOperation): readonly string[] {
+/** Returns the keys of the objects that an operation calls. */
+export function objectKeysOf(operation: ObjectOperation): readonly string[] {
   return "key" in operation ? [operation.key, ...("others" in operation ? operation.others : [])] : [];
 }
 
-/** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
+/** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid object plan */
 export function parseObjectPlan(text: string): ObjectPlan {
   return parseWorkloadPlan(text, objectPlanSchema, OBJECTS);
 }

@@ -3,57 +3,60 @@ import type { Tracer } from "../machine/trace-lines.ts";
 import { NO_THROW_RULE, type RunResult } from "../run.ts";
 import { Violation } from "../violation.ts";
 import { stackOf } from "./context.ts";
-import { ObjectFaults } from "./faults.ts";
-import { ObjectOperations } from "./operations.ts";
+import { ObjectFaultInjector } from "./faults.ts";
+import { ObjectOperationRunner } from "./operations.ts";
 import type { ObjectPlan } from "./plan.ts";
-import { checkAtRest, REST_MS } from "./rest.ts";
+import { checkAtQuiescence, SETTLE_MS } from "./quiescence-checks.ts";
 import { ObjectWorld } from "./world.ts";
 
-/** Carries one plan out, on real nodes. One at a time in one OS process: it takes real time's place. */
-export function runObjects(plan: ObjectPlan, tell?: Tracer): Promise<RunResult> {
-  return runWorld(new ObjectWorld(plan, tell), carryOut);
+/**
+ * Runs one object plan on real nodes. Only one run at a time per OS process, because it replaces the global timers and
+ * clock.
+ */
+export function runObjectPlan(plan: ObjectPlan, tracer?: Tracer): Promise<RunResult> {
+  return runWorld(new ObjectWorld(plan, tracer), execute);
 }
 
-/** Runs `play` under the determinism guard, and reports the first violation. */
+/** Runs `execute` with real time and randomness blocked, and reports the first invariant violation. */
 export async function runWorld<W extends ObjectWorld>(
   world: W,
-  play: (world: W, faults: ObjectFaults) => Promise<void>,
+  execute: (world: W, faults: ObjectFaultInjector) => Promise<void>,
 ): Promise<RunResult> {
-  const faults = new ObjectFaults(world);
+  const faults = new ObjectFaultInjector(world);
   const guard = new DeterminismGuard((problem, cause) =>
     world.fail(NO_THROW_RULE, `${problem}: ${stackOf(cause)}`),
   );
   guard.install();
   try {
-    await play(world, faults);
+    await execute(world, faults);
   } catch (error) {
     if (!(error instanceof Violation)) world.fail(NO_THROW_RULE, stackOf(error));
   } finally {
     guard.remove();
     for (const { name } of world.nodes.present) world.nodes.kill(name);
   }
-  const { marks, nodes, trace, violation } = world;
+  const { coverage, nodes, trace, violation } = world;
   const { injected } = faults;
   return {
     seed: world.plan.seed,
     events: nodes.events,
     hash: trace.value,
-    marks: [...marks].sort(),
+    marks: [...coverage].sort(),
     injected,
     effective: new Set(injected.keys()),
     violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
   };
 }
 
-async function carryOut(world: ObjectWorld, faults: ObjectFaults): Promise<void> {
+async function execute(world: ObjectWorld, faults: ObjectFaultInjector): Promise<void> {
   const { nodes, plan } = world;
-  const operations = new ObjectOperations(world);
-  for (let place = 0; place < plan.nodes; place += 1) void world.start(place);
+  const operations = new ObjectOperationRunner(world);
+  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) void world.start(nodeIndex);
   for (const operation of plan.operations)
-    nodes.clock.after(operation.atMs, () => void operations.carryOut(operation));
+    nodes.clock.after(operation.atMs, () => void operations.execute(operation));
   for (const fault of plan.faults) nodes.clock.after(fault.atMs, () => void faults.inject(fault));
   await nodes.runFor(plan.restAtMs);
   faults.endAll();
-  await nodes.runFor(REST_MS);
-  await checkAtRest(world);
+  await nodes.runFor(SETTLE_MS);
+  await checkAtQuiescence(world);
 }

@@ -7,79 +7,87 @@ import type { Tracer } from "../machine/trace-lines.ts";
 import { NO_THROW_RULE } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
+import { CallbackHangInjector } from "./callback-hangs.ts";
 import type { RunContext } from "./context.ts";
-import { defineList, LIST, type ListType } from "./definition.ts";
-import { Hangs } from "./hangs.ts";
 import { ObjectHistory } from "./history.ts";
-import { Holders } from "./holders.ts";
-import { isGentle, keysOf, type ObjectPlan } from "./plan.ts";
-import { CIRCLES, ON_TIME, ONCE, SMOOTH } from "./rules.ts";
-import { Singletons } from "./singletons.ts";
-import { FarObjects } from "./store.ts";
-import { Waits } from "./waits.ts";
+import {
+  ALARMS_FIRE_ON_TIME,
+  CALL_CYCLES_ARE_REJECTED,
+  GRACEFUL_RESTARTS_FAIL_NO_CALL,
+  NO_DUPLICATE_EXECUTION,
+} from "./invariants.ts";
+import { defineListObject, LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
+import { hasOnlyGracefulFaults, type ObjectPlan, objectKeysOf } from "./plan.ts";
+import { SingleHolderChecker } from "./single-holder-checker.ts";
+import { SingletonChecker } from "./singleton-checker.ts";
+import { UnreliableObjectStore } from "./unreliable-store.ts";
+import { WaitForGraph } from "./wait-for-graph.ts";
 
 const LEASE_SERVERS = 3;
-/** The rate by which leases allow clocks to differ. */
-const CLOCK_BOUND = 0.01;
-const LIVELOCK_EVENTS = 1_500_000;
-/** Until nodes that have begun know each other, and until leases of dead ones have run out. */
-const BEGUN_MS = 3_000;
-const CALM_AFTER_MS = 20_000;
-const CIRCLE_MS = 1_000;
-/** Besides the work of calls that came before it, an alarm may be held up for so long. */
-const LATE_MS = 3_000;
+/** The clock drift that leases tolerate, as a fraction. */
+const MAX_CLOCK_DRIFT = 0.01;
+const MAX_EVENTS_PER_RUN = 1_500_000;
+/** Time until newly started nodes know each other, and time until the leases of dead nodes have expired. */
+const STARTUP_MS = 3_000;
+const FAULT_RECOVERY_MS = 20_000;
+const CYCLE_DETECTION_MS = 1_000;
+/** How late an alarm may fire, in addition to the time taken by calls queued before it. */
+const MAX_ALARM_DELAY_MS = 3_000;
 
-/** The nodes of one plan, what they share, and what was seen of them. */
+/**
+ * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
+ * observations.
+ */
 export class ObjectWorld implements RunContext {
   readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly history: ObjectHistory;
-  readonly store: FarObjects;
+  readonly store: UnreliableObjectStore;
   readonly leases: CuttableLeases;
   readonly trace = new TraceHash();
-  readonly marks = new Set<string>();
-  readonly hangs: Hangs = new Hangs(this);
-  readonly holders: Holders = new Holders(this);
-  readonly singletons: Singletons | undefined;
-  readonly isGentle: boolean;
-  readonly hasSoundClocks: boolean;
+  readonly coverage = new Set<string>();
+  readonly hangs: CallbackHangInjector = new CallbackHangInjector(this);
+  readonly holders: SingleHolderChecker = new SingleHolderChecker(this);
+  readonly singletons: SingletonChecker | undefined;
+  readonly hasOnlyGracefulFaults: boolean;
+  readonly isDriftWithinBound: boolean;
   violation: Violation | undefined;
-  readonly #waits = new Waits();
+  readonly #waits = new WaitForGraph();
   readonly #deployments = new Map<number, number>();
   readonly #hostedAtMs = new Map<NodeInstance, number>();
-  readonly #hasTrueClocks: boolean;
-  #disturbances = 0;
-  #calmFromMs = BEGUN_MS;
+  readonly #hasExactClocks: boolean;
+  #activeFaultCount = 0;
+  #faultFreeFromMs = STARTUP_MS;
 
-  constructor(plan: ObjectPlan, tell: Tracer | undefined) {
+  constructor(plan: ObjectPlan, tracer: Tracer | undefined) {
     this.plan = plan;
-    const line =
-      tell &&
-      ((who: string, what: string, kind: string) => {
-        const place = /^n\d+$/.test(who) ? Number(who.slice(1)) : -1;
+    const onLogLine =
+      tracer &&
+      ((source: string, what: string, kind: string) => {
+        const place = /^n\d+$/.test(source) ? Number(source.slice(1)) : -1;
         const about = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
-        tell({ atMs: this.nodes.nowMs, place, kind, text: what, about });
+        tracer({ atMs: this.nodes.nowMs, place, kind, text: what, about });
       });
     this.nodes = new SimulatedCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: [0, 0],
-      onLog: line,
-      afterEvent: () => this.#look(),
+      onLog: onLogLine,
+      afterEvent: () => this.#abortIfFailed(),
     });
     const clocks = plan.faults.filter((fault) => fault.kind === "clock");
-    this.isGentle = isGentle(plan);
-    this.singletons = plan.singleton && new Singletons(this, plan.singleton);
-    this.hasSoundClocks = clocks.every(({ rate }) => Math.abs(rate - 1) < CLOCK_BOUND);
-    this.#hasTrueClocks = clocks.length === 0;
-    this.history = new ObjectHistory(plan.variant === "strict" && this.hasSoundClocks, (...why) =>
+    this.hasOnlyGracefulFaults = hasOnlyGracefulFaults(plan);
+    this.singletons = plan.singleton && new SingletonChecker(this, plan.singleton);
+    this.isDriftWithinBound = clocks.every(({ rate }) => Math.abs(rate - 1) < MAX_CLOCK_DRIFT);
+    this.#hasExactClocks = clocks.length === 0;
+    this.history = new ObjectHistory(plan.variant === "strict" && this.isDriftWithinBound, (...why) =>
       this.fail(...why),
     );
     const { clock, random } = this.nodes;
-    this.store = new FarObjects(clock, random.fork("store"), (what) =>
-      this.marks.add(`a ${what} comes too late`),
+    this.store = new UnreliableObjectStore(clock, random.fork("store"), (what) =>
+      this.coverage.add(`a ${what} comes too late`),
     );
-    if (plan.listsShards === true) this.store.listShards();
+    if (plan.listsShards === true) this.store.enableDueShards();
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.leases = new CuttableLeases(LEASE_SERVERS, settings, clock, random.fork("leases"));
   }
@@ -89,88 +97,88 @@ export class ObjectWorld implements RunContext {
     return this.violation;
   }
 
-  /** Something goes wrong from now on, until what it returns is called. */
-  disturb(): () => void {
-    this.#disturbances += 1;
+  /** Marks a fault as active until the returned function is called. */
+  beginFault(): () => void {
+    this.#activeFaultCount += 1;
     return () => {
-      this.#disturbances -= 1;
-      this.#calmFromMs = this.nodes.nowMs + CALM_AFTER_MS;
+      this.#activeFaultCount -= 1;
+      this.#faultFreeFromMs = this.nodes.nowMs + FAULT_RECOVERY_MS;
     };
   }
 
-  async start(place: number): Promise<void> {
+  async start(nodeIndex: number): Promise<void> {
     const { operations, singleton, variant } = this.plan;
     const hasLeases =
       variant === "strict" || singleton?.strict === true || operations.some(({ kind }) => kind === "lock");
-    const logger = this.hangs.loggerOf(`n${place}`);
+    const logger = this.hangs.loggerOf(`n${nodeIndex}`);
     const options = { logger, limits: { singletonMs: 30_000 }, ...(hasLeases && { leases: this.leases }) };
-    const member = this.nodes.start(`n${place}`, options);
+    const member = this.nodes.start(`n${nodeIndex}`, options);
     try {
       const node = await member.started;
       if (member.state !== "running") return;
-      this.host(member, node, this.#deployments.get(place) ?? 0);
+      this.host(member, node, this.#deployments.get(nodeIndex) ?? 0);
       this.#hostedAtMs.set(member, this.nodes.nowMs);
       this.singletons?.join(member);
     } catch (error) {
-      this.see(member.name, `could not start: ${String(error)}`);
-      // The network keeps it out: it tries again, as whoever looks after it would.
+      this.recordEvent(member.name, `could not start: ${String(error)}`);
+      // A network fault kept the node from joining. Restart it, as a process supervisor would.
       if (member.state === "gone" && this.nodes.at(member.name) === undefined)
-        this.nodes.clock.after(500, () => void this.startAgain(place));
+        this.nodes.clock.after(500, () => void this.restartIfDown(nodeIndex));
     }
   }
 
   /** Sets up a node that has just joined. */
   protected host(member: NodeInstance, node: ClusterNode, deployment: number): void {
     const isStored = this.plan.variant !== "memory";
-    node.host(this.#define(member), isStored ? { deployment, store: this.store } : { deployment });
+    node.host(this.#defineListType(member), isStored ? { deployment, store: this.store } : { deployment });
   }
 
-  startAgain(place: number): Promise<void> | undefined {
-    return this.nodes.at(`n${place}`) === undefined ? this.start(place) : undefined;
+  restartIfDown(nodeIndex: number): Promise<void> | undefined {
+    return this.nodes.at(`n${nodeIndex}`) === undefined ? this.start(nodeIndex) : undefined;
   }
 
-  /** The next node of that place is of a later deployment than all others. */
-  deploy(place: number): void {
-    this.#deployments.set(place, Math.max(0, ...this.#deployments.values()) + 1);
+  /** Gives the next node started at this index a higher deployment number than all others. */
+  deploy(nodeIndex: number): void {
+    this.#deployments.set(nodeIndex, Math.max(0, ...this.#deployments.values()) + 1);
   }
 
-  /** Whether the node has run objects for so long. */
+  /** Whether the node has hosted objects for longer than `forMs`. */
   hasHosted(member: NodeInstance, forMs: number): boolean {
     return this.nodes.nowMs - (this.#hostedAtMs.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
   }
 
-  /** Everything seen goes into the fingerprint of the run. */
-  see(who: string, what: string, kind: "seen" | "fault" = "seen"): void {
+  /** Records an event in the trace and in the run's determinism hash. */
+  recordEvent(source: string, what: string, kind: "seen" | "fault" = "seen"): void {
     this.trace.add(Math.round(this.nodes.nowMs * 1_000));
-    this.trace.addText(who);
+    this.trace.addText(source);
     this.trace.addText(what);
-    this.nodes.tell(who, what, kind === "fault" ? "input" : "seen");
+    this.nodes.tell(source, what, kind === "fault" ? "input" : "seen");
   }
 
-  /** Whether nothing has gone wrong since then, nor for a while before. */
-  #isCalmSince(atMs: number): boolean {
-    return this.#disturbances === 0 && atMs >= this.#calmFromMs;
+  /** Whether no fault has been active since `atMs`, or shortly before it. */
+  #isFaultFreeSince(atMs: number): boolean {
+    return this.#activeFaultCount === 0 && atMs >= this.#faultFreeFromMs;
   }
 
-  /** An alarm waits for the calls of its own object, and for those of others if its object asks any. */
+  /** An alarm queues behind the calls of its own object, and behind those of other objects if its object calls them. */
   #allowedLateMs(text: string | undefined): number {
     const own = this.plan.operations.filter((each) =>
-      keysOf(each).some((key) => text?.startsWith(`${key}:`)),
+      objectKeysOf(each).some((key) => text?.startsWith(`${key}:`)),
     );
     const ahead = own.some(({ kind }) => kind === "ask") ? this.plan.operations : own;
-    // Each may be made twice.
-    return ahead.reduce((sum, each) => sum + (each.kind === "add" ? 2 * each.workMs : 0), LATE_MS);
+    // Each call may run twice.
+    return ahead.reduce((sum, each) => sum + (each.kind === "add" ? 2 * each.workMs : 0), MAX_ALARM_DELAY_MS);
   }
 
-  #look(): void {
+  #abortIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
-    if (this.nodes.events > LIVELOCK_EVENTS) throw this.fail(NO_THROW_RULE, "it never comes to rest");
+    if (this.nodes.events > MAX_EVENTS_PER_RUN) throw this.fail(NO_THROW_RULE, "it never comes to rest");
   }
 
-  /** The node is started again at once. */
+  /** Crashes the node and restarts it immediately. */
   #crash(member: NodeInstance): Promise<void> {
     if (member.state === "running" && this.nodes.nowMs < this.plan.restAtMs) {
-      this.disturb()();
+      this.beginFault()();
       void this.start(Number(member.name.slice(1)));
       return new Promise(() => undefined);
     }
@@ -180,55 +188,56 @@ export class ObjectWorld implements RunContext {
   async #callFromOnStop(member: NodeInstance, call: Promise<unknown>): Promise<void> {
     try {
       await call;
-      this.marks.add("onStop calls another object");
+      this.coverage.add("onStop calls another object");
     } catch (error) {
-      if (this.isGentle) this.fail(SMOOTH, `a call from onStop on ${member.name}: ${String(error)}`);
+      if (this.hasOnlyGracefulFaults)
+        this.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `a call from onStop on ${member.name}: ${String(error)}`);
     }
   }
 
-  #define(member: NodeInstance): ListType {
+  #defineListType(member: NodeInstance): ListObjectType {
     const { faults, idleMs, onStopCalls, variant } = this.plan;
-    return defineList(LIST, {
+    return defineListObject(LIST_TYPE_NAME, {
       strict: variant === "strict",
-      // Without a store nothing is left of what is put away.
+      // Without a store, a deactivated object would lose its state.
       idleMs: variant === "memory" ? Number.POSITIVE_INFINITY : idleMs,
       hasOnStart: faults.some((fault) => fault.kind === "hang" && fault.callback === "onStart"),
       sleep: (ms, signal) => pause(member.clock, ms, signal),
-      enter: (callback, key) => this.hangs.enter(member, callback, String(key)),
+      maybeHang: (callback, key) => this.hangs.maybeHang(member, callback, String(key)),
       crash: () => this.#crash(member),
       onBegin: (text, token) => {
         if (member.state === "gone") return;
-        this.see(member.name, `begins ${text}`);
-        if (this.history.begins(text, token) > 1) this.marks.add("a named call begins again");
+        this.recordEvent(member.name, `begins ${text}`);
+        if (this.history.recordStart(text, token) > 1) this.coverage.add("a named call begins again");
       },
-      onAsk: (by, asked) => {
-        const { end, wait } = this.#waits.begin(by, asked, this.nodes.nowMs);
-        // One that comes back to its beginning is refused by then.
-        this.nodes.clock.after(CIRCLE_MS / 5, () => {
-          if (this.#waits.circleOf(wait) !== undefined) this.marks.add("a circle with two beginnings");
+      onNestedCall: (caller, callee) => {
+        const { end, wait } = this.#waits.begin(caller, callee, this.nodes.nowMs);
+        // A cycle within a single call chain has been rejected by then, so this one is formed by two chains.
+        this.nodes.clock.after(CYCLE_DETECTION_MS / 5, () => {
+          if (this.#waits.cycleOf(wait) !== undefined) this.coverage.add("a circle with two beginnings");
         });
-        this.nodes.clock.after(CIRCLE_MS, () => {
-          const circle = this.#waits.circleOf(wait) ?? [];
-          const isOld = circle.every(({ sinceMs }) => sinceMs <= wait.sinceMs);
-          if (circle.length > 0 && isOld && this.#isCalmSince(wait.sinceMs))
+        this.nodes.clock.after(CYCLE_DETECTION_MS, () => {
+          const cycle = this.#waits.cycleOf(wait) ?? [];
+          const isOld = cycle.every(({ sinceMs }) => sinceMs <= wait.sinceMs);
+          if (cycle.length > 0 && isOld && this.#isFaultFreeSince(wait.sinceMs))
             this.fail(
-              CIRCLES,
-              `after ${CIRCLE_MS} ms there still wait ${circle.map(({ by }) => by).join(", ")}`,
+              CALL_CYCLES_ARE_REJECTED,
+              `after ${CYCLE_DETECTION_MS} ms there still wait ${cycle.map(({ caller }) => caller).join(", ")}`,
             );
         });
         return end;
       },
       onAlarm: (text, lateMs, isRetry) => {
-        if (text === undefined) this.fail(ONCE, "an alarm rings that was not set");
-        this.marks.add("an alarm rings");
-        this.see(member.name, `is woken for ${text}, ${lateMs} ms late`);
+        if (text === undefined) this.fail(NO_DUPLICATE_EXECUTION, "an alarm rings that was not set");
+        this.coverage.add("an alarm rings");
+        this.recordEvent(member.name, `is woken for ${text}, ${lateMs} ms late`);
         const isLate =
-          !isRetry && lateMs > this.#allowedLateMs(text) && this.#isCalmSince(this.nodes.nowMs - lateMs);
-        if (this.#hasTrueClocks && (lateMs < 0 || isLate))
-          this.fail(ON_TIME, `${text} rings ${lateMs} ms late`);
+          !isRetry && lateMs > this.#allowedLateMs(text) && this.#isFaultFreeSince(this.nodes.nowMs - lateMs);
+        if (this.#hasExactClocks && (lateMs < 0 || isLate))
+          this.fail(ALARMS_FIRE_ON_TIME, `${text} rings ${lateMs} ms late`);
       },
       onStop: onStopCalls === true ? (other) => this.#callFromOnStop(member, other.postpone(0)) : undefined,
-      mark: (mark) => this.marks.add(mark),
+      cover: (point) => this.coverage.add(point),
     });
   }
 }

@@ -2,22 +2,22 @@ import { pause } from "../../../src/kernel/clock.ts";
 import type { Logger } from "../../../src/kernel/logger.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunContext } from "./context.ts";
-import type { Callback } from "./plan.ts";
-import { HANG_REPORTED } from "./rules.ts";
+import { HANGING_CALLBACK_IS_REPORTED } from "./invariants.ts";
+import type { CallbackName } from "./plan.ts";
 
-/** By then a callback that has not ended must be in the log. */
-export const REPORTED_MS = 12_000;
+/** A callback that is still running after this long must have been logged as a warning. */
+export const HANG_WARNING_MS = 12_000;
 
-interface Hang {
+interface CallbackHang {
   node: string | undefined;
-  readonly callback: Callback;
+  readonly callback: CallbackName;
   readonly resumes: (() => void)[];
 }
 
-/** Makes users' callbacks hang, and checks that their node warns about them. */
-export class Hangs {
+/** Makes user callbacks hang, and checks that their node logs a warning about them. */
+export class CallbackHangInjector {
   readonly #world: RunContext;
-  readonly #hangs = new Set<Hang>();
+  readonly #hangs = new Set<CallbackHang>();
   /** Hanging callbacks that no warning has named yet. */
   readonly #unreported = new Set<{ readonly node: string; readonly subject: string }>();
 
@@ -25,9 +25,9 @@ export class Hangs {
     this.#world = world;
   }
 
-  /** On the next node that runs such a callback, all of them hang until the returned function is called. */
-  begin(callback: Callback): () => void {
-    const hang: Hang = { node: undefined, callback, resumes: [] };
+  /** Makes this callback hang on the next node that runs it, until the returned function is called. */
+  begin(callback: CallbackName): () => void {
+    const hang: CallbackHang = { node: undefined, callback, resumes: [] };
     this.#hangs.add(hang);
     return () => {
       this.#hangs.delete(hang);
@@ -35,23 +35,23 @@ export class Hangs {
     };
   }
 
-  /** What a callback has to await first. @param subject the object's key, or the singleton's name */
-  enter(member: NodeInstance, callback: Callback, subject: string): Promise<void> | undefined {
+  /** Returns a promise for the callback to await if it should hang. @param subject the object key or singleton name */
+  maybeHang(member: NodeInstance, callback: CallbackName, subject: string): Promise<void> | undefined {
     const hang = [...this.#hangs].find(
       (one) => (one.node ?? member.name) === member.name && one.callback === callback,
     );
     if (hang === undefined) return undefined;
     hang.node = member.name;
-    this.#world.see(member.name, `hangs in ${callback} of ${subject}`);
-    this.#world.marks.add(`${callback} hangs`);
+    this.#world.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
+    this.#world.coverage.add(`${callback} hangs`);
     const unreported = { node: member.name, subject };
     this.#unreported.add(unreported);
-    // On the node's own clock, and one turn later, so that a node that was paused can catch up.
-    void pause(member.clock, REPORTED_MS)
+    // Wait on the node's own clock, with a second timer after it, so that a node that was paused can catch up.
+    void pause(member.clock, HANG_WARNING_MS)
       .then(() => pause(member.clock, 2_000))
       .then(() => {
         if (member.state === "running" && this.#unreported.has(unreported))
-          this.#world.fail(HANG_REPORTED, `${callback} of ${subject} on ${member.name}`);
+          this.#world.fail(HANGING_CALLBACK_IS_REPORTED, `${callback} of ${subject} on ${member.name}`);
       });
     return new Promise<void>((resolve) => hang.resumes.push(resolve)).then(() => {
       this.#unreported.delete(unreported);
@@ -66,7 +66,7 @@ export class Hangs {
       for (const each of this.#unreported)
         if (each.node === node && Object.values(details).includes(each.subject)) {
           this.#unreported.delete(each);
-          this.#world.marks.add("a hang is reported");
+          this.#world.coverage.add("a hang is reported");
         }
     };
     return { ...logger, warn };

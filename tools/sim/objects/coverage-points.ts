@@ -1,7 +1,10 @@
-import { CALLBACKS } from "./plan.ts";
+import { HANGABLE_CALLBACKS } from "./plan.ts";
 
-/** What runs together have to come by: else the plans have become too tame for some rule. */
-export const EXPECTED_OBJECT_MARKS: readonly string[] = [
+/**
+ * The coverage points that a batch of object simulations must reach. A missing one means the plans have become too
+ * mild.
+ */
+export const EXPECTED_OBJECT_COVERAGE: readonly string[] = [
   "BUS_CLOSED, unknown",
   "CALL_FAILED, unsaved",
   "NODE_DOWN, unknown",
@@ -26,7 +29,7 @@ export const EXPECTED_OBJECT_MARKS: readonly string[] = [
   "onStop calls another object",
   "onAlarm saves, then: crash",
   "onAlarm saves, then: throw",
-  ...CALLBACKS.map((callback) => `${callback} hangs`),
+  ...HANGABLE_CALLBACKS.map((callback) => `${callback} hangs`),
   "a save comes too late",
   "a save fails",
   "an alarm is put off",

@@ -1,34 +1,34 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunContext } from "./context.ts";
-import { ONE_HOLDER, TOKENS_RISE } from "./rules.ts";
+import { AT_MOST_ONE_HOLDER, TOKENS_INCREASE } from "./invariants.ts";
 
-/** Often, so that after a pause this timer is the first to fire. */
+/** A short interval, so that this timer is the first to fire after a process pause. */
 const WRITE_EVERY_MS = 25;
 
-/** A lease, or the role of a singleton. */
-interface Hold {
+/** A lease on a strict name, or a singleton's role. */
+interface NameOwnership {
   readonly token: bigint | undefined;
   readonly signal: AbortSignal;
   isHeld(): boolean;
 }
 
-/** Checks that a name has one holder at a time, as a resource that the name protects would see it. */
-export class Holders {
+/** Checks that a name has one holder at a time, from the viewpoint of a resource that the name protects. */
+export class SingleHolderChecker {
   readonly #world: RunContext;
-  readonly #last = new Map<string, { readonly member: NodeInstance; readonly hold: Hold }>();
+  readonly #last = new Map<string, { readonly member: NodeInstance; readonly hold: NameOwnership }>();
 
   constructor(world: RunContext) {
     this.#world = world;
   }
 
-  begin(member: NodeInstance, name: string, hold: Hold): void {
+  begin(member: NodeInstance, name: string, hold: NameOwnership): void {
     const last = this.#last.get(name);
     this.#last.set(name, { member, hold });
     if (last !== undefined) {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
-        this.#world.fail(TOKENS_RISE, `${name} has token ${token} on ${member.name}, after ${before}`);
-      // Asking a paused node would wake it. Its next write asks instead.
+        this.#world.fail(TOKENS_INCREASE, `${name} has token ${token} on ${member.name}, after ${before}`);
+      // Querying a paused node would wake it, so its next simulated write does the check instead.
       if (!last.member.clock.isPaused) this.#check(last.member, name, last.hold);
     }
     const write = (): void => {
@@ -39,9 +39,12 @@ export class Holders {
     write();
   }
 
-  #check(member: NodeInstance, name: string, hold: Hold): void {
+  #check(member: NodeInstance, name: string, hold: NameOwnership): void {
     const last = this.#last.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
-      this.#world.fail(ONE_HOLDER, `${member.name} still holds ${name}, after ${last?.member.name} got it`);
+      this.#world.fail(
+        AT_MOST_ONE_HOLDER,
+        `${member.name} still holds ${name}, after ${last?.member.name} got it`,
+      );
   }
 }

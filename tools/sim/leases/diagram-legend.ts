@@ -1,0 +1,39 @@
+import type { DiagramLegend } from "../diagram.ts";
+import type { Lanes } from "../diagram-lanes.ts";
+import type { LaneState, TraceLine } from "../machine/trace-lines.ts";
+import type { LeasePlan } from "./plan.ts";
+import { laneTitle } from "./trace-lines.ts";
+
+const LIFECYCLE_KINDS = ["fault", "start", "standstill", "warning"];
+/** These events are shown only after time 0, to hide the servers' initial setup. */
+const LIFECYCLE_KINDS_AFTER_SETUP = ["connection", "server"];
+
+/** Derives the state of each diagram lane from the trace lines. */
+class TraceLanes implements Lanes {
+  readonly #changes: readonly { readonly place: number; readonly atMs: number; readonly state: LaneState }[];
+
+  constructor(lines: readonly TraceLine[]) {
+    this.#changes = lines.flatMap(({ place, atMs, lane }) =>
+      lane === undefined ? [] : [{ place, atMs, state: lane }],
+    );
+  }
+
+  stateAt(place: number, atMs: number): LaneState {
+    return (
+      this.#changes.findLast((change) => change.place === place && change.atMs <= atMs)?.state ?? "absent"
+    );
+  }
+}
+
+/** The diagram has a lane for each node and each lease server. A server's lane is `┊` during its guard period. */
+export const LEASE_DIAGRAM_LEGEND: DiagramLegend<LeasePlan> = {
+  laneTitle,
+  lanesOf: (lines) => new TraceLanes(lines),
+  isLifecycleEvent: ({ kind, text, atMs }) =>
+    LIFECYCLE_KINDS.includes(kind) ||
+    (atMs >= 0 && LIFECYCLE_KINDS_AFTER_SETUP.includes(kind)) ||
+    (atMs >= 0 && text.startsWith("recover")) ||
+    text === "stale" ||
+    text.endsWith("of an earlier connection"),
+  isNoise: ({ about }) => about.length === 0,
+};

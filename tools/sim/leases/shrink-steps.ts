@@ -1,0 +1,88 @@
+import {
+  lastActionEndMs,
+  type ShrinkStep,
+  type ShrinkSteps,
+  withEarlierQuiescence,
+  withShorterDurations,
+} from "../shrink.ts";
+import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
+
+/** Nodes and servers are removed from the end, so that the indexes of the others do not change. */
+const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeasePlan>[] = [
+  (plan) => (plan.nodes > 2 ? withNodeCount(plan, 2) : undefined),
+  (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
+  (plan) => (plan.servers > 3 ? withServerCount(plan, 3) : undefined),
+  (plan) => (plan.delayMs[0] < plan.delayMs[1] ? { ...plan, delayMs: [1, 1] } : undefined),
+  (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
+  (plan) =>
+    plan.areClocksSound || plan.faults.some(({ kind }) => kind === "drift")
+      ? undefined
+      : { ...plan, areClocksSound: true },
+  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
+];
+
+function withNodeCount(plan: LeasePlan, nodes: number): LeasePlan {
+  const remains = (nodeIndex: number): boolean => nodeIndex < nodes;
+  return {
+    ...plan,
+    nodes,
+    operations: plan.operations.filter(({ node }) => remains(node)),
+    faults: plan.faults.filter((fault) => nodesOf(fault).every(remains)),
+  };
+}
+
+function withServerCount(plan: LeasePlan, servers: number): LeasePlan {
+  const faults = plan.faults.filter((fault) => !("server" in fault) || fault.server < servers);
+  return { ...plan, servers, faults };
+}
+
+function nodesOf(fault: LeaseFault): readonly number[] {
+  return [...("node" in fault ? [fault.node] : []), ...("other" in fault ? [fault.other] : [])];
+}
+
+/** Moves the highest-numbered node in use to an unused lower index, so that the plan can then drop a node. */
+function withLowerNodeIndexes(plan: LeasePlan): readonly LeasePlan[] {
+  const used = new Set([...plan.operations.map(({ node }) => node), ...plan.faults.flatMap(nodesOf)]);
+  const last = Math.max(0, ...used);
+  const free = Array.from({ length: last }, (_, nodeIndex) => nodeIndex).filter(
+    (nodeIndex) => !used.has(nodeIndex),
+  );
+  return free.map((nodeIndex) => renumberNodes(plan, (node) => (node === last ? nodeIndex : node)));
+}
+
+function renumberNodes(plan: LeasePlan, move: (nodeIndex: number) => number): LeasePlan {
+  return {
+    ...plan,
+    operations: plan.operations.map((each) => ({ ...each, node: move(each.node) })),
+    faults: plan.faults.map((each) => ({
+      ...each,
+      ...("node" in each ? { node: move(each.node) } : {}),
+      ...("other" in each ? { other: move(each.other) } : {}),
+    })),
+  };
+}
+
+function shrinkFault(fault: LeaseFault): LeaseFault[] {
+  const candidates = [...withShorterDurations(fault)];
+  if (fault.kind === "restart" && fault.data !== "lost") candidates.push({ ...fault, data: "lost" });
+  if (fault.kind === "crash" && fault.forMs > 0) candidates.push({ ...fault, forMs: 0 });
+  return candidates;
+}
+
+function shrinkOperation(operation: LeaseOperation): LeaseOperation[] {
+  const candidates: LeaseOperation[] = [];
+  if (operation.name !== "x") candidates.push({ ...operation, name: "x" });
+  if (operation.kind === "lookup") return candidates;
+  if (operation.wait) candidates.push({ ...operation, wait: false });
+  if (operation.holdMs > 1) candidates.push({ ...operation, holdMs: Math.floor(operation.holdMs / 4) });
+  return candidates;
+}
+
+/** The steps that the shrinker tries in order to minimize a failing lease plan. */
+export const LEASE_SHRINK_STEPS: ShrinkSteps<LeasePlan> = {
+  changes: PLAN_SHRINK_STEPS,
+  withLowerNodeIndexes,
+  faults: shrinkFault,
+  operations: shrinkOperation,
+};

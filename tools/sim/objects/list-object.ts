@@ -1,0 +1,138 @@
+import { defineObject, objectNamed } from "../../../src/features/objects/define.ts";
+import type { Key } from "../../../src/features/objects/store.ts";
+import type { AnyObjectType, Remote, Self } from "../../../src/features/objects/types.ts";
+import type { CallbackName, ObjectOperation } from "./plan.ts";
+
+/** The type name of all objects in the simulation. */
+export const LIST_TYPE_NAME = "list";
+
+/** The key of the object that other objects call from their `onStop`. */
+const ON_STOP_TARGET_KEY = "z";
+
+type HowCallEnds = Extract<ObjectOperation, { kind: "add" }>["last"];
+type FailureAfterSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
+
+interface ListState {
+  entries: string[];
+  /** The entry that the pending alarm will add, and when. `hasFailed`: the failure planned in `afterSave` has happened. */
+  next:
+    | {
+        readonly text: string;
+        readonly atMs: number;
+        readonly afterSave: FailureAfterSave;
+        hasFailed?: boolean;
+      }
+    | undefined;
+}
+
+/** Declared explicitly, because TypeScript cannot infer a self-referential type. */
+interface CallableList extends AnyObjectType {
+  readonly definition: {
+    readonly calls: {
+      ask(self: never, others: readonly string[], text: string): Promise<void>;
+      postpone(self: never, afterMs: number): boolean;
+    };
+  };
+}
+
+export interface ListSettings {
+  readonly strict: boolean;
+  readonly idleMs: number;
+  readonly hasOnStart: boolean;
+  readonly sleep: (ms: number, signal?: AbortSignal) => Promise<void>;
+  /** Returns a promise for the callback to await if the plan makes it hang. */
+  readonly maybeHang: (callback: CallbackName, key: Key) => Promise<void> | undefined;
+  /** Kills the object's node, unless the node is shutting down or the plan's fault phase is over. */
+  readonly crash: () => Promise<void>;
+  /** Called when the object starts to add this entry. */
+  readonly onBegin: (text: string, token: bigint | undefined) => void;
+  /** Called when one object calls another. Returns a function to invoke when that call settles. */
+  readonly onNestedCall: (caller: Key, callee: Key) => () => void;
+  /** Called when the alarm fires, `lateMs` after it was due. `text` is undefined if no alarm was set. */
+  readonly onAlarm: (text: string | undefined, lateMs: number, isRetry: boolean) => void;
+  /** The call that `onStop` makes to another object, if any. */
+  readonly onStop: ((other: Remote<CallableList>) => Promise<void>) | undefined;
+  readonly cover: (point: string) => void;
+}
+
+/** Defines the test object: an append-only list, in which lost, duplicated or reordered calls are visible. */
+export function defineListObject(name: string, settings: ListSettings) {
+  const { maybeHang, hasOnStart, idleMs, cover, onNestedCall, onBegin, onStop, sleep, strict } = settings;
+  return defineObject(name, {
+    state: (): ListState => ({ entries: [], next: undefined }),
+    strict,
+    idleMs,
+    calls: {
+      async add(self, text: string, workMs: number, last: HowCallEnds): Promise<void> {
+        onBegin(text, self.token);
+        const hanging = maybeHang("call", self.key);
+        if (hanging !== undefined) await hanging;
+        if (workMs > 0 && last !== "save") await sleep(workMs, last === "poll" ? self.signal : undefined);
+        self.state.entries.push(text);
+        if (last === "save") {
+          await self.save();
+          if (workMs > 0) await sleep(workMs);
+        }
+        if (last === "forgetAndThrow") self.end({ forget: true });
+        if (last === "throw" || last === "forgetAndThrow") throw new Error("as planned");
+        if (last === "end") self.end();
+      },
+      ring(self, text: string, afterMs: number, afterSave: FailureAfterSave): void {
+        // Do not replace a pending alarm.
+        if (self.state.next !== undefined) throw new Error("it has an alarm");
+        self.alarm(afterMs);
+        self.state.next = { text, atMs: self.nowMs + afterMs, afterSave };
+      },
+      postpone(self, afterMs: number): boolean {
+        const { next } = self.state;
+        if (next === undefined) return false;
+        self.alarm(afterMs);
+        self.state.next = { ...next, atMs: self.nowMs + afterMs };
+        return true;
+      },
+      async ask(self, others: readonly string[], text: string): Promise<void> {
+        const [next, ...rest] = others;
+        if (next === undefined) {
+          onBegin(text, self.token);
+          self.state.entries.push(text);
+          return;
+        }
+        const answered = onNestedCall(self.key, next);
+        try {
+          await self.object(objectNamed<CallableList>(name), next).ask(rest, text);
+        } finally {
+          answered();
+        }
+      },
+    },
+    reads: { entries: ({ entries }) => entries },
+    ...(hasOnStart ? { onStart: ({ key }: { readonly key: Key }) => maybeHang("onStart", key) } : {}),
+    onAlarm: (self) => handleAlarm(self, settings),
+    async onStop(self, why) {
+      cover(`an object stops: ${why}`);
+      await maybeHang("onStop", self.key);
+      if (self.key !== ON_STOP_TARGET_KEY)
+        await onStop?.(self.object(objectNamed<CallableList>(name), ON_STOP_TARGET_KEY));
+    },
+  });
+}
+
+async function handleAlarm(
+  self: Self<ListState>,
+  { crash, maybeHang, cover, onAlarm }: ListSettings,
+): Promise<void> {
+  const { next } = self.state;
+  onAlarm(next?.text, self.nowMs - (next?.atMs ?? 0), next?.hasFailed === true);
+  await maybeHang("onAlarm", self.key);
+  if (next?.afterSave !== undefined && next.hasFailed !== true) {
+    next.hasFailed = true;
+    await self.save();
+    cover(`onAlarm saves, then: ${next.afterSave}`);
+    if (next.afterSave === "crash") await crash();
+    throw new Error("as planned");
+  }
+  if (next !== undefined) self.state.entries.push(next.text);
+  self.state.next = undefined;
+}
+
+export type ListObjectType = ReturnType<typeof defineListObject>;

@@ -1,0 +1,151 @@
+import type { ClusterNode } from "../../../src/api/cluster-node.ts";
+import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts";
+import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
+import { stackOf } from "./context.ts";
+import {
+  ACKNOWLEDGED_WRITES_PERSIST,
+  EVERY_OBJECT_IS_CALLABLE,
+  IDLE_OBJECTS_DO_NOT_LEAK,
+  ONE_OWNER_PER_SHARD,
+} from "./invariants.ts";
+import { LIST_TYPE_NAME } from "./list-object.ts";
+import { CALL_TIMEOUT_MS, listProxy } from "./operations.ts";
+import { objectKeysOf } from "./plan.ts";
+import { checkStrictNamesAcquirable } from "./strict-names.ts";
+import { isStoreNetworkFault } from "./unreliable-store.ts";
+import type { ObjectWorld } from "./world.ts";
+
+/** Time for the cluster to settle: leases expire, dead nodes are detected, and retries complete. */
+export const SETTLE_MS = 45_000;
+const CHECK_TIMEOUT_MS = 60_000;
+/** The check waits for idle objects to be deactivated only if their `idleMs` is at most this. */
+const MAX_AWAITED_IDLE_MS = 5_000;
+/** Time until the periodic sweeps have removed idle objects and abandoned calls. */
+const IDLE_SWEEP_MS = 12_000;
+/** The most timers that an idle node may have: heartbeats, probes, lease renewal and alarm polling. */
+const MAX_IDLE_TIMERS = 8;
+/** How long a search of all shards for alarms may take. */
+const ALARM_SEARCH_MS = 1_000;
+
+/**
+ * Checks, after all faults have ended, that every node can call every object, that all see the same state, and that
+ * nothing leaks.
+ */
+export async function checkAtQuiescence(world: ObjectWorld): Promise<void> {
+  const keys = [...new Set(world.plan.operations.flatMap(objectKeysOf))];
+  if (world.singletons !== undefined)
+    await awaitWithin(world, world.singletons.checkAtQuiescence(), CHECK_TIMEOUT_MS);
+  await awaitWithin(world, checkStrictNamesAcquirable(world), CHECK_TIMEOUT_MS);
+  const finalEntries = new Map<string, readonly string[]>();
+  await awaitWithin(world, checkObjectStates(world, keys, finalEntries), 2 * CALL_TIMEOUT_MS);
+  checkOwners(world);
+  for (const node of nodesOf(world)) {
+    const { failedSaves, sentOn } = node.stats().objects;
+    if (failedSaves > 0) world.coverage.add("a save fails");
+    if (sentOn > 0) world.coverage.add("a call is sent on");
+  }
+  const { idleMs, variant } = world.plan;
+  if (variant !== "memory" && idleMs <= MAX_AWAITED_IDLE_MS) {
+    await world.nodes.runFor(2 * idleMs + IDLE_SWEEP_MS);
+    // A running alarm search has one timer per store request, so wait for it to finish.
+    for (let waitedMs = 0; waitedMs < ALARM_SEARCH_MS && hasExcessTimers(world); waitedMs += 100)
+      await world.nodes.runFor(100);
+    for (const node of nodesOf(world)) checkNoLeaks(world, node);
+    await awaitWithin(world, checkReloadedStates(world, finalEntries), CALL_TIMEOUT_MS);
+  }
+  await awaitWithin(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
+}
+
+function nodesOf({ nodes }: ObjectWorld): readonly ClusterNode[] {
+  return nodes.present.flatMap(({ node }) => node ?? []);
+}
+
+/** Advances virtual time until the promise settles, and fails the run if that takes longer than `withinMs`. */
+async function awaitWithin(world: ObjectWorld, promise: Promise<void>, withinMs: number): Promise<void> {
+  promise.catch(() => undefined);
+  if (!(await world.nodes.runUntilSettled(promise, withinMs)))
+    throw world.fail(EVERY_OBJECT_IS_CALLABLE, `not over after ${withinMs} ms`);
+  await promise;
+}
+
+async function checkObjectStates(
+  world: ObjectWorld,
+  keys: readonly string[],
+  finalEntries: Map<string, readonly string[]>,
+): Promise<void> {
+  const { history, plan } = world;
+  // A delayed store request may have claimed an object for an owner that is gone. Only calls with an id are retried
+  // then.
+  const named = plan.faults.some((fault) => fault.kind === "store" && isStoreNetworkFault(fault.what));
+  for (const key of keys)
+    for (const node of nodesOf(world)) {
+      const text = `${key}:last of ${node.name}`;
+      const entry = history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
+      try {
+        await listProxy(node, key, named ? text : undefined).add(text, 0, "return");
+        history.recordOutcome(entry, "done");
+        const entries = await listProxy(node, key).entries();
+        finalEntries.set(key, entries);
+        history.checkFinalState(key, entries);
+      } catch (error) {
+        world.fail(EVERY_OBJECT_IS_CALLABLE, `${node.name} cannot call ${key}: ${stackOf(error)}`);
+      }
+    }
+}
+
+function checkOwners(world: ObjectWorld): void {
+  for (const node of nodesOf(world)) {
+    const hosts = node.groups
+      .members(groupOf(LIST_TYPE_NAME))
+      .map((host) => ({ host, meta: hostMetaOf(host) }));
+    for (let shard = 0; shard < SHARDS; shard += 1) {
+      const owners = hosts.filter(({ meta }) => meta !== undefined && hasBit(meta.shards, shard));
+      if (owners.length > 1)
+        world.fail(
+          ONE_OWNER_PER_SHARD,
+          `${node.name} sees ${shard} at ${owners.map(({ host }) => host.node).join(" and ")}`,
+        );
+    }
+  }
+}
+
+function hasExcessTimers({ nodes }: ObjectWorld): boolean {
+  return nodes.clock.pending > MAX_IDLE_TIMERS * nodes.present.length;
+}
+
+function checkNoLeaks(world: ObjectWorld, node: ClusterNode): void {
+  const { mailboxes, monitors, objects, pendingCalls, processes } = node.stats();
+  const leaked = Object.entries({
+    objects: objects.active,
+    // Each hosted object type has one process of its own.
+    processes: processes - objects.types,
+    messages: mailboxes,
+    monitors,
+    calls: pendingCalls,
+    timers: hasExcessTimers(world) ? world.nodes.clock.pending : 0,
+  }).filter(([, count]) => count > 0);
+  if (leaked.length > 0)
+    world.fail(IDLE_OBJECTS_DO_NOT_LEAK, `${node.name} has ${leaked.map(String).join("; ")}`);
+}
+
+/** Checks that deactivated objects still have their entries when they are loaded again. */
+async function checkReloadedStates(
+  world: ObjectWorld,
+  finalEntries: ReadonlyMap<string, readonly string[]>,
+): Promise<void> {
+  const [node] = nodesOf(world);
+  if (node === undefined) return;
+  for (const [key, before] of finalEntries) {
+    const entries = await listProxy(node, key).entries();
+    if (entries.join(" ") !== before.join(" "))
+      world.fail(ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
+  }
+}
+
+async function stopAllNodes(world: ObjectWorld): Promise<void> {
+  const { nodes } = world;
+  for (const member of nodes.present) if (member.node !== undefined) await nodes.stop(member, true);
+  // No subscription that a node made for its objects may outlive the node.
+  const { subscriptions } = nodes.network;
+  if (subscriptions > 0) world.fail(IDLE_OBJECTS_DO_NOT_LEAK, `${subscriptions} subscriptions`);
+}

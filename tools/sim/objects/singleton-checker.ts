@@ -1,0 +1,196 @@
+import type { Role, Running, Singleton } from "../../../src/features/singleton/types.ts";
+import { pause } from "../../../src/kernel/clock.ts";
+import { RollcallError } from "../../../src/kernel/errors.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import type { CallbackHangInjector } from "./callback-hangs.ts";
+import { type RunContext, stackOf } from "./context.ts";
+import {
+  AT_MOST_ONE_HOLDER,
+  EXACTLY_ONE_SINGLETON_RUNS,
+  HANGING_SINGLETON_FAILS_OVER,
+  NO_UNEXPECTED_ERRORS,
+  SINGLETON_STATE_IS_HANDED_OVER,
+} from "./invariants.ts";
+import { hasOnlyGracefulFaults, type ObjectPlan } from "./plan.ts";
+import type { SingleHolderChecker } from "./single-holder-checker.ts";
+
+const SINGLETON_NAME = "journal";
+/** Time until all nodes know about a new candidate for the singleton. */
+const CANDIDATE_DISCOVERY_MS = 2_000;
+/** If the `start` or `stop` of a non-strict singleton hangs, another node must run the singleton within this time. */
+export const SINGLETON_FAILOVER_MS = 35_000;
+
+type SingletonContext = RunContext & {
+  readonly hangs: CallbackHangInjector;
+  readonly holders: SingleHolderChecker;
+};
+
+interface SingletonCandidate {
+  readonly member: NodeInstance;
+  readonly singleton: Singleton;
+  readonly sinceMs: number;
+  isLeaving: boolean;
+}
+
+/**
+ * Runs and checks one singleton, for which all nodes are candidates. Its state is a list: each instance appends its
+ * node's name, and each call appends an entry.
+ */
+export class SingletonChecker {
+  readonly #world: SingletonContext;
+  readonly #settings: NonNullable<ObjectPlan["singleton"]>;
+  readonly #candidates = new Map<NodeInstance, SingletonCandidate>();
+  readonly #instances: { readonly member: NodeInstance; readonly signal: AbortSignal }[] = [];
+  /** The state that the last `stop` returned, and the candidates that could receive it. */
+  #lastHandover: { readonly entries: string; readonly successors: readonly SingletonCandidate[] } | undefined;
+  /** Entries acknowledged by the current instance, or by the earlier instances whose state it inherited. */
+  #acknowledged: string[] = [];
+  /** Describes the singleton's `start` or `stop` callback that is currently running. */
+  #runningCallback: string | undefined;
+  /** Whether hanging callbacks are the plan's only faults. */
+  readonly #onlyHangs: boolean;
+
+  constructor(world: SingletonContext, settings: NonNullable<ObjectPlan["singleton"]>) {
+    this.#world = world;
+    this.#settings = settings;
+    const { faults, operations } = world.plan;
+    this.#onlyHangs =
+      faults.every(({ kind }) => kind === "hang") && hasOnlyGracefulFaults({ faults: [], operations });
+  }
+
+  get lastStartedOn(): NodeInstance | undefined {
+    return this.#instances.at(-1)?.member;
+  }
+
+  join(member: NodeInstance): void {
+    if (member.state !== "running" || member.node === undefined) return;
+    const { strict } = this.#settings;
+    const singleton = member.node.singleton<string[]>(SINGLETON_NAME, (role) => this.#start(member, role), {
+      strict,
+    });
+    this.#candidates.set(member, { member, singleton, sinceMs: this.#world.nodes.nowMs, isLeaving: false });
+  }
+
+  async leaveAndJoin(member: NodeInstance): Promise<void> {
+    const candidate = this.#candidates.get(member);
+    if (candidate === undefined || candidate.isLeaving) return;
+    candidate.isLeaving = true;
+    await candidate.singleton.leave();
+    this.join(member);
+  }
+
+  /** Calls the singleton. @returns whether the call succeeded */
+  async call({ name, node }: NodeInstance, entry: string): Promise<boolean> {
+    try {
+      await node?.call(
+        this.#settings.strict ? { strictName: SINGLETON_NAME } : { name: SINGLETON_NAME },
+        entry,
+      );
+      this.#world.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
+      return true;
+    } catch (error) {
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+      return false;
+    }
+  }
+
+  /** Checks that exactly one singleton instance runs and that all nodes can call it. Then all candidates leave. */
+  async checkAtQuiescence(): Promise<void> {
+    const candidates = [...this.#candidates.values()].filter(isActiveCandidate);
+    const running = this.#instances.filter(
+      ({ member, signal }) => member.state !== "gone" && !signal.aborted,
+    );
+    const claimingToRun = candidates.filter(({ singleton }) => singleton.runsHere);
+    if (running.length !== 1 || claimingToRun.length !== 1)
+      this.#world.fail(
+        EXACTLY_ONE_SINGLETON_RUNS,
+        `${running.length} run, and ${claimingToRun.length} say so`,
+      );
+    for (const { member } of candidates)
+      if (!(await this.call(member, "last")))
+        this.#world.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
+    for (const candidate of candidates) candidate.isLeaving = true;
+    await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
+  }
+
+  async #start(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
+    if (member.state === "gone") return {};
+    const world = this.#world;
+    const { strict, workMs } = this.#settings;
+    world.recordEvent(member.name, `starts ${SINGLETON_NAME} with ${role.handed}`);
+    world.coverage.add(`a singleton starts: ${strict ? "strict" : "available"}`);
+    if (strict ? world.isDriftWithinBound : world.hasOnlyGracefulFaults)
+      world.holders.begin(member, SINGLETON_NAME, role);
+    if (strict && this.#onlyHangs && this.#runningCallback !== undefined)
+      world.fail(
+        AT_MOST_ONE_HOLDER,
+        `${member.name} starts ${SINGLETON_NAME} during ${this.#runningCallback}`,
+      );
+    this.#checkHandedOverState(member, role.handed);
+    this.#instances.push({ member, signal: role.signal });
+    // Mutated in place on purpose: `handed` must be the new instance's own copy.
+    const entries = role.handed ?? [];
+    entries.push(member.name);
+    await this.#runCallback(member, "start");
+    return {
+      handle: async (entry) => {
+        await pause(member.clock, workMs);
+        entries.push(String(entry));
+        this.#acknowledged.push(String(entry));
+      },
+      stop: async () => {
+        const state = [...entries];
+        await this.#runCallback(member, "stop");
+        const lost = this.#acknowledged.find((entry) => !state.includes(entry));
+        if (world.hasOnlyGracefulFaults && lost !== undefined)
+          world.fail(SINGLETON_STATE_IS_HANDED_OVER, `${lost} came after stop() began`);
+        this.#lastHandover = { entries: state.join(), successors: this.#successorsOf(member) };
+        return state;
+      },
+    };
+  }
+
+  #checkHandedOverState(member: NodeInstance, handed: readonly string[] | undefined): void {
+    const lastHandover = this.#lastHandover;
+    this.#lastHandover = undefined;
+    if (handed === undefined) this.#acknowledged = [];
+    else this.#world.coverage.add("a singleton is handed a state");
+    const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
+    if (this.#world.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
+      this.#world.fail(
+        SINGLETON_STATE_IS_HANDED_OVER,
+        `${member.name} got ${handed}, and not ${lastHandover?.entries}`,
+      );
+  }
+
+  async #runCallback(member: NodeInstance, callback: "start" | "stop"): Promise<void> {
+    const { hangs, nodes } = this.#world;
+    const hanging = hangs.maybeHang(member, callback, SINGLETON_NAME);
+    let isOver = false;
+    this.#runningCallback = `${callback} on ${member.name}`;
+    if (hanging !== undefined && this.#onlyHangs && !this.#settings.strict) {
+      const started = this.#instances.length;
+      nodes.clock.after(SINGLETON_FAILOVER_MS, () => {
+        if (isOver || nodes.present.length === 1) return;
+        this.#world.coverage.add("a singleton moves on from a hang");
+        if (this.#instances.length === started)
+          this.#world.fail(
+            HANGING_SINGLETON_FAILS_OVER,
+            `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_MS} ms`,
+          );
+      });
+    }
+    await (hanging ?? pause(member.clock, this.#settings.workMs));
+    isOver = true;
+    this.#runningCallback = undefined;
+  }
+
+  #successorsOf(member: NodeInstance): readonly SingletonCandidate[] {
+    const knownMs = this.#world.nodes.nowMs - CANDIDATE_DISCOVERY_MS;
+    return [...this.#candidates.values()].filter((each) => each.member !== member && each.sinceMs < knownMs);
+  }
+}
+
+function isActiveCandidate({ isLeaving, member }: SingletonCandidate): boolean {
+  return !isLeaving && member.state === "running";
+}

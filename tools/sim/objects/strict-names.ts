@@ -1,0 +1,49 @@
+import { pause } from "../../../src/kernel/clock.ts";
+import { RollcallError } from "../../../src/kernel/errors.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import { stackOf } from "./context.ts";
+import { AT_MOST_ONE_HOLDER, NO_UNEXPECTED_ERRORS, STRICT_NAMES_ARE_ACQUIRABLE } from "./invariants.ts";
+import type { ObjectOperation } from "./plan.ts";
+import type { ObjectWorld } from "./world.ts";
+
+type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;
+
+const ACQUIRE_TIMEOUT_MS = 10_000;
+
+/** Spawns a process that acquires a strict name, holds it, and releases it. @returns whether it got the name */
+export async function holdStrictName(
+  world: ObjectWorld,
+  member: NodeInstance,
+  { by, holdMs, name, wait }: LockOperation,
+): Promise<boolean> {
+  const { node } = member;
+  if (node === undefined) return false;
+  const process = node.spawn(() => undefined);
+  try {
+    const lease = await node.strictNames.register(name, process, { wait, timeoutMs: ACQUIRE_TIMEOUT_MS });
+    world.recordEvent(member.name, `holds ${name} with token ${lease.token}`);
+    world.coverage.add("a strict name is held");
+    if (world.isDriftWithinBound && lease.isHeld()) world.holders.begin(member, name, lease);
+    await pause(member.clock, holdMs, lease.signal);
+    const found = await node.strictNames.lookup(name);
+    if (world.isDriftWithinBound && member.state !== "gone" && lease.isHeld() && found?.token !== lease.token)
+      world.fail(AT_MOST_ONE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
+    if (by === "release") await lease.release();
+    return true;
+  } catch (error) {
+    world.recordEvent(member.name, `does not hold ${name}: ${String(error)}`);
+    if (!(error instanceof RollcallError)) world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+    return false;
+  } finally {
+    process.exit();
+  }
+}
+
+/** Checks that, after all faults have ended, each node in turn can acquire each strict name. */
+export async function checkStrictNamesAcquirable(world: ObjectWorld): Promise<void> {
+  const names = new Set(world.plan.operations.flatMap((each) => (each.kind === "lock" ? each.name : [])));
+  for (const name of names)
+    for (const member of world.nodes.present)
+      if (!(await holdStrictName(world, member, { name, wait: true, holdMs: 0, by: "exit" })))
+        world.fail(STRICT_NAMES_ARE_ACQUIRABLE, `${member.name} cannot get ${name}`);
+}

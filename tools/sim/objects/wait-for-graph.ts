@@ -1,0 +1,34 @@
+import type { Key } from "../../../src/features/objects/store.ts";
+
+interface WaitEdge {
+  readonly caller: string;
+  readonly callee: string;
+  readonly sinceMs: number;
+}
+
+/**
+ * A wait-for graph of calls between objects, to detect call cycles independently. Each object calls one other at a
+ * time.
+ */
+export class WaitForGraph {
+  readonly #waits = new Set<WaitEdge>();
+
+  /** Records that one object waits for another. Call `end` on the result when the call settles. */
+  begin(caller: Key, callee: Key, sinceMs: number): { readonly wait: WaitEdge; end(): void } {
+    const wait = { caller: String(caller), callee: String(callee), sinceMs };
+    this.#waits.add(wait);
+    return { wait, end: () => void this.#waits.delete(wait) };
+  }
+
+  /** Returns the cycle that this call is part of, or undefined if the call has ended or is in no cycle. */
+  cycleOf(wait: WaitEdge): readonly WaitEdge[] | undefined {
+    const cycle: WaitEdge[] = [];
+    let next: WaitEdge | undefined = this.#waits.has(wait) ? wait : undefined;
+    while (next !== undefined && !cycle.includes(next)) {
+      cycle.push(next);
+      const { callee }: WaitEdge = next;
+      next = [...this.#waits].find(({ caller }) => caller === callee);
+    }
+    return next === wait ? cycle : undefined;
+  }
+}

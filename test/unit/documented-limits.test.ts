@@ -14,7 +14,7 @@ import { parseOptions } from "../../src/node/options.ts";
 import { redisLeases } from "../../src/redis.ts";
 import { type Simulation, simulate } from "../../src/testing.ts";
 
-interface Stage {
+interface Fixture {
   readonly sim: Simulation;
   readonly a: ClusterNode;
   readonly b: ClusterNode;
@@ -24,7 +24,7 @@ interface Stage {
 type Row = readonly [
   what: string,
   limit: number,
-  use: (size: number, stage: Stage) => unknown,
+  use: (size: number, fixture: Fixture) => unknown,
   limits?: Partial<Limits>,
 ];
 
@@ -64,7 +64,7 @@ const typeNamed = (name: string) =>
 const Box = typeNamed("box");
 
 /** Saves a state on one node, and reads it after a move to the other. */
-async function saveAndMove({ a, b, sim }: Stage, type: typeof Box, key: Key, id?: string): Promise<void> {
+async function saveAndMove({ a, b, sim }: Fixture, type: typeof Box, key: Key, id?: string): Promise<void> {
   const first = a.host(type, { store: sim.objects });
   await b.object(type, key, { id }).set("saved");
   b.host(type, { store: sim.objects });
@@ -72,12 +72,12 @@ async function saveAndMove({ a, b, sim }: Stage, type: typeof Box, key: Key, id?
   expect(await a.call({ object: type.name, key }, { call: "length", id })).toBe(5);
 }
 
-async function register({ a, b }: Stage, name: string, meta?: unknown): Promise<void> {
+async function register({ a, b }: Fixture, name: string, meta?: unknown): Promise<void> {
   await b.names.register(name, a.spawn(() => "here").pid, { meta });
   expect([b.names.whereis(name)?.meta, await b.call({ name }, "?")]).toEqual([meta, "here"]);
 }
 
-async function registerStrictly({ a, b }: Stage, name: string, meta?: unknown, scope = "default") {
+async function registerStrictly({ a, b }: Fixture, name: string, meta?: unknown, scope = "default") {
   const [here, there] = [await a.scope(scope), await b.scope(scope)];
   await here.strictNames.register(
     name,
@@ -88,7 +88,12 @@ async function registerStrictly({ a, b }: Stage, name: string, meta?: unknown, s
   expect(await b.call({ strictName: name, scope }, "?")).toBe("here");
 }
 
-async function publish({ a, b, sim }: Stage, group: string, message: unknown, meta?: unknown): Promise<void> {
+async function publish(
+  { a, b, sim }: Fixture,
+  group: string,
+  message: unknown,
+  meta?: unknown,
+): Promise<void> {
   const received: unknown[] = [];
   a.groups.join(
     group,
@@ -101,7 +106,12 @@ async function publish({ a, b, sim }: Stage, group: string, message: unknown, me
   expect([received, b.groups.members(group)[0]?.meta]).toEqual([[message], meta]);
 }
 
-async function broadcast({ a, b, sim }: Stage, name: string, topic: string, message: unknown): Promise<void> {
+async function broadcast(
+  { a, b, sim }: Fixture,
+  name: string,
+  topic: string,
+  message: unknown,
+): Promise<void> {
   const received: unknown[] = [];
   createPubSub(a, { name }).subscribe(topic, (each) => void received.push(each));
   await a.settled();
@@ -110,14 +120,14 @@ async function broadcast({ a, b, sim }: Stage, name: string, topic: string, mess
   expect(received).toEqual([message]);
 }
 
-async function track({ a, b }: Stage, topic: string, key: string): Promise<void> {
+async function track({ a, b }: Fixture, topic: string, key: string): Promise<void> {
   const name = letters(64);
   createPresence(createPubSub(a, { name })).track(a.spawn(), topic, key);
   await a.settled();
   expect(Object.keys(createPresence(createPubSub(b, { name })).list(topic))).toEqual([key]);
 }
 
-async function handOver({ a, b, sim }: Stage, name: string, result: string, strict = false): Promise<void> {
+async function handOver({ a, b, sim }: Fixture, name: string, result: string, strict = false): Promise<void> {
   const handed: unknown[] = [];
   const run = (node: ClusterNode) =>
     node.singleton<string>(
@@ -141,38 +151,38 @@ const times = (count: number, action: (index: number) => unknown) =>
   Promise.all(Array.from({ length: count }, (_, index) => action(index)));
 const never = (): Promise<never> => new Promise(() => undefined);
 /** Resolves if the calls are still pending after a second. */
-const stillWaiting = ({ sim }: Stage, calls: Promise<unknown>) => Promise.race([calls, sim.sleep(1_000)]);
+const stillWaiting = ({ sim }: Fixture, calls: Promise<unknown>) => Promise.race([calls, sim.sleep(1_000)]);
 
 const ROWS: readonly Row[] = [
   ["a cluster name", 512, (size) => parseOptions({ cluster: text(size) })],
   ["a node name", 128, (size, { sim }) => sim.start(letters(size))],
-  ["a name", 512, (size, stage) => register(stage, text(size))],
-  ["a strict name", 512, (size, stage) => registerStrictly(stage, text(size), undefined, text(512))],
-  ["a scope", 512, (size, stage) => registerStrictly(stage, "x", undefined, text(size))],
-  ["a group", 512, (size, stage) => publish(stage, text(size), "hello")],
-  ["a singleton's name", 512, (size, stage) => handOver(stage, text(size), "x")],
-  ["a strict singleton's name", 512, (size, stage) => handOver(stage, text(size), "x", true)],
-  ["a pub-sub's name", 64, (size, stage) => broadcast(stage, letters(size), text(400), "hello")],
-  ["a topic", 400, (size, stage) => broadcast(stage, letters(64), text(size), "hello")],
-  ["a presence topic", 400, (size, stage) => track(stage, text(size), "x")],
-  ["a presence key", 512, (size, stage) => track(stage, "x", text(size))],
-  ["an object type", 200, (size, stage) => saveAndMove(stage, typeNamed(text(size)), text(512))],
+  ["a name", 512, (size, fixture) => register(fixture, text(size))],
+  ["a strict name", 512, (size, fixture) => registerStrictly(fixture, text(size), undefined, text(512))],
+  ["a scope", 512, (size, fixture) => registerStrictly(fixture, "x", undefined, text(size))],
+  ["a group", 512, (size, fixture) => publish(fixture, text(size), "hello")],
+  ["a singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x")],
+  ["a strict singleton's name", 512, (size, fixture) => handOver(fixture, text(size), "x", true)],
+  ["a pub-sub's name", 64, (size, fixture) => broadcast(fixture, letters(size), text(400), "hello")],
+  ["a topic", 400, (size, fixture) => broadcast(fixture, letters(64), text(size), "hello")],
+  ["a presence topic", 400, (size, fixture) => track(fixture, text(size), "x")],
+  ["a presence key", 512, (size, fixture) => track(fixture, "x", text(size))],
+  ["an object type", 200, (size, fixture) => saveAndMove(fixture, typeNamed(text(size)), text(512))],
   ["an object type called without its definition", 200, (size) => objectNamed(text(size))],
-  ["an object key", 512, (size, stage) => saveAndMove(stage, Box, text(size))],
+  ["an object key", 512, (size, fixture) => saveAndMove(fixture, Box, text(size))],
   [
     "an object key that starts like JSON",
     512,
-    (size, stage) => saveAndMove(stage, Box, `[${text(size - 1)}`),
+    (size, fixture) => saveAndMove(fixture, Box, `[${text(size - 1)}`),
   ],
   [
     "an object key given as an array",
     512,
-    (size, stage) => saveAndMove(stage, Box, ["a", "", text(size - 1)]),
+    (size, fixture) => saveAndMove(fixture, Box, ["a", "", text(size - 1)]),
   ],
   [
     "a stored object key as JSON",
     1_024,
-    (size, stage) => saveAndMove(stage, Box, "\n".repeat(size - 514) + letters(1_026 - size)),
+    (size, fixture) => saveAndMove(fixture, Box, "\n".repeat(size - 514) + letters(1_026 - size)),
   ],
   [
     "the parts of an object key",
@@ -183,12 +193,12 @@ const ROWS: readonly Row[] = [
         Array.from({ length: size }, () => ""),
       ),
   ],
-  ["a call's id", 512, (size, stage) => saveAndMove(stage, Box, "x", text(size))],
-  ["a name's metadata", METADATA, (size, stage) => register(stage, text(512), encodedIn(size))],
-  ["a strict name's metadata", METADATA, (size, stage) => registerStrictly(stage, "x", encodedIn(size))],
-  ["a member's metadata", METADATA, (size, stage) => publish(stage, "x", "hello", encodedIn(size))],
-  ["a published message", MESSAGE, (size, stage) => publish(stage, text(512), encodedIn(size))],
-  ["a broadcast message", MESSAGE, (size, stage) => broadcast(stage, "x", text(400), encodedIn(size))],
+  ["a call's id", 512, (size, fixture) => saveAndMove(fixture, Box, "x", text(size))],
+  ["a name's metadata", METADATA, (size, fixture) => register(fixture, text(512), encodedIn(size))],
+  ["a strict name's metadata", METADATA, (size, fixture) => registerStrictly(fixture, "x", encodedIn(size))],
+  ["a member's metadata", METADATA, (size, fixture) => publish(fixture, "x", "hello", encodedIn(size))],
+  ["a published message", MESSAGE, (size, fixture) => publish(fixture, text(512), encodedIn(size))],
+  ["a broadcast message", MESSAGE, (size, fixture) => broadcast(fixture, "x", text(400), encodedIn(size))],
   ["a call's message", MESSAGE, (size, { a, b }) => b.call(a.spawn(() => 1).pid, encodedIn(size))],
   ["a call's answer", MESSAGE, (size, { a, b }) => b.call(a.spawn(() => encodedIn(size)).pid, "?")],
   [
@@ -215,7 +225,7 @@ const ROWS: readonly Row[] = [
       return b.object(Box, "x").text(size);
     },
   ],
-  ["a singleton's result", MESSAGE, (size, stage) => handOver(stage, "x", encodedIn(size))],
+  ["a singleton's result", MESSAGE, (size, fixture) => handOver(fixture, "x", encodedIn(size))],
   [
     "an object state",
     16 * KIB * KIB,
@@ -227,7 +237,7 @@ const ROWS: readonly Row[] = [
       expect(await a.object(Box, "x").length()).toBe(size - 5);
     },
   ],
-  ["the depth of a message", 200, (size, stage) => publish(stage, "x", nested(size), nested(200))],
+  ["the depth of a message", 200, (size, fixture) => publish(fixture, "x", nested(size), nested(200))],
   [
     "the depth of a state",
     200,
@@ -267,11 +277,11 @@ const ROWS: readonly Row[] = [
   [
     "leaseWaiters",
     3,
-    async (size, stage) => {
-      const { a, b } = stage;
+    async (size, fixture) => {
+      const { a, b } = fixture;
       await a.strictNames.register("x", a.spawn(), { wait: true });
       await stillWaiting(
-        stage,
+        fixture,
         times(size, () => b.strictNames.register("x", b.spawn(), { wait: true })),
       );
     },
@@ -288,33 +298,33 @@ const ROWS: readonly Row[] = [
   [
     "pendingCalls",
     3,
-    (size, stage) =>
+    (size, fixture) =>
       stillWaiting(
-        stage,
-        times(size, () => stage.b.call(stage.a.spawn(never).pid, "?")),
+        fixture,
+        times(size, () => fixture.b.call(fixture.a.spawn(never).pid, "?")),
       ),
     { pendingCalls: 3 },
   ],
   [
     "pendingRequests",
     3,
-    (size, stage) =>
+    (size, fixture) =>
       stillWaiting(
-        stage,
-        times(size, () => stage.a.names.waitFor("x")),
+        fixture,
+        times(size, () => fixture.a.names.waitFor("x")),
       ),
     { pendingRequests: 3 },
   ],
   [
     "a mailbox",
     3,
-    async (size, stage) => {
-      const busy = stage.a.spawn(never);
-      stage.a.send(busy, "first");
-      await stage.sim.sleep(100);
+    async (size, fixture) => {
+      const busy = fixture.a.spawn(never);
+      fixture.a.send(busy, "first");
+      await fixture.sim.sleep(100);
       await stillWaiting(
-        stage,
-        times(size, () => stage.b.call(busy.pid, "?")),
+        fixture,
+        times(size, () => fixture.b.call(busy.pid, "?")),
       );
     },
     { mailbox: 3 },
@@ -331,13 +341,13 @@ const ROWS: readonly Row[] = [
 
 /** Returns "accepted", or else the messages of the error, its causes and all warnings. */
 async function outcomeOf([, , use, limits]: Row, size: number): Promise<string> {
-  const said: string[] = [];
-  const tell = (error: unknown): void => {
-    for (let each = error; each instanceof Error; each = each.cause) said.push(each.message);
+  const messages: string[] = [];
+  const recordError = (error: unknown): void => {
+    for (let each = error; each instanceof Error; each = each.cause) messages.push(each.message);
   };
   const warn = (details: { error?: unknown }, message: string): void => {
-    said.push(message);
-    tell(details.error);
+    messages.push(message);
+    recordError(details.error);
   };
   await simulate({
     seeds: 1,
@@ -346,10 +356,10 @@ async function outcomeOf([, , use, limits]: Row, size: number): Promise<string> 
     async workload(sim) {
       const [a, b] = sim.nodes;
       if (a === undefined || b === undefined) throw new Error("two nodes were asked for");
-      await (async () => use(size, { sim, a, b }))().catch(tell);
+      await (async () => use(size, { sim, a, b }))().catch(recordError);
     },
   });
-  return said.length === 0 ? "accepted" : said.join("\n");
+  return messages.length === 0 ? "accepted" : messages.join("\n");
 }
 
 test.each(ROWS.map((row) => [row[0], row[1], row] as const))(

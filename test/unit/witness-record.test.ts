@@ -2,11 +2,11 @@ import { describe, expect, test } from "vitest";
 import { WitnessRecord } from "../support/witness-record.ts";
 import type { Note } from "../support/worker/witness-client.ts";
 
-type Told = readonly [client: number, note: Note];
+type ClientNote = readonly [client: number, note: Note];
 
-function violations(told: readonly Told[]): readonly string[] {
+function violations(notes: readonly ClientNote[]): readonly string[] {
   const record = new WitnessRecord();
-  for (const [client, note] of told) record.add("x", client, note);
+  for (const [client, note] of notes) record.add("x", client, note);
   return [...record.violations()];
 }
 
@@ -23,7 +23,7 @@ function held(token: number, fromMs: number, by: "isHeld" | "signal" = "isHeld")
 }
 
 /** A valid history: token 10 is held from 2 to 8 ms and released by 9. Token 11 is requested at 3 ms and granted at 10. */
-const GOOD: readonly Told[] = [
+const GOOD: readonly ClientNote[] = [
   [1, asks(1, 1)],
   [1, granted(1, 10, 2)],
   [1, held(10, 2)],
@@ -44,7 +44,7 @@ describe("lease history checker", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 0]);
   });
 
-  test.each<[string, readonly Told[], RegExp]>([
+  test.each<[string, readonly ClientNote[], RegExp]>([
     [
       "a holder that overlaps with its successor",
       [[1, held(10, 10.5)]],
@@ -104,7 +104,7 @@ describe("lease history checker", () => {
 
   test("lease history checker allows that a killed or failed client briefly held the name", () => {
     const found: Note = { kind: "found", pid: "pid 3", token: 12, fromMs: 13, toMs: 14 };
-    const before: readonly Told[] = [
+    const before: readonly ClientNote[] = [
       ...GOOD,
       [2, { kind: "releases", token: 11, atMs: 11 }],
       [2, { kind: "released", token: 11, atMs: 12 }],
@@ -118,7 +118,7 @@ describe("lease history checker", () => {
   });
 
   test("lease history checker allows others to see a grant before its holder does", () => {
-    const before: readonly Told[] = [
+    const before: readonly ClientNote[] = [
       ...GOOD,
       [2, { kind: "releases", token: 11, atMs: 11 }],
       [2, { kind: "released", token: 11, atMs: 12 }],
@@ -143,7 +143,7 @@ describe("lease history checker", () => {
   });
 
   test("lease history checker allows a lookup to find a candidate that is later refused", () => {
-    const refused: readonly Told[] = [
+    const refused: readonly ClientNote[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],
       [3, { kind: "taken", id: 3, by: "pid 2", atMs: 11 }],

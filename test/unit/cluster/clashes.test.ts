@@ -31,9 +31,9 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
   cluster.run(3_000);
   for (const node of nodes) expect(node.holder("x")).toBe(holder);
   // A node that was still receiving a snapshot gets the result as part of it, and emits no conflict event.
-  const told = nodes.map((node) => node.nameEvents.filter((event) => event.kind === "clash").length);
-  expect(told[0]).toBe(1);
-  expect(Math.max(...told)).toBe(1);
+  const notified = nodes.map((node) => node.nameEvents.filter((event) => event.kind === "clash").length);
+  expect(notified[0]).toBe(1);
+  expect(Math.max(...notified)).toBe(1);
   expect(cluster.clashes.length).toBe(1);
 }
 
@@ -151,8 +151,8 @@ describe("name conflict after a two-way partition heals", () => {
   test("a conflict frees the name and notifies both processes if the resolver keeps neither", () => {
     const { cluster, nodes, older, newer } = meet("none", () => ({ winner: "none", losers: "notify" }));
     agree(cluster, nodes, undefined);
-    const told = nodes.flatMap((node) => node.notices.map((notice) => notice.pid));
-    expect(new Set(told)).toEqual(new Set([older, newer]));
+    const notified = nodes.flatMap((node) => node.notices.map((notice) => notice.pid));
+    expect(new Set(notified)).toEqual(new Set([older, newer]));
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
     cluster.run(3_000);
     for (const node of nodes) expect(node.machine.counters()["tables.decisions"]).toBe(0);

@@ -18,14 +18,14 @@ test("a reconnected node gets the current names, and never sees those released w
   cluster.run(100);
 
   cutOff.feed({ kind: "watching", scope: "default", names: true, groups: false });
-  let ghosts = 0;
+  let staleReads = 0;
   cutOff.afterStep = () => {
-    if (NAMES.some((name) => cutOff.holder(name) !== undefined)) ghosts += 1;
+    if (NAMES.some((name) => cutOff.holder(name) !== undefined)) staleReads += 1;
   };
   cluster.heal();
   cluster.runUntil(() => cutOff.holder("lasting") === pid, 20_000);
   cluster.run(1_000);
-  expect(ghosts).toBe(0);
+  expect(staleReads).toBe(0);
   expect(
     cutOff.nameEvents.map((event) => [event.kind, "registration" in event && event.registration.name]),
   ).toEqual([["registered", "lasting"]]);

@@ -1,14 +1,14 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
 import { repeated } from "../marathon.ts";
-import { type Happening, ScopeWorld } from "./scope-world.ts";
+import { ScopeCluster, type ScriptEvent } from "./scope-cluster.ts";
 
 const RUNS = repeated(100);
 
 const index = fc.nat({ max: 11 });
 const node = fc.nat({ max: 2 });
 
-const happening: fc.Arbitrary<Happening> = fc.oneof(
+const anyEvent: fc.Arbitrary<ScriptEvent> = fc.oneof(
   {
     weight: 14,
     arbitrary: fc.record({
@@ -69,17 +69,17 @@ const happening: fc.Arbitrary<Happening> = fc.oneof(
 );
 
 /** Events without restarts or down declarations. Messages may still be lost or late. */
-const peaceful = happening.filter(({ kind }) => !["giveUp", "restart"].includes(kind));
+const eventWithoutFailure = anyEvent.filter(({ kind }) => !["giveUp", "restart"].includes(kind));
 
 /** Creates enough groups for a three-message snapshot, then makes two nodes fetch that snapshot again. */
-const MANY: readonly Happening[] = [
+const MANY: readonly ScriptEvent[] = [
   { kind: "joinMany", node: 0, count: 2_500 },
-  ...[1, 2].flatMap((other): Happening[] => [
+  ...[1, 2].flatMap((other): ScriptEvent[] => [
     { kind: "giveUp", node: other, other: 0 },
     { kind: "greet", node: other, other: 0 },
   ]),
 ];
-const snapshots = happening.filter(({ kind }) =>
+const snapshots = anyEvent.filter(({ kind }) =>
   ["deliver", "lose", "repeat", "tick", "join", "leave", "register", "giveUp", "greet"].includes(kind),
 );
 
@@ -88,12 +88,12 @@ const snapshots = happening.filter(({ kind }) =>
  * Each link is FIFO, but messages can be lost or duplicated, nodes restart, and a node may declare another down
  * one-sidedly. After the script, all losses are repaired.
  */
-const check = (script: fc.Arbitrary<Happening[]>, numRuns = RUNS) =>
+const check = (script: fc.Arbitrary<ScriptEvent[]>, numRuns = RUNS) =>
   fc.assert(fc.property(script, expectAgreementAfter), { numRuns, seed: 1 });
 
 for (const [what, arbitrary] of [
-  ["with lost and duplicated messages", peaceful],
-  ["with lost and duplicated messages, restarts and partitions", happening],
+  ["with lost and duplicated messages", eventWithoutFailure],
+  ["with lost and duplicated messages, restarts and partitions", anyEvent],
 ] as const) {
   const script = fc.array(arbitrary, { maxLength: 150, size: "max" });
 
@@ -106,7 +106,7 @@ test("all nodes converge to the correct tables in any message order (with multi-
 });
 
 /** Shrunk counterexamples that this property test found in the past. */
-const FOUND_BEFORE: [string, readonly Happening[]][] = [
+const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
   [
     "an arbiter drops an unused grant whose release message was lost",
     [
@@ -140,26 +140,26 @@ const FOUND_BEFORE: [string, readonly Happening[]][] = [
   ],
 ];
 
-test.each(FOUND_BEFORE)("regression: %s", (_what, happenings) => expectAgreementAfter(happenings));
+test.each(PAST_COUNTEREXAMPLES)("regression: %s", (_what, events) => expectAgreementAfter(events));
 
-function expectAgreementAfter(happenings: readonly Happening[]): void {
-  const world = new ScopeWorld();
-  for (const each of happenings) world.happen(each);
-  world.comeToRest();
-  expectAgreement(world);
+function expectAgreementAfter(events: readonly ScriptEvent[]): void {
+  const cluster = new ScopeCluster();
+  for (const each of events) cluster.applyEvent(each);
+  cluster.repairAndSettle();
+  expectAgreement(cluster);
 }
 
-function expectAgreement(world: ScopeWorld): void {
-  const [first, ...others] = world.nodes.map((each) => world.tablesOf(each));
+function expectAgreement(cluster: ScopeCluster): void {
+  const [first, ...others] = cluster.nodes.map((each) => cluster.tablesOf(each));
   for (const tables of others) expect(tables).toEqual(first);
-  expect(first?.groups).toEqual(world.trueGroups());
-  expect(world.openWork()).toEqual([]);
-  for (const { scope } of world.nodes) {
+  expect(first?.groups).toEqual(cluster.trueGroups());
+  expect(cluster.openWork()).toEqual([]);
+  for (const { scope } of cluster.nodes) {
     // A digest mismatch would repair a wrong table and hide the bug, so no order of events may cause one.
     expect(scope.counts["digestMismatches"]).toBe(0);
     const { table } = scope.names;
     for (const { name, pid } of table.list()) {
-      expect(world.isAlive(pid)).toBe(true);
+      expect(cluster.isAlive(pid)).toBe(true);
       expect(table.visible(name).length).toBe(1);
     }
   }

@@ -1,7 +1,7 @@
 import { beforeAll, expect, test } from "vitest";
 import { repeated } from "../marathon.ts";
 import { useShortStacks } from "../short-stacks.ts";
-import { RaceArena, type RaceReport } from "./race-arena.ts";
+import { NameRace, type RaceReport } from "./name-race.ts";
 
 useShortStacks();
 
@@ -16,7 +16,7 @@ const reports: RaceReport[] = [];
 beforeAll(() => {
   for (const [index, seed] of SEEDS.entries()) {
     const mostDelayMs = MOST_DELAYS_MS[index % MOST_DELAYS_MS.length] ?? 1;
-    reports.push(new RaceArena(seed, mostDelayMs).run(ROUNDS));
+    reports.push(new NameRace(seed, mostDelayMs).run(ROUNDS));
   }
 });
 
@@ -38,7 +38,7 @@ test("a name never appears free while it is transferred or taken over", () => {
 });
 
 test("a replaced registration never reappears on any node", () => {
-  expect(reports.flatMap(({ ghosts }) => ghosts)).toEqual([]);
+  expect(reports.flatMap(({ staleReads }) => staleReads)).toEqual([]);
 });
 
 test("name races, handovers, joins and leaves cause no conflict, process exit or false node failure", () => {

@@ -10,20 +10,20 @@ const NAMES = Array.from({ length: 30 }, (_, index) => `n${index}`);
 /** Longer than a few sequential messages take, but too short for a node to be suspected. */
 const SLOW_MS = 150;
 
-interface Three {
+interface ThreeNodes {
   readonly cluster: MachineCluster;
   readonly nodes: readonly [MachineNode, MachineNode, MachineNode];
   readonly pids: readonly [Pid, Pid, Pid];
 }
 
-function three(seed: string): Three {
+function startThreeNodes(seed: string): ThreeNodes {
   const cluster = new MachineCluster({ seed });
   const [a, b, c] = cluster.startMany(["a", "b", "c"]);
   if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");
   return { cluster, nodes: [a, b, c], pids: [a.spawn(), b.spawn(), c.spawn()] };
 }
 
-function expectNoClash({ cluster, nodes }: Three): void {
+function expectNoClash({ cluster, nodes }: ThreeNodes): void {
   expect(cluster.clashes).toEqual([]);
   for (const node of nodes) {
     expect(node.exits).toEqual([]);
@@ -43,8 +43,8 @@ function openScope(node: MachineNode, scope: string): number {
 
 describe("registrations of one name that arrive out of order", () => {
   /** b takes over all names from a, while b's messages to a are delayed. */
-  function takenOver(seed: string): Three {
-    const all = three(seed);
+  function takenOver(seed: string): ThreeNodes {
+    const all = startThreeNodes(seed);
     const { cluster, nodes, pids } = all;
     const [a, b] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -87,7 +87,7 @@ describe("a refusal that names no holder", () => {
   // 1. An arbiter refuses the claims that were queued behind a registration.
   // 2. That registration has already ended, so the refusal names no holder.
   test("a registration is retried and succeeds if the arbiter's refusal names no holder", () => {
-    const { cluster, nodes, pids } = three("nobody");
+    const { cluster, nodes, pids } = startThreeNodes("nobody");
     const [a, b, c] = nodes;
     const asked = NAMES.map((name) => a.register(name, pids[0]));
     for (const arbiter of [b, c]) {
@@ -111,7 +111,7 @@ describe("a cancelled name transfer", () => {
   // 2. b takes the name over, and its reply to a is in flight.
   // 3. c cancels, so a cancels too. If b released the name now, it would have no holder.
   test("a name keeps a holder when its transfer is cancelled after the takeover", () => {
-    const { cluster, nodes, pids } = three("given up");
+    const { cluster, nodes, pids } = startThreeNodes("given up");
     const [a, b, c] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
     cluster.run(100);
@@ -134,7 +134,7 @@ describe("a name transfer whose holder exits before the grant", () => {
   // 2. Its first process, the holder, exits.
   // 3. b has not seen the exit and grants the claim. Neither the name nor its metadata is left to transfer.
   test("a name transfer registers nothing if the holder exits before the grant", () => {
-    const { cluster, nodes, pids } = three("ended meanwhile");
+    const { cluster, nodes, pids } = startThreeNodes("ended meanwhile");
     const [a, b, c] = nodes;
     const second = a.spawn();
     for (const name of NAMES) a.register(name, pids[0]);
@@ -165,7 +165,7 @@ describe("log entries written in one event-loop turn", () => {
   }
 
   test("log entries of one event-loop turn are sent in one batch, despite claims in between", () => {
-    const { cluster, nodes, pids } = three("together");
+    const { cluster, nodes, pids } = startThreeNodes("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
     const sent = effects.map(kindOf);
@@ -177,7 +177,7 @@ describe("log entries written in one event-loop turn", () => {
   });
 
   test("a name's release is sent before a new claim for it in the same event-loop turn", () => {
-    const { cluster, nodes, pids } = three("ends first");
+    const { cluster, nodes, pids } = startThreeNodes("ends first");
     const [a] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
     cluster.run(100);
@@ -200,7 +200,7 @@ describe("a newly joined arbiter", () => {
   // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
   // 4. a learns that h has left, and sees the names as free.
   test("a new arbiter does not wait for the log of a node that left before it joined", () => {
-    const { cluster, nodes, pids } = three("never met");
+    const { cluster, nodes, pids } = startThreeNodes("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
     cluster.run(100);
@@ -222,7 +222,7 @@ describe("a scope that is being opened", () => {
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
   test("a node runs no remote registrations in a scope until it has joined that scope", () => {
-    const { cluster, nodes, pids } = three("opening");
+    const { cluster, nodes, pids } = startThreeNodes("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");
     cluster.runUntil(() => a.answers.has(opened), 1_000);
@@ -254,7 +254,7 @@ describe("a scope that is being opened", () => {
   });
 
   test("a node can open a scope while it is leaving, and both operations complete", () => {
-    const { cluster, nodes } = three("retiring");
+    const { cluster, nodes } = startThreeNodes("retiring");
     const [a, b] = nodes;
     openScope(b, "s");
     cluster.run(100);
@@ -272,7 +272,7 @@ describe("settle", () => {
   // 3. d starts, and never meets c.
   // 4. a has not noticed the kill yet, and asks d whether it has applied c's log.
   test("settle does not wait for a new node to apply the log of a dead node", () => {
-    const { cluster, nodes, pids } = three("settle");
+    const { cluster, nodes, pids } = startThreeNodes("settle");
     const [a, , c] = nodes;
     const registered = a.register("x", pids[2]);
     cluster.runUntil(() => a.answers.get(registered)?.kind === "registration", 1_000);
@@ -293,7 +293,7 @@ describe("a cancelled remote registration", () => {
   // 3. a cancels the request, and the cancellation is lost.
   // 4. The partition heals. c holds, or is about to be granted, a name that no caller wants.
   test("a cancelled remote registration is undone even if the cancellation message is lost", () => {
-    const { cluster, nodes, pids } = three("given up");
+    const { cluster, nodes, pids } = startThreeNodes("given up");
     const [a, b, c] = nodes;
     cluster.silent = true;
     const requests = NAMES.map((name) => a.register(name, pids[2]));
@@ -319,7 +319,7 @@ describe("a cancelled remote registration", () => {
     ["was cancelled during the partition", true],
     ["failed because of the partition", false],
   ])("a remote registration is undone after a long partition heals, if it %s", (_, givenUp) => {
-    const { cluster, nodes, pids } = three("given up long ago");
+    const { cluster, nodes, pids } = startThreeNodes("given up long ago");
     const [a, b, c] = nodes;
     cluster.slow(c, a, 500);
     const requests = NAMES.map((name) => a.register(name, pids[2]));

@@ -10,15 +10,15 @@ import { Fetcher } from "../../../src/replication/fetcher.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 
 /** What one test node sends to another: encoded scope messages, or a simplified handshake. */
-export type Parcel =
+export type Packet =
   | { readonly kind: "messages"; readonly bytes: Uint8Array; readonly isRepair: boolean }
   /** `nonce` requests a reply, and `echo` returns the receiver's latest nonce. 0 means not set. */
   | { readonly kind: "hello"; readonly nonce: number; readonly echo: number };
 
 export interface ScopeNodePort {
   nowMs(): number;
-  post(to: NodeId, parcel: Parcel): void;
-  postToAll(parcel: Parcel): void;
+  post(to: NodeId, packet: Packet): void;
+  postToAll(packet: Packet): void;
 }
 
 interface Unresolved {
@@ -123,7 +123,7 @@ export class ScopeNode {
     const { position } = this.scope;
     const digest = this.scope.digestOf(this.id);
     this.#port.postToAll(
-      parcelOf({ kind: "beat", logs: [{ scope: SCOPE, position, digest }], clockMs: undefined }),
+      packetOf({ kind: "beat", logs: [{ scope: SCOPE, position, digest }], clockMs: undefined }),
     );
   }
 
@@ -157,10 +157,10 @@ export class ScopeNode {
     this.#endStep();
   }
 
-  receive(from: NodeId, parcel: Parcel): void {
-    if (parcel.kind === "hello") this.#hello(from, parcel.nonce, parcel.echo);
+  receive(from: NodeId, packet: Packet): void {
+    if (packet.kind === "hello") this.#hello(from, packet.nonce, packet.echo);
     else if (this.#up.has(from))
-      for (const message of clusterMessages.decodeAll(parcel.bytes)) this.#message(from, message);
+      for (const message of clusterMessages.decodeAll(packet.bytes)) this.#message(from, message);
     this.#endStep();
   }
 
@@ -205,10 +205,10 @@ export class ScopeNode {
     switch (effect.kind) {
       case "send":
         if (effect.message.kind !== "claim" && effect.message.kind !== "granted") this.scope.log.flush();
-        if (this.#up.has(effect.to)) this.#port.post(effect.to, parcelOf(effect.message));
+        if (this.#up.has(effect.to)) this.#port.post(effect.to, packetOf(effect.message));
         return;
       case "broadcast":
-        this.#port.postToAll(parcelOf(effect.message));
+        this.#port.postToAll(packetOf(effect.message));
         return;
       case "answer":
         this.unanswered -= 1;
@@ -241,7 +241,7 @@ function isOfNames(message: ClusterMessage): message is NameMessage {
   return "scope" in message && message.scope === SCOPE;
 }
 
-function parcelOf(message: ClusterMessage): Parcel {
+function packetOf(message: ClusterMessage): Packet {
   const isRepair = message.kind === "snapshot" || (message.kind === "operations" && message.answer);
   return { kind: "messages", bytes: clusterMessages.encode(message), isRepair };
 }

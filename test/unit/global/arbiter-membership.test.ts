@@ -2,14 +2,14 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import { Alone } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 const NONE: ReadonlySet<NodeId> = new Set();
 const scope = "default";
 /** Message fields that older releases do not send. */
-const RELEASED = {
+const OLD_RELEASE_FIELDS = {
   digest: undefined,
   wantsList: undefined,
   withSuspects: undefined,
@@ -27,19 +27,19 @@ describe("arbiter membership during joins and leaves", () => {
   let membership: ArbiterMembership;
 
   beforeEach(() => {
-    const alone = new Alone(self);
-    ({ sent, suspects, gone } = alone);
-    ({ positions } = alone.recorded);
+    const context = new FakeNameContext(self);
+    ({ sent, suspects, gone } = context);
+    ({ positions } = context.recorded);
     oldestOpenView = Number.POSITIVE_INFINITY;
-    membership = new ArbiterMembership(alone, () => oldestOpenView);
+    membership = new ArbiterMembership(context, () => oldestOpenView);
   });
 
-  function saidTo(node: NodeId, kind: NameMessage["kind"]): NameMessage[] {
+  function sentTo(node: NodeId, kind: NameMessage["kind"]): NameMessage[] {
     return sent.filter(([to, message]) => to === node && message.kind === kind).map(([, message]) => message);
   }
 
   function lastAsk(node: NodeId): number {
-    const ask = saidTo(node, "joinAsk").at(-1);
+    const ask = sentTo(node, "joinAsk").at(-1);
     return ask?.kind === "joinAsk" ? ask.session : -1;
   }
 
@@ -48,10 +48,10 @@ describe("arbiter membership during joins and leaves", () => {
     membership.peerUp(node, 0);
     membership.message(
       node,
-      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(node), position, peers: [] },
+      { ...OLD_RELEASE_FIELDS, kind: "joinAck", scope, session: lastAsk(node), position, peers: [] },
       0,
     );
-    membership.message(node, { ...RELEASED, kind: "joinAsk", scope, session: 1 }, 0);
+    membership.message(node, { ...OLD_RELEASE_FIELDS, kind: "joinAsk", scope, session: 1 }, 0);
     membership.message(node, { kind: "active", scope, session: 1 }, 0);
   }
 
@@ -95,28 +95,28 @@ describe("arbiter membership during joins and leaves", () => {
     membership.peerUp(b, 0);
     membership.message(
       a,
-      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(a), position: 7, peers: [b] },
+      { ...OLD_RELEASE_FIELDS, kind: "joinAck", scope, session: lastAsk(a), position: 7, peers: [b] },
       0,
     );
     expect(membership.joined).toBe(false);
     membership.message(
       b,
-      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(b), position: 0, peers: [a] },
+      { ...OLD_RELEASE_FIELDS, kind: "joinAck", scope, session: lastAsk(b), position: 0, peers: [a] },
       0,
     );
     expect(membership.joined).toBe(false);
-    expect(saidTo(a, "active")).toEqual([]);
+    expect(sentTo(a, "active")).toEqual([]);
     positions.set(a, 7);
     membership.review();
     expect(membership.joined).toBe(true);
-    expect([saidTo(a, "active").length, saidTo(b, "active").length]).toEqual([1, 1]);
+    expect([sentTo(a, "active").length, sentTo(b, "active").length]).toEqual([1, 1]);
   });
 
   test("a joining node waits for a node that only its peer knows", () => {
     membership.peerUp(a, 0);
     membership.message(
       a,
-      { ...RELEASED, kind: "joinAck", scope, session: lastAsk(a), position: 0, peers: [b] },
+      { ...OLD_RELEASE_FIELDS, kind: "joinAck", scope, session: lastAsk(a), position: 0, peers: [b] },
       0,
     );
     expect(membership.joined).toBe(false);
@@ -134,12 +134,12 @@ describe("arbiter membership during joins and leaves", () => {
   test("a node acknowledges a join only after its claims from before the join have finished", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
-    membership.message(a, { ...RELEASED, kind: "joinAsk", scope, session: 4 }, 0);
-    expect(saidTo(a, "joinAck")).toEqual([]);
+    membership.message(a, { ...OLD_RELEASE_FIELDS, kind: "joinAsk", scope, session: 4 }, 0);
+    expect(sentTo(a, "joinAck")).toEqual([]);
     oldestOpenView = membership.view;
     positions.set(self, 12);
     membership.review();
-    expect(saidTo(a, "joinAck")).toMatchObject([{ session: 4, position: 12 }]);
+    expect(sentTo(a, "joinAck")).toMatchObject([{ session: 4, position: 12 }]);
   });
 
   test("a joining node ignores replies from an earlier session with the same peer", () => {
@@ -148,7 +148,7 @@ describe("arbiter membership during joins and leaves", () => {
     membership.peerUp(a, 10);
     membership.message(
       a,
-      { ...RELEASED, kind: "joinAck", scope, session: early, position: 0, peers: [] },
+      { ...OLD_RELEASE_FIELDS, kind: "joinAck", scope, session: early, position: 0, peers: [] },
       11,
     );
     expect(membership.joined).toBe(false);
@@ -160,9 +160,9 @@ describe("arbiter membership during joins and leaves", () => {
     membership.peerUp(a, 0);
     membership.tick(400);
     membership.tick(800);
-    expect(saidTo(a, "joinAsk").length).toBe(2);
+    expect(sentTo(a, "joinAsk").length).toBe(2);
     membership.tick(1_000);
-    expect(saidTo(a, "joinAsk").length).toBe(3);
+    expect(sentTo(a, "joinAsk").length).toBe(3);
   });
 
   test("a leave completes only after all peers acknowledge it and catch up on logs", () => {
@@ -172,14 +172,14 @@ describe("arbiter membership during joins and leaves", () => {
     membership.claimedBy(b);
     membership.leave(0);
     expect(membership.left).toBe(false);
-    membership.message(a, { ...RELEASED, kind: "leaveAck", scope, position: 5 }, 1);
-    expect(saidTo(a, "leaveSync")).toEqual([]);
-    membership.message(b, { ...RELEASED, kind: "leaveAck", scope, position: 6 }, 2);
+    membership.message(a, { ...OLD_RELEASE_FIELDS, kind: "leaveAck", scope, position: 5 }, 1);
+    expect(sentTo(a, "leaveSync")).toEqual([]);
+    membership.message(b, { ...OLD_RELEASE_FIELDS, kind: "leaveAck", scope, position: 6 }, 2);
     const wants = [
       { node: a, position: 5 },
       { node: b, position: 6 },
     ];
-    expect(saidTo(a, "leaveSync").at(-1)).toMatchObject({ positions: wants });
+    expect(sentTo(a, "leaveSync").at(-1)).toMatchObject({ positions: wants });
     membership.message(a, { kind: "leaveSynced", scope }, 3);
     expect(membership.left).toBe(false);
     membership.message(b, { kind: "leaveSynced", scope }, 4);
@@ -193,18 +193,18 @@ describe("arbiter membership during joins and leaves", () => {
     membership.message(a, { kind: "leaving", scope }, 0);
     for (let name = 0; name < 50; name += 1)
       expect(membership.arbitersOf(`n${name}`, NONE).at(-1)).not.toBe(a);
-    expect(saidTo(a, "leaveAck")).toEqual([]);
+    expect(sentTo(a, "leaveAck")).toEqual([]);
     oldestOpenView = Number.POSITIVE_INFINITY;
     membership.review();
-    expect(saidTo(a, "leaveAck").length).toBe(1);
+    expect(sentTo(a, "leaveAck").length).toBe(1);
     membership.message(
       a,
-      { ...RELEASED, kind: "leaveSync", scope, positions: [{ node: b, position: 3 }] },
+      { ...OLD_RELEASE_FIELDS, kind: "leaveSync", scope, positions: [{ node: b, position: 3 }] },
       1,
     );
-    expect(saidTo(a, "leaveSynced")).toEqual([]);
+    expect(sentTo(a, "leaveSynced")).toEqual([]);
     positions.set(b, 3);
     membership.review();
-    expect(saidTo(a, "leaveSynced").length).toBe(1);
+    expect(sentTo(a, "leaveSynced").length).toBe(1);
   });
 });

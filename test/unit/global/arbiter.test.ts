@@ -2,21 +2,21 @@ import { beforeEach, describe, expect, test } from "vitest";
 import { Arbiter, type Claim } from "../../../src/global/arbiter.ts";
 import type { NameMessage } from "../../../src/global/messages.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
-import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { drop, nodeNamed, put, type RecordedTable } from "./entries.ts";
+import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 
 const [self, a, b] = [nodeNamed("s"), nodeNamed("a"), nodeNamed("b")];
 
 describe("name arbiter", () => {
-  let alone: Alone;
+  let context: FakeNameContext;
   let recorded: RecordedTable;
   let sent: [NodeId, NameMessage][];
   let arbiter: Arbiter;
 
   beforeEach(() => {
-    alone = new Alone(self);
-    ({ recorded, sent } = alone);
-    arbiter = new Arbiter(alone, OPEN_CLAIMS);
+    context = new FakeNameContext(self);
+    ({ recorded, sent } = context);
+    arbiter = new Arbiter(context, OPEN_CLAIMS);
   });
 
   const claim = (from: NodeId, number: number, more: Partial<Claim> = {}): Claim => ({
@@ -30,7 +30,7 @@ describe("name arbiter", () => {
   });
 
   function answersTo(node: NodeId): string[] {
-    return alone.saidTo(node).map(({ kind }) => kind);
+    return context.sentTo(node).map(({ kind }) => kind);
   }
 
   test("arbiter grants a free name to the first claim and queues the second", () => {
@@ -55,9 +55,9 @@ describe("name arbiter", () => {
   test("arbiter drops a claim blocked on an unknown node once retries stop", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
-    arbiter.tick(600 + alone.limits.arbiterTimeoutMs - 1);
+    arbiter.tick(600 + context.limits.arbiterTimeoutMs - 1);
     expect(arbiter.size).toBe(1);
-    arbiter.tick(600 + alone.limits.arbiterTimeoutMs);
+    arbiter.tick(600 + context.limits.arbiterTimeoutMs);
     expect(arbiter.size).toBe(0);
   });
 

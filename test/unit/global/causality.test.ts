@@ -1,25 +1,29 @@
 import { describe, expect, test } from "vitest";
 import { mergeSuperseded, splitSuperseded } from "../../../src/global/causality.ts";
-import { Alone } from "./alone.ts";
 import { nodeNamed, put } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
 
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
 describe("replaced registrations", () => {
   test("a replaced registration is listed as superseded while its entry is still live", () => {
-    const alone = new Alone(a);
-    alone.recorded.apply(b, 4, put("x"));
-    expect(splitSuperseded(alone, "x", BY_B)).toEqual({
+    const context = new FakeNameContext(a);
+    context.recorded.apply(b, 4, put("x"));
+    expect(splitSuperseded(context, "x", BY_B)).toEqual({
       supersedes: BY_B,
       ended: undefined,
     });
   });
 
   test("a replaced registration is listed as ended once it is a tombstone, avoiding circular waits", () => {
-    const alone = new Alone(a);
-    alone.recorded.apply(b, 4, put("x", { serial: 0, supersedes: [{ owner: a, id: 1, how: "takenOver" }] }));
-    expect(splitSuperseded(alone, "x", BY_B)).toEqual({
+    const context = new FakeNameContext(a);
+    context.recorded.apply(
+      b,
+      4,
+      put("x", { serial: 0, supersedes: [{ owner: a, id: 1, how: "takenOver" }] }),
+    );
+    expect(splitSuperseded(context, "x", BY_B)).toEqual({
       supersedes: [],
       ended: [{ owner: b, id: 4 }],
     });

@@ -3,20 +3,20 @@ import { Arbiter } from "../../../src/global/arbiter.ts";
 import { Claimer } from "../../../src/global/claimer.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
 import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
-import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
+import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 const NODES = [a, b, c];
 
 /** Returns a claimer whose arbiters a, b and c are all still joining, so each of them must grant a claim. */
 function setUp() {
-  const alone = new Alone();
+  const context = new FakeNameContext();
   const arbitersOf = (_name: string, skipped: ReadonlySet<NodeId>) =>
     NODES.filter((node) => !skipped.has(node));
   const membership = { view: 1, peers: NODES, isActive: () => false, arbitersOf };
   const ended = vi.fn(() => false);
-  const claimer = new Claimer(alone, membership as never, new Arbiter(alone, OPEN_CLAIMS), ended);
+  const claimer = new Claimer(context, membership as never, new Arbiter(context, OPEN_CLAIMS), ended);
   const begin = (sinceMs = 0, takeover = false) =>
     claimer.begin({ sinceMs }, "x", takeover, undefined, sinceMs);
   const grant = (from: NodeId, id = 1) =>
@@ -31,12 +31,12 @@ function setUp() {
       },
       0,
     );
-  const sent = () => alone.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
+  const sent = () => context.sent.splice(0).map(([to, { kind }]) => `${kind} ${to[0]}`);
   const tick = (nowMs: number) => {
     claimer.tick(nowMs);
     return sent();
   };
-  return { alone, begin, claimer, ended, grant, sent, tick, timeoutMs: alone.limits.arbiterTimeoutMs };
+  return { context, begin, claimer, ended, grant, sent, tick, timeoutMs: context.limits.arbiterTimeoutMs };
 }
 
 test("a name claim is resent once per interval, not when an unrelated node goes down", () => {
@@ -64,9 +64,9 @@ test("claimer counts a duplicate grant once, merges arbiters' replies and return
 });
 
 test("a timed-out claim skips suspected arbiters, and later claims try the silent arbiter again", () => {
-  const { alone, begin, claimer, sent, tick, timeoutMs } = setUp();
+  const { context, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
-  alone.suspects.add(b);
+  context.suspects.add(b);
   expect(tick(timeoutMs)).toEqual(["claim a", "claimReleased a", "claim c"]);
   begin(timeoutMs - 1);
   begin(timeoutMs);
@@ -77,13 +77,13 @@ test("a timed-out claim skips suspected arbiters, and later claims try the silen
 
 test("a claim waits for an unknown holder's log or a timeout, but a takeover does not", () => {
   for (const isRead of [true, false]) {
-    const { alone, begin, claimer, tick, timeoutMs } = setUp();
+    const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);
-    alone.recorded.positions.set(c, 4);
+    context.recorded.positions.set(c, 4);
     begin();
     expect(tick(timeoutMs - 1)).toEqual([]);
     expect(begin(timeoutMs - 1, true).arbiters).toEqual(NODES);
-    if (isRead) alone.recorded.positions.set(c, 5);
+    if (isRead) context.recorded.positions.set(c, 5);
     expect(tick(isRead ? timeoutMs - 1 : timeoutMs)).toEqual(["claim a", "claim a"]);
   }
 });

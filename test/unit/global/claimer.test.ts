@@ -2,16 +2,16 @@ import { expect, test } from "vitest";
 import { Arbiter } from "../../../src/global/arbiter.ts";
 import type { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
 import { Claimer } from "../../../src/global/claimer.ts";
-import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
+import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 
 function claiming() {
-  const alone = new Alone(nodeNamed("s"));
+  const context = new FakeNameContext(nodeNamed("s"));
   const membership = { view: 1, arbitersOf: () => [nodeNamed("a")] };
   const claimer = new Claimer(
-    alone,
+    context,
     membership as unknown as ArbiterMembership,
-    new Arbiter(alone, OPEN_CLAIMS),
+    new Arbiter(context, OPEN_CLAIMS),
     () => true,
   );
   return {

@@ -1,21 +1,21 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { ClashCoordinator } from "../../../src/global/clash-coordinator.ts";
 import type { Owner } from "../../../src/global/owner.ts";
-import { Alone } from "./alone.ts";
 import { nodeNamed, put, type RecordedTable } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
 
 const [self, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
 describe("name conflict coordinator", () => {
-  let alone: Alone;
+  let context: FakeNameContext;
   let recorded: RecordedTable;
   let coordinator: ClashCoordinator;
-  const runs = () => alone.counts.resolverRuns;
+  const runs = () => context.counts.resolverRuns;
 
   beforeEach(() => {
-    alone = new Alone(self);
-    ({ recorded } = alone);
-    coordinator = new ClashCoordinator(alone, { resolverOf: () => 0 } as unknown as Owner, () => 0);
+    context = new FakeNameContext(self);
+    ({ recorded } = context);
+    coordinator = new ClashCoordinator(context, { resolverOf: () => 0 } as unknown as Owner, () => 0);
     recorded.apply(self, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
     recorded.apply(c, 1, put("x", { atMs: 3 }));
@@ -24,7 +24,7 @@ describe("name conflict coordinator", () => {
 
   /** Answers every pending promise request, reporting that the sender has read c's log up to `upTo`. */
   function promise(upTo: number, nowMs: number): void {
-    for (let next = alone.sent.shift(); next !== undefined; next = alone.sent.shift()) {
+    for (let next = context.sent.shift(); next !== undefined; next = context.sent.shift()) {
       const [to, message] = next;
       if (message.kind !== "promise") continue;
       const { scope, clash, name, id } = message;

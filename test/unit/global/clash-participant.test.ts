@@ -17,7 +17,7 @@ function promised() {
   const context = { node: { self: a }, log, table: { entriesForName: () => [] }, send };
   const owner = { entry: () => entry, pin };
   const participant = new ClashParticipant(context as unknown as NameContext, owner as unknown as Owner);
-  const tell = (from: NodeId, kind: string, clash: string, fields = {}) => {
+  const receive = (from: NodeId, kind: string, clash: string, fields = {}) => {
     const verdict = {
       contenders: [],
       losers: [
@@ -38,64 +38,64 @@ function promised() {
     const answer = send.mock.lastCall?.[1];
     return answer.status?.kind ?? answer.done;
   };
-  tell(b, "promise", "first");
-  return { entry, participant, pin, send, tell };
+  receive(b, "promise", "first");
+  return { entry, participant, pin, send, receive };
 }
 
 test("a registration promised to one conflict coordinator is reported as busy to others", () => {
-  const { send, tell } = promised();
-  expect(tell(c, "promise", "other")).toBe("busy");
+  const { send, receive } = promised();
+  expect(receive(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
-  expect(tell(b, "promise", "second")).toBe("promised");
-  expect(tell(c, "promise", "other", { id: 2 })).toBe("gone");
+  expect(receive(b, "promise", "second")).toBe("promised");
+  expect(receive(c, "promise", "other", { id: 2 })).toBe("gone");
 });
 
 test("a conflict participant ignores a release that belongs to another conflict", () => {
-  const { tell } = promised();
-  tell(b, "unpromise", "earlier");
-  expect(tell(c, "promise", "other")).toBe("busy");
-  tell(b, "unpromise", "first");
-  expect(tell(c, "promise", "other")).toBe("promised");
+  const { receive } = promised();
+  receive(b, "unpromise", "earlier");
+  expect(receive(c, "promise", "other")).toBe("busy");
+  receive(b, "unpromise", "first");
+  expect(receive(c, "promise", "other")).toBe("promised");
 });
 
 test("a conflict participant's promise ends when its coordinator or its registration ends", () => {
-  const { entry, participant, tell } = promised();
+  const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
   expect(participant.strayPromises).toBe(1);
   participant.peerDown(b);
   expect(participant.strayPromises).toBe(0);
-  tell(b, "promise", "second");
+  receive(b, "promise", "second");
   entry.id = 2;
   participant.nameTouched("x");
   expect(participant.strayPromises).toBe(0);
 });
 
 test("only the coordinator that holds a participant's promise can commit a conflict verdict", () => {
-  const { pin, tell } = promised();
-  expect([tell(c, "pin", "first"), tell(b, "pin", "other"), tell(b, "pin", "first", { id: 2 })]).toEqual([
-    false,
-    false,
-    false,
-  ]);
+  const { pin, receive } = promised();
+  expect([
+    receive(c, "pin", "first"),
+    receive(b, "pin", "other"),
+    receive(b, "pin", "first", { id: 2 }),
+  ]).toEqual([false, false, false]);
   const contenders = [
     { pid: `${b}/1`, stamp: "new" },
     { pid: `${a}/1`, stamp: "old" },
     { pid: `${a}/2`, stamp: "new" },
   ];
   const inherited = [{ owner: c, id: 1 }];
-  expect(tell(b, "pin", "first", { contenders, inherited })).toBe(true);
+  expect(receive(b, "pin", "first", { contenders, inherited })).toBe(true);
   expect(pin.mock.calls.map((call) => call.slice(2))).toEqual([
     ["clashExit", undefined, { contenders, winner: `${a}/2`, losers: "exit" }, inherited],
   ]);
-  expect(tell(c, "promise", "other")).toBe("promised");
+  expect(receive(c, "promise", "other")).toBe("promised");
 });
 
 test("a repeated conflict verdict is confirmed only if all its losers are already replaced", () => {
-  const { entry, pin, tell } = promised();
+  const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
-  expect(tell(c, "pin", "other")).toBe(false);
+  expect(receive(c, "pin", "other")).toBe(false);
   entry.supersedes.push({ owner: c, id: 5 });
-  expect([tell(c, "pin", "other"), tell(c, "pin", "other", { id: 2 })]).toEqual([true, false]);
+  expect([receive(c, "pin", "other"), receive(c, "pin", "other", { id: 2 })]).toEqual([true, false]);
   expect(pin).not.toHaveBeenCalled();
 });

@@ -10,8 +10,8 @@ import { LookupCache } from "../../../src/global/lookup-cache.ts";
 import { memoryOfName } from "../../../src/global/name-entry.ts";
 import { makePid } from "../../../src/kernel/ids.ts";
 import { SHARD_SCOPE } from "../../../src/kernel/internal.ts";
-import { Alone, OPEN_CLAIMS } from "./alone.ts";
 import { metaOf, nodeNamed } from "./entries.ts";
+import { FakeNameContext, OPEN_CLAIMS } from "./fake-name-context.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 const META = "m".repeat(100);
@@ -110,15 +110,15 @@ test("the command queue of a name is bounded, and drains without recursion", () 
 });
 
 test("an arbiter's claim queue is bounded, and has room again when claims finish", () => {
-  const alone = new Alone();
-  const arbiter = new Arbiter(alone, OPEN_CLAIMS);
+  const context = new FakeNameContext();
+  const arbiter = new Arbiter(context, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];
   const isQueued = (claim: number) => {
     arbiter.handleClaim(
       { from, claim, name: `name${claim}`, takeover: false, expect: undefined, seen: [unread] },
       0,
     );
-    return alone.sent.pop() !== undefined;
+    return context.sent.pop() !== undefined;
   };
   for (let claim = 2; claim <= MAX_WAITING_CLAIMS; claim += 1) isQueued(claim);
   expect([isQueued(1), isQueued(0), arbiter.size]).toEqual([true, false, MAX_WAITING_CLAIMS]);

@@ -2,15 +2,15 @@ import { expect, test } from "vitest";
 import { ArbiterMembership } from "../../../src/global/arbiter-membership.ts";
 import type { ArbiterMembershipMessage } from "../../../src/global/messages.ts";
 import type { NodeId } from "../../../src/kernel/ids.ts";
-import { Alone } from "./alone.ts";
 import { nodeNamed } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
 
 class Member {
-  readonly context: Alone;
+  readonly context: FakeNameContext;
   readonly membership: ArbiterMembership;
 
   constructor(readonly id: NodeId) {
-    this.context = new Alone(id);
+    this.context = new FakeNameContext(id);
     this.membership = new ArbiterMembership(this.context, () => Number.POSITIVE_INFINITY);
   }
 }
@@ -228,5 +228,5 @@ test("a joining node is notified once when several nodes go down in a row", () =
     peer?.membership.peerDown(id);
     peer?.membership.tick(mesh.nowMs + index);
   }
-  expect(peer?.context.saidTo(joiner.id).filter(({ kind }) => kind === "joinAck")).toHaveLength(1);
+  expect(peer?.context.sentTo(joiner.id).filter(({ kind }) => kind === "joinAck")).toHaveLength(1);
 });

@@ -4,16 +4,16 @@ import { NameMachine } from "../../../src/global/name-machine.ts";
 import type { NamePut } from "../../../src/global/name-ops.ts";
 import { ByteBudget } from "../../../src/kernel/byte-budget.ts";
 import { makePid, type NodeId } from "../../../src/kernel/ids.ts";
-import { Alone } from "./alone.ts";
 import { drop, metaOf, nodeNamed, put, stampAt } from "./entries.ts";
+import { FakeNameContext } from "./fake-name-context.ts";
 
 const [a, b, c] = [nodeNamed("a"), nodeNamed("b"), nodeNamed("c")];
 
 /** Returns the state machine of node a, which holds "x" as registration 1. */
 function setUp(operation = put("x")) {
-  const alone = new Alone(a);
+  const context = new FakeNameContext(a);
   const budget = new ByteBudget("tableBytes", Number.POSITIVE_INFINITY);
-  const machine = new NameMachine({ ...alone, emit: (effect) => alone.emit(effect) }, () => 0, {
+  const machine = new NameMachine({ ...context, emit: (effect) => context.emit(effect) }, () => 0, {
     tables: budget,
     served: budget,
   });
@@ -21,11 +21,11 @@ function setUp(operation = put("x")) {
   machine.watched = true;
   const ask = (from: NodeId, fields: object) => {
     machine.message(from, { scope: "default", name: "x", id: 1, ...fields } as NameMessage, 0);
-    const effect = alone.effects.at(-1);
+    const effect = context.effects.at(-1);
     return effect?.kind === "send" ? effect.message : undefined;
   };
   const events = () =>
-    alone.effects.flatMap((effect) => (effect.kind === "nameEvent" ? [effect.event.kind] : []));
+    context.effects.flatMap((effect) => (effect.kind === "nameEvent" ? [effect.event.kind] : []));
   return { ask, events, machine };
 }
 

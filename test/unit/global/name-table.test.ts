@@ -177,10 +177,10 @@ describe("name table", () => {
     // 3. a's log delivers the first registration.
     test("a registration known only through other nodes stays hidden once reported as ended", () => {
       const recorded = new RecordedTable();
-      const told = { serial: 1, meta: Value.undefined, supersedes: [] };
-      recorded.apply(c, 1, drop("x", { ...told, ...ref, sequence: 1, stamp: stampAt(1) }));
+      const announced = { serial: 1, meta: Value.undefined, supersedes: [] };
+      recorded.apply(c, 1, drop("x", { ...announced, ...ref, sequence: 1, stamp: stampAt(1) }));
       recorded.apply(c, 2, put("x", { atMs: 9, ended: [ref] }));
-      recorded.apply(b, 1, drop("x", { ...told, owner: a, id: 3, sequence: 3, stamp: stampAt(10) }));
+      recorded.apply(b, 1, drop("x", { ...announced, owner: a, id: 3, sequence: 3, stamp: stampAt(10) }));
       recorded.apply(a, 1, put("x"));
       expect(recorded.changes).toEqual(["x: ->a", "x: a>c released"]);
     });
@@ -260,8 +260,8 @@ describe("name table", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
-    const told = { owner: b, id: 4, sequence: 5, serial: 7, stamp: stampAt(9), supersedes };
-    recorded.apply(a, 2, drop("x", { ...told, meta: metaOf(2) }));
+    const announced = { owner: b, id: 4, sequence: 5, serial: 7, stamp: stampAt(9), supersedes };
+    recorded.apply(a, 2, drop("x", { ...announced, meta: metaOf(2) }));
     recorded.apply(b, 4, put("x", { serial: 7, meta: 1, atMs: 9, supersedes }));
     expect(recorded.table.whereis("x")?.meta).toBe(1);
     recorded.apply(b, 5, put("x", { id: 4, serial: 7, meta: 2, atMs: 9, supersedes }));
@@ -271,9 +271,9 @@ describe("name table", () => {
 
   test("name table keeps the later of two registrations announced ahead of their node's log", () => {
     const recorded = new RecordedTable();
-    const told = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
-    recorded.apply(a, 2, drop("x", { ...told, id: 8, sequence: 8 }));
-    recorded.apply(c, 2, drop("x", { ...told, id: 4, sequence: 4 }));
+    const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
+    recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
+    recorded.apply(c, 2, drop("x", { ...announced, id: 4, sequence: 4 }));
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
@@ -308,8 +308,16 @@ describe("name table", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
-    const told = { owner: b, id: 1, sequence: 1, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes };
-    recorded.apply(a, 2, drop("x", told));
+    const announced = {
+      owner: b,
+      id: 1,
+      sequence: 1,
+      serial: 7,
+      meta: metaOf(1),
+      stamp: stampAt(9),
+      supersedes,
+    };
+    recorded.apply(a, 2, drop("x", announced));
     const { table } = recorded;
     expect([table.count(a), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 1, ["x"]]);
     recorded.apply(b, 1, put("x", { serial: 7, meta: 1, atMs: 9, supersedes }));
@@ -345,9 +353,9 @@ describe("name table", () => {
     recorded.apply(b, 1, put("x", { supersedes: [{ owner: c, id: 1, how: "takenOver" }] }));
     recorded.apply(b, 2, drop("x", undefined, [{ owner: c, id: 1 }]));
     expect(recorded.holder("x")).toBe(undefined);
-    const told = [...recorded.changes];
+    const before = [...recorded.changes];
     recorded.table.purge(c, { kind: "released" });
-    expect(recorded.changes).toEqual(told);
+    expect(recorded.changes).toEqual(before);
     expect(recorded.table.count(c)).toBe(0);
   });
 

@@ -21,15 +21,15 @@ const numbers = (entries: readonly NameEntry[]) => entries.map(({ sequence }) =>
 test("a process's name entries stay in write order when any of them are removed", () => {
   const random = new SeededRandom("own entries");
   const own = new EntriesByProcess(new ByteBudget("tableBytes", Number.POSITIVE_INFINITY));
-  const standing: NameEntry[] = [];
+  const live: NameEntry[] = [];
   for (let sequence = 1; sequence <= 1_000; sequence += 1) {
     const addsOfFour = sequence % 200 < 80 ? 3 : 1;
-    if (standing.length === 0 || random.u32() % 4 < addsOfFour) {
+    if (live.length === 0 || random.u32() % 4 < addsOfFour) {
       const entry = NameEntry.of({ ...COMMON, id: sequence, sequence, serial: 1 + (random.u32() % 3) });
-      standing.push(entry);
+      live.push(entry);
       own.add(entry);
-    } else for (const entry of standing.splice(random.u32() % standing.length, 1)) own.remove(entry);
-    expect(numbers(own.of(1))).toEqual(numbers(standing.filter(({ serial }) => serial === 1)));
-    expect(numbers(own.all()).sort((left, right) => left - right)).toEqual(numbers(standing));
+    } else for (const entry of live.splice(random.u32() % live.length, 1)) own.remove(entry);
+    expect(numbers(own.of(1))).toEqual(numbers(live.filter(({ serial }) => serial === 1)));
+    expect(numbers(own.all()).sort((left, right) => left - right)).toEqual(numbers(live));
   }
 });

@@ -23,7 +23,7 @@ function setUp() {
   };
   const budget = new ByteBudget("inboundBytes", 1_000_000);
   const remote = new RemoteCommands(context as never, {} as never, owner as never, budget);
-  const tell = (from: NodeId, kind: string, fields = {}) =>
+  const receive = (from: NodeId, kind: string, fields = {}) =>
     remote.message(from, { kind, scope: "s", request: 1, ...fields } as RequestMessage);
   const sent = () => send.mock.calls.splice(0).map(([, { kind, request }]) => `${kind} ${request}`);
   const tick = (nowMs: number) => {
@@ -31,36 +31,36 @@ function setUp() {
     remote.tick(nowMs);
     return sent();
   };
-  return { owner, remote, send, sent, tell, tick };
+  return { owner, remote, send, sent, receive, tick };
 }
 
 test("a remote name command is resent until the target node replies", () => {
-  const { remote, tell, tick } = setUp();
+  const { remote, receive, tick } = setUp();
   const done = vi.fn();
   remote.request(b, register(b), 0, done);
-  tell(c, "response", { outcome: "stray" });
+  receive(c, "response", { outcome: "stray" });
   expect([MIN_RETRY_MS - 1, MIN_RETRY_MS, MIN_RETRY_MS + 1].map(tick)).toEqual([[], ["request 1"], []]);
-  tell(b, "response", { outcome: "first" });
-  tell(b, "response", { outcome: "second" });
+  receive(b, "response", { outcome: "first" });
+  receive(b, "response", { outcome: "second" });
   expect([done.mock.calls, tick(9 * MIN_RETRY_MS)]).toEqual([[["first"]], []]);
 });
 
 test("a cancellation is resent until the target node confirms it", () => {
-  const { remote, tell, tick } = setUp();
+  const { remote, receive, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
-  tell(c, "requestWithdrawn");
+  receive(c, "requestWithdrawn");
   remote.peerDown(c);
   expect([MIN_RETRY_MS - 1, MIN_RETRY_MS, MIN_RETRY_MS + 1].map(tick)).toEqual([
     [],
     ["requestAbandoned 1"],
     [],
   ]);
-  tell(b, "requestWithdrawn");
+  receive(b, "requestWithdrawn");
   expect(tick(9 * MIN_RETRY_MS)).toEqual([]);
 });
 
 test("cancelled and failed remote registrations are undone once when the target node returns", () => {
-  const { remote, tell, tick } = setUp();
+  const { remote, receive, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   remote.request(b, register(b), 0, vi.fn());
   remote.request(b, { kind: "unregister", name: "x" } as Command, 0, vi.fn());
@@ -68,7 +68,7 @@ test("cancelled and failed remote registrations are undone once when the target 
   expect(tick(MIN_RETRY_MS)).toEqual([]);
   remote.peerUp(b);
   expect(tick(0)).toEqual(["requestAbandoned 1", "requestAbandoned 2"]);
-  for (const request of [1, 2]) tell(b, "requestWithdrawn", { request });
+  for (const request of [1, 2]) receive(b, "requestWithdrawn", { request });
   remote.peerUp(b);
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
@@ -85,19 +85,19 @@ test("pending cancellations are kept only for the most recently down nodes", () 
 });
 
 test("a returning node can cancel a registration it requested before it went down", () => {
-  const { owner, remote, sent, tell } = setUp();
-  tell(b, "request", { command: register(a) });
+  const { owner, remote, sent, receive } = setUp();
+  receive(b, "request", { command: register(a) });
   owner.execute.mock.lastCall?.[2]({ kind: "registered", id: 7 });
   remote.peerDown(b);
   remote.peerUp(b);
-  tell(b, "requestAbandoned");
-  tell(b, "requestAbandoned");
+  receive(b, "requestAbandoned");
+  receive(b, "requestAbandoned");
   expect(owner.undoRegistration.mock.calls).toEqual([["x", 7]]);
   expect(sent()).toEqual(["response 1", "requestWithdrawn 1", "requestWithdrawn 1"]);
 });
 
 test.each(["register", "adopt"])("%s is refused for a process of another node", (kind) => {
-  const { send, tell } = setUp();
-  tell(b, "request", { command: { ...register(c), kind } });
+  const { send, receive } = setUp();
+  receive(b, "request", { command: { ...register(c), kind } });
   expect(send.mock.lastCall?.[1].outcome).toEqual({ kind: "noSuchProcess" });
 });

@@ -84,7 +84,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
 test("a group replica matches each node's members at its log position, in any delivery order", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
-      const world = new World();
+      const world = new ReplicatedGroups();
       for (const each of steps) world.take(each);
       world.deliverAll();
       const ends = world.replicas.map((replica) => shownGroups(replica.table.snapshot()));
@@ -101,14 +101,14 @@ test("replaying a node's group log gives the same members as the reference model
       let model: Model = new Map();
       for (const each of commands) {
         owner.obey(each);
-        model = obeyed(model, each);
+        model = applyCommand(model, each);
         expect(owner.history.at(-1)?.model).toStrictEqual(model);
       }
     }),
   );
 });
 
-class World {
+class ReplicatedGroups {
   readonly owners = NODES.map((node) => new LoggedOwner(node));
   readonly replicas = NODES.map((node) => new Replica(node));
   readonly #statesByDigest = new Map<string, string>();
@@ -186,7 +186,7 @@ class LoggedOwner {
       this.#table.apply(this.node, this.log.length, operation);
       const before = this.history.at(-1)?.model ?? new Map();
       this.history.push({
-        model: logged(before, operation),
+        model: applyOperation(before, operation),
         snapshot: [...this.#table.entriesOf(this.node)],
       });
     }
@@ -282,7 +282,7 @@ class Replica {
 }
 
 /** Applies a command to the model, following the documented semantics. */
-function obeyed(model: Model, command: Command): Model {
+function applyCommand(model: Model, command: Command): Model {
   const next = new Map(model);
   if (command.kind === "exit") {
     for (const key of next.keys()) if (serialIn(key) === command.serial) next.delete(key);
@@ -301,7 +301,7 @@ function obeyed(model: Model, command: Command): Model {
 }
 
 /** Applies a log operation to the model. */
-function logged(model: Model, operation: GroupOperation): Model {
+function applyOperation(model: Model, operation: GroupOperation): Model {
   const next = new Map(model);
   if (operation.kind === "memberPut")
     next.set(`${operation.group} ${operation.serial}`, {

@@ -40,7 +40,7 @@ function breakSomething(cluster: Cluster, random: Random, healthy: readonly Simu
     case 5: {
       const side = new Set(running(cluster).filter(() => fraction(random) < 0.5));
       for (const member of healthy) side.add(member);
-      cluster.tellsOfCuts = fraction(random) < 0.5;
+      cluster.reportsCuts = fraction(random) < 0.5;
       const oneWay = fraction(random) < 0.3;
       cluster.reaches = (from, to) => side.has(from) === side.has(to) || (oneWay && side.has(from));
       break;
@@ -61,7 +61,7 @@ function breakSomething(cluster: Cluster, random: Random, healthy: readonly Simu
 
 function heal(cluster: Cluster): void {
   cluster.reaches = () => true;
-  cluster.tellsOfCuts = true;
+  cluster.reportsCuts = true;
   cluster.link = { ...cluster.link, loss: 0 };
   for (const node of cluster.nodes.values()) {
     if (!node.alive) continue;
@@ -112,7 +112,7 @@ test("membership is deterministic: the same inputs produce the same effects", ()
       breakSomething(cluster, random, healthy);
       cluster.run(1_000);
     }
-    return JSON.stringify(cluster.happenings);
+    return JSON.stringify(cluster.recorded);
   });
   expect(traces[0]).toBe(traces[1]);
   expect(traces[0]?.length).toBeGreaterThan(10_000);

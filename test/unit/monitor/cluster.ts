@@ -11,7 +11,7 @@ import { DEFAULT_TIMES, type DetectionTimes } from "../../../src/monitor/setting
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 /** A recorded effect of one node, for tests to inspect. */
-export interface Happening {
+export interface RecordedEffect {
   readonly atMs: number;
   readonly on: NodeId;
   readonly effect: MembershipEffect;
@@ -72,13 +72,13 @@ export class SimulatedNode {
 /** Nodes that run only the membership layer, on a simulated bus with the guarantees of core NATS. */
 export class Cluster {
   readonly clock = new VirtualClock();
-  readonly happenings: Happening[] = [];
+  readonly recorded: RecordedEffect[] = [];
   readonly nodes = new Map<NodeId, SimulatedNode>();
   link: LinkOptions = { delayMs: [1, 3], loss: 0 };
   /** Whether messages from `from` reach `to`. */
   reaches: (from: SimulatedNode, to: SimulatedNode) => boolean = () => true;
   /** Whether a probe across a broken link gets a "no responders" reply. If false, the probe is silently lost. */
-  tellsOfCuts = true;
+  reportsCuts = true;
   loses: (from: SimulatedNode, message: MembershipMessage) => boolean = () => false;
   rewrites: (message: MembershipMessage) => MembershipMessage = (message) => message;
   /** Extra delay for a frame between two nodes. */
@@ -173,10 +173,10 @@ export class Cluster {
   of<K extends MembershipEffect["kind"]>(
     kind: K,
     on?: SimulatedNode,
-  ): (Happening & { readonly effect: Extract<MembershipEffect, { kind: K }> })[] {
-    return this.happenings.filter(
-      (happening): happening is Happening & { readonly effect: Extract<MembershipEffect, { kind: K }> } =>
-        happening.effect.kind === kind && (on === undefined || happening.on === on.id),
+  ): (RecordedEffect & { readonly effect: Extract<MembershipEffect, { kind: K }> })[] {
+    return this.recorded.filter(
+      (entry): entry is RecordedEffect & { readonly effect: Extract<MembershipEffect, { kind: K }> } =>
+        entry.effect.kind === kind && (on === undefined || entry.on === on.id),
     );
   }
 
@@ -198,7 +198,7 @@ export class Cluster {
   }
 
   #carryOut(node: SimulatedNode, effect: MembershipEffect): void {
-    this.happenings.push({ atMs: this.nowMs, on: node.id, effect });
+    this.recorded.push({ atMs: this.nowMs, on: node.id, effect });
     switch (effect.kind) {
       case "send": {
         const to = this.nodes.get(effect.to);
@@ -281,7 +281,7 @@ export class Cluster {
         to.isSubscribed &&
         to.alive &&
         to.connected &&
-        (!this.tellsOfCuts || this.reaches(from, to)),
+        (!this.reportsCuts || this.reaches(from, to)),
     );
   }
 
@@ -303,7 +303,7 @@ export class Cluster {
     const delayMs = least + (most - least) * fraction(this.#random);
     this.clock.after(delayMs, () => {
       const subscribed = to?.alive === true && to.connected;
-      if (subscribed && (!this.tellsOfCuts || this.reaches(from, to))) return;
+      if (subscribed && (!this.reportsCuts || this.reaches(from, to))) return;
       if (from.connection !== connection) return;
       const receive = (): void => this.feed(from, { kind: "noResponders", node: target });
       if (from.frozen) from.backlog.push(receive);

@@ -12,7 +12,7 @@ function settled(
   const nodes = cluster.startMany(count);
   cluster.run(1_000);
   expect(cluster.disagreements()).toEqual([]);
-  cluster.happenings.length = 0;
+  cluster.recorded.length = 0;
   return { cluster, nodes };
 }
 
@@ -25,7 +25,7 @@ function at(nodes: readonly SimulatedNode[], index: number): SimulatedNode {
 function downs(cluster: Cluster, of: SimulatedNode): { on: string; afterMs: number; cause: NodeDownCause }[] {
   return cluster
     .of("down")
-    .filter((happening) => happening.effect.node === of.id)
+    .filter((entry) => entry.effect.node === of.id)
     .map(({ on, atMs, effect }) => ({ on, afterMs: atMs - startMs, cause: effect.cause }));
 }
 
@@ -123,7 +123,7 @@ describe("a closed connection", () => {
     cluster.run(1_000);
     expect(downs(cluster, at(nodes, 2)).map(({ afterMs }) => afterMs)).toEqual([750, 750]);
 
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.feed(at(nodes, 0), { kind: "advisory", node: at(nodes, 1).id });
     cluster.run(3_000);
     expect(cluster.of("down")).toEqual([]);
@@ -146,7 +146,7 @@ describe("a closed connection", () => {
 test("a node is not declared down after the grace period without a recent failed probe", () => {
   const { cluster, nodes } = settled(2);
   const [first, second] = [at(nodes, 0), at(nodes, 1)];
-  cluster.tellsOfCuts = false;
+  cluster.reportsCuts = false;
   cluster.reaches = (from) => from !== second;
   for (const afterMs of [0, 1, 100, 200, 300, 400]) {
     cluster.clock.after(afterMs, () => cluster.feed(first, { kind: "noResponders", node: second.id }));
@@ -173,7 +173,7 @@ test("a probe that failed before the observer stalled does not count after the s
   observer.backlog = [];
   cluster.thaw(observer);
   cluster.reaches = (from) => from !== gone;
-  cluster.tellsOfCuts = false;
+  cluster.reportsCuts = false;
   cluster.run(1_000);
   expect(cluster.of("down", observer)).toEqual([]);
 });
@@ -184,13 +184,13 @@ describe("missing heartbeats", () => {
     const quiet = at(nodes, 1);
     // The node's heartbeats are lost for a while, but it still receives pings.
     cluster.reaches = (from) => from !== quiet;
-    cluster.tellsOfCuts = false;
+    cluster.reportsCuts = false;
     cluster.run(4_200);
     const asked = cluster.of("send").filter(({ effect }) => effect.message.kind === "rumour");
     expect(new Set(asked.map(({ effect }) => effect.to))).toEqual(new Set([quiet.id]));
     cluster.reaches = () => true;
     // Each peer pings it once a second, so it sends heartbeats ahead of its own schedule.
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.run(1_050);
     expect(cluster.of("beat", quiet).length).toBeGreaterThanOrEqual(2);
     expect(cluster.of("alive").length).toBe(2);
@@ -212,7 +212,7 @@ describe("missing heartbeats", () => {
       expect(afterMs).toBeLessThanOrEqual(8_150);
     }
     cluster.run(10_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.thaw(frozen);
     cluster.run(1_500);
     expect(cluster.disagreements()).toEqual([]);
@@ -250,7 +250,7 @@ describe("missing heartbeats", () => {
     const stopped = at(nodes, 0);
     cluster.freeze(stopped);
     cluster.run(60_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     // Drops the messages from the frozen minute. The node must not count its own freeze as its peers' silence.
     stopped.backlog = [];
     cluster.thaw(stopped);
@@ -291,7 +291,7 @@ describe("missing heartbeats", () => {
   test("a large cluster sends heartbeats less often, but detects a hung node just as fast", () => {
     const { cluster, nodes } = settled(120);
     cluster.run(3_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.run(12_000);
     const beats = cluster.of("beat").length;
     expect(beats).toBeGreaterThan(120 * 8);
@@ -392,7 +392,7 @@ describe("bus outages", () => {
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
     cluster.run(1_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     mark(cluster);
     for (const node of there) cluster.kill(node);
     cluster.run(9_000);
@@ -453,7 +453,7 @@ describe("bus outages", () => {
   test("membership sends nothing while the bus is disconnected", () => {
     const { cluster, nodes } = settled(3);
     cluster.disconnect(at(nodes, 0));
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.feed(at(nodes, 0), { kind: "scopes", scopes: ["default", "other"] });
     cluster.run(5_000);
     const sent = ["send", "broadcast", "probe", "beat"] as const;
@@ -468,7 +468,7 @@ test("a goodbye message marks a node down at once, and its later messages are ig
   cluster.feed(leaver, { kind: "goodbye" });
   cluster.run(10);
   expect(downs(cluster, leaver).map(({ cause }) => cause)).toEqual(["left", "left"]);
-  cluster.happenings.length = 0;
+  cluster.recorded.length = 0;
   cluster.feed(at(nodes, 0), { kind: "heard", from: leaver.id });
   cluster.run(2_000);
   expect(cluster.of("send").filter(({ effect }) => effect.to === leaver.id)).toEqual([]);

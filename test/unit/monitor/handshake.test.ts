@@ -13,7 +13,7 @@ const self = ids.newId("self");
 const peer = ids.newId("peer");
 
 /** A single membership state machine that the test drives directly. */
-class Lone {
+class SingleNode {
   readonly machine = new Membership({ self, times: DEFAULT_TIMES, versions: { min: 1, max: 1 } });
   nowMs = 0;
 
@@ -83,7 +83,7 @@ describe("handshake", () => {
     const cluster = new Cluster();
     const first = cluster.start("first");
     cluster.run(1_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.start("second");
     cluster.run(20);
     expect(cluster.disagreements()).toEqual([]);
@@ -94,19 +94,19 @@ describe("handshake", () => {
   });
 
   test("a node sends its handshake reply before it reports the peer as up", () => {
-    const lone = new Lone();
-    const effects = lone.hear(
+    const single = new SingleNode();
+    const effects = single.hear(
       peer,
-      hello({ echo: lone.broadcastNonce, nonce: 9, wantReply: true, anew: true }),
+      hello({ echo: single.broadcastNonce, nonce: 9, wantReply: true, anew: true }),
     );
     expect(kindsOf(effects)).toEqual(["send", "up"]);
     expect(hellosIn(effects)[0]).toMatchObject({ echo: 9, nonce: 0, wantReply: false });
   });
 
   test("a peer counts as up only after it echoes a nonce from this node", () => {
-    const lone = new Lone();
-    lone.hear(peer, hello({ nonce: 5, wantReply: true }));
-    lone.hear(peer, {
+    const single = new SingleNode();
+    single.hear(peer, hello({ nonce: 5, wantReply: true }));
+    single.hear(peer, {
       kind: "pulse",
       beatMs: 1_000,
       scopesRevision: 0,
@@ -114,54 +114,54 @@ describe("handshake", () => {
       server: undefined,
       stopping: undefined,
     });
-    lone.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
-    for (const echo of [0, 3, 99, 2 ** 50]) lone.hear(peer, hello({ echo }));
-    expect(lone.machine.isUp(peer)).toBe(false);
+    single.hear(peer, { kind: "scopesChanged", revision: 4, scopes: ["x"] });
+    for (const echo of [0, 3, 99, 2 ** 50]) single.hear(peer, hello({ echo }));
+    expect(single.machine.isUp(peer)).toBe(false);
   });
 
   test("handshake rejects a nonce that was issued to another peer", () => {
-    const lone = new Lone();
-    const [challenge] = hellosIn(lone.hear(ids.newId("other"), hello({ nonce: 5, wantReply: true })));
-    lone.hear(peer, hello({ nonce: 6, wantReply: true }));
-    lone.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
+    const single = new SingleNode();
+    const [challenge] = hellosIn(single.hear(ids.newId("other"), hello({ nonce: 5, wantReply: true })));
+    single.hear(peer, hello({ nonce: 6, wantReply: true }));
+    single.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
     expect(challenge?.nonce).toBeGreaterThan(0);
-    expect(lone.machine.isUp(peer)).toBe(false);
+    expect(single.machine.isUp(peer)).toBe(false);
   });
 
   test("handshake rejects an expired nonce", () => {
-    const lone = new Lone();
-    const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
-    lone.run(6_000);
-    lone.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
-    lone.hear(peer, hello({ echo: lone.broadcastNonce }));
-    expect(lone.machine.isUp(peer)).toBe(false);
+    const single = new SingleNode();
+    const [challenge] = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
+    single.run(6_000);
+    single.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
+    single.hear(peer, hello({ echo: single.broadcastNonce }));
+    expect(single.machine.isUp(peer)).toBe(false);
   });
 
   test("replaying an old handshake reply does not revive a down peer", () => {
-    const lone = new Lone();
-    const echoes = [hello({ echo: lone.broadcastNonce })];
-    const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
+    const single = new SingleNode();
+    const echoes = [hello({ echo: single.broadcastNonce })];
+    const [challenge] = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
     echoes.push(hello({ echo: challenge?.nonce ?? 0 }));
-    lone.hear(peer, echoes[1]);
-    expect(lone.machine.isUp(peer)).toBe(true);
-    lone.run(8_500);
-    expect(lone.machine.downCause(peer)).toBe("silent");
-    for (const echo of echoes) lone.hear(peer, echo);
+    single.hear(peer, echoes[1]);
+    expect(single.machine.isUp(peer)).toBe(true);
+    single.run(8_500);
+    expect(single.machine.downCause(peer)).toBe("silent");
+    for (const echo of echoes) single.hear(peer, echo);
     // The nonce of an earlier broadcast hello is now invalid for this peer, although other peers can still use it.
-    expect(lone.machine.isUp(peer)).toBe(false);
-    const [again] = hellosIn(lone.hear(peer, hello({ nonce: 6, wantReply: true })));
-    lone.hear(peer, hello({ echo: again?.nonce ?? 0 }));
-    expect(lone.machine.isUp(peer)).toBe(true);
-    expect(lone.machine.downCause(peer)).toBeUndefined();
+    expect(single.machine.isUp(peer)).toBe(false);
+    const [again] = hellosIn(single.hear(peer, hello({ nonce: 6, wantReply: true })));
+    single.hear(peer, hello({ echo: again?.nonce ?? 0 }));
+    expect(single.machine.isUp(peer)).toBe(true);
+    expect(single.machine.downCause(peer)).toBeUndefined();
   });
 
   test("handshake rejects a nonce issued before this node was frozen for a long time", () => {
-    const lone = new Lone();
-    const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
-    lone.nowMs += 10_000;
-    lone.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
-    lone.hear(peer, hello({ echo: lone.broadcastNonce }));
-    expect(lone.machine.isUp(peer)).toBe(false);
+    const single = new SingleNode();
+    const [challenge] = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
+    single.nowMs += 10_000;
+    single.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
+    single.hear(peer, hello({ echo: single.broadcastNonce }));
+    expect(single.machine.isUp(peer)).toBe(false);
   });
 
   test("old nonces stay invalid for a down node after its tombstone is evicted", () => {
@@ -174,28 +174,28 @@ describe("handshake", () => {
   });
 
   test("the nonce of a broadcast hello is invalid for a peer that went down since", () => {
-    const lone = new Lone();
-    lone.hear(peer, hello({ echo: lone.broadcastNonce }));
-    for (let time = 0; time < 2; time += 1) lone.step({ kind: "noResponders", node: peer });
+    const single = new SingleNode();
+    single.hear(peer, hello({ echo: single.broadcastNonce }));
+    for (let time = 0; time < 2; time += 1) single.step({ kind: "noResponders", node: peer });
     for (let ms = 0; ms < 1_000; ms += 50) {
-      lone.run(50);
-      lone.step({ kind: "noResponders", node: peer });
+      single.run(50);
+      single.step({ kind: "noResponders", node: peer });
     }
-    expect(lone.machine.downCause(peer)).toBe("disconnected");
-    lone.hear(peer, hello({ echo: lone.broadcastNonce }));
-    expect(lone.machine.isUp(peer)).toBe(false);
+    expect(single.machine.downCause(peer)).toBe("disconnected");
+    single.hear(peer, hello({ echo: single.broadcastNonce }));
+    expect(single.machine.isUp(peer)).toBe(false);
     const other = ids.newId("other");
-    lone.hear(other, hello({ echo: lone.broadcastNonce }));
-    expect(lone.machine.isUp(other)).toBe(true);
+    single.hear(other, hello({ echo: single.broadcastNonce }));
+    expect(single.machine.isUp(other)).toBe(true);
   });
 
   test("an unknown node that keeps sending gets handshake requests at growing intervals", () => {
-    const lone = new Lone();
-    lone.run(2_000);
+    const single = new SingleNode();
+    single.run(2_000);
     const effects: MembershipEffect[] = [];
     for (let ms = 0; ms < 2_000; ms += 10) {
-      effects.push(...lone.hear(peer));
-      effects.push(...lone.run(10));
+      effects.push(...single.hear(peer));
+      effects.push(...single.run(10));
     }
     const challenges = hellosIn(effects);
     expect(challenges).toHaveLength(4);
@@ -204,42 +204,42 @@ describe("handshake", () => {
   });
 
   test("an unknown node that goes silent gets a few handshake requests, then is forgotten", () => {
-    const lone = new Lone();
-    lone.run(2_000);
-    lone.hear(peer);
-    expect(hellosIn(lone.run(9_000)).length).toBe(4);
-    expect(lone.machine.gauges().strangers).toBe(1);
-    lone.run(2_000);
-    expect(lone.machine.gauges().strangers).toBe(0);
+    const single = new SingleNode();
+    single.run(2_000);
+    single.hear(peer);
+    expect(hellosIn(single.run(9_000)).length).toBe(4);
+    expect(single.machine.gauges().strangers).toBe(1);
+    single.run(2_000);
+    expect(single.machine.gauges().strangers).toBe(0);
   });
 
   test("pending handshakes beyond the limit are counted and not stored", () => {
-    const lone = new Lone();
-    for (let index = 0; index < MAX_PENDING_HANDSHAKES + 50; index += 1) lone.hear(ids.newId(`x${index}`));
-    expect(lone.machine.gauges().strangers).toBe(MAX_PENDING_HANDSHAKES);
-    expect(lone.machine.counts.strangersRefused).toBe(50);
-    const answers = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
+    const single = new SingleNode();
+    for (let index = 0; index < MAX_PENDING_HANDSHAKES + 50; index += 1) single.hear(ids.newId(`x${index}`));
+    expect(single.machine.gauges().strangers).toBe(MAX_PENDING_HANDSHAKES);
+    expect(single.machine.counts.strangersRefused).toBe(50);
+    const answers = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
     // The hello is still answered, so the peer can mark this node as up.
     expect(answers).toMatchObject([{ echo: 5, nonce: 0 }]);
   });
 
   test("a node does not start a handshake with itself", () => {
-    const lone = new Lone();
-    lone.hear(self, hello({ nonce: 5, wantReply: true }));
-    expect(lone.machine.gauges().strangers).toBe(0);
+    const single = new SingleNode();
+    single.hear(self, hello({ nonce: 5, wantReply: true }));
+    expect(single.machine.gauges().strangers).toBe(0);
   });
 });
 
 test("a replaced node cannot rejoin while its successor with the same name is up", () => {
-  const lone = new Lone();
+  const single = new SingleNode();
   const old = ids.newId("web");
   const young = ids.newId("web");
-  lone.hear(young, hello({ echo: lone.broadcastNonce, replaces: true }));
-  lone.hear(old, hello({ echo: lone.broadcastNonce }));
-  expect([lone.machine.isUp(young), lone.machine.isUp(old)]).toEqual([true, false]);
-  lone.hear(young, { kind: "goodbye" });
-  lone.hear(old, hello({ echo: lone.broadcastNonce }));
-  expect([lone.machine.isUp(young), lone.machine.isUp(old)]).toEqual([false, true]);
+  single.hear(young, hello({ echo: single.broadcastNonce, replaces: true }));
+  single.hear(old, hello({ echo: single.broadcastNonce }));
+  expect([single.machine.isUp(young), single.machine.isUp(old)]).toEqual([true, false]);
+  single.hear(young, { kind: "goodbye" });
+  single.hear(old, hello({ echo: single.broadcastNonce }));
+  expect([single.machine.isUp(young), single.machine.isUp(old)]).toEqual([false, true]);
 });
 
 describe("reconnecting after a partition", () => {
@@ -247,9 +247,9 @@ describe("reconnecting after a partition", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     // Messages from second to first are lost, while the other direction works.
-    cluster.tellsOfCuts = false;
+    cluster.reportsCuts = false;
     cluster.reaches = (from, to) => !(from === second && to === first);
     cluster.run(10_000);
     expect(first.up).toEqual([]);
@@ -285,7 +285,7 @@ describe("reconnecting after a partition", () => {
     cluster.run(1_000);
     cluster.reaches = () => false;
     cluster.run(12_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.reaches = () => true;
     cluster.run(2_000);
     expect(cluster.disagreements()).toEqual([]);
@@ -301,7 +301,7 @@ describe("reconnecting after a partition", () => {
     if (first === undefined) throw new Error("no node");
     cluster.disconnect(first);
     cluster.run(200);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.reconnect(first);
     cluster.run(3_000);
     expect(cluster.of("send")).toEqual([]);
@@ -311,65 +311,65 @@ describe("reconnecting after a partition", () => {
 
 describe("discovery", () => {
   test("a node that hears no peer starts alone after the discovery time", () => {
-    const lone = new Lone();
-    expect(kindsOf(lone.run(299))).not.toContain("discovered");
-    expect(lone.run(1)).toContainEqual({ kind: "discovered", alone: true });
-    expect(hellosIn(lone.run(2_000))).toEqual([]);
+    const single = new SingleNode();
+    expect(kindsOf(single.run(299))).not.toContain("discovered");
+    expect(single.run(1)).toContainEqual({ kind: "discovered", alone: true });
+    expect(hellosIn(single.run(2_000))).toEqual([]);
   });
 
   test("discovery repeats its hello with the same nonce, so a late reply still counts", () => {
-    const lone = new Lone();
-    const hellos = [...hellosIn(lone.start), ...hellosIn(lone.run(299))];
+    const single = new SingleNode();
+    const hellos = [...hellosIn(single.start), ...hellosIn(single.run(299))];
     expect(hellos.length).toBeGreaterThanOrEqual(2);
     expect(new Set(hellos.map(({ nonce }) => nonce)).size).toBe(1);
   });
 
   test("discovery does not end while a handshake is in progress", () => {
-    const lone = new Lone();
-    lone.run(290);
-    const [challenge] = hellosIn(lone.hear(peer, hello({ nonce: 5, wantReply: true })));
-    expect(kindsOf(lone.run(200))).not.toContain("discovered");
-    lone.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
-    expect(lone.run(100)).toContainEqual({ kind: "discovered", alone: false });
+    const single = new SingleNode();
+    single.run(290);
+    const [challenge] = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
+    expect(kindsOf(single.run(200))).not.toContain("discovered");
+    single.hear(peer, hello({ echo: challenge?.nonce ?? 0 }));
+    expect(single.run(100)).toContainEqual({ kind: "discovered", alone: false });
   });
 
   test("discovery ends within three seconds if a peer never completes its handshake", () => {
-    const lone = new Lone();
-    lone.run(290);
+    const single = new SingleNode();
+    single.run(290);
     const effects: MembershipEffect[] = [];
     for (let ms = 0; ms < 3_000; ms += 50) {
-      lone.hear(peer);
-      effects.push(...lone.run(50));
+      single.hear(peer);
+      effects.push(...single.run(50));
     }
     expect(effects).toContainEqual({ kind: "discovered", alone: true });
   });
 
   test("discovery does not wait for nodes first heard after its deadline", () => {
-    const lone = new Lone();
-    lone.run(250);
-    lone.hear(peer);
+    const single = new SingleNode();
+    single.run(250);
+    single.hear(peer);
     const effects: MembershipEffect[] = [];
     for (let ms = 0; ms < 3_000; ms += 100) {
-      lone.hear(ids.newId("late"), hello({ nonce: 5, wantReply: true }));
-      effects.push(...lone.run(100));
+      single.hear(ids.newId("late"), hello({ nonce: 5, wantReply: true }));
+      effects.push(...single.run(100));
     }
     expect(kindsOf(effects).filter((kind) => kind === "discovered").length).toBe(1);
   });
 
   test("discovery restarts after the bus reconnects", () => {
-    const lone = new Lone();
-    lone.run(200);
-    lone.step({ kind: "busDisconnected" });
-    expect(kindsOf(lone.run(1_000))).not.toContain("discovered");
-    lone.step({ kind: "busConnected", serverId: "s2" });
-    expect(kindsOf(lone.run(299))).not.toContain("discovered");
-    expect(kindsOf(lone.run(1))).toContain("discovered");
+    const single = new SingleNode();
+    single.run(200);
+    single.step({ kind: "busDisconnected" });
+    expect(kindsOf(single.run(1_000))).not.toContain("discovered");
+    single.step({ kind: "busConnected", serverId: "s2" });
+    expect(kindsOf(single.run(299))).not.toContain("discovered");
+    expect(kindsOf(single.run(1))).toContain("discovered");
   });
 
   test("a stall at startup does not count as discovery time", () => {
-    const lone = new Lone();
-    lone.nowMs += 5_000;
-    expect(kindsOf(lone.step({ kind: "tick" }))).not.toContain("discovered");
+    const single = new SingleNode();
+    single.nowMs += 5_000;
+    expect(kindsOf(single.step({ kind: "tick" }))).not.toContain("discovered");
   });
 });
 

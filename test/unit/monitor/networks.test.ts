@@ -10,7 +10,7 @@ function onServers(counts: Record<string, number>, delayMs = 0) {
   );
   cluster.run(3_000 + 6 * delayMs);
   expect(cluster.disagreements()).toEqual([]);
-  cluster.happenings.length = 0;
+  cluster.recorded.length = 0;
   const node = (server: string, index = 0): SimulatedNode => {
     const found = nodes.filter((each) => each.server === server)[index];
     if (found === undefined) throw new Error(`no node ${index} on ${server}`);
@@ -173,11 +173,11 @@ describe("links between bus servers", () => {
   test.each([8_300, 8_900, 9_500, 9_900])(
     "a server link that breaks or stalls for %i ms marks no node down",
     (ms) => {
-      for (const tellsOfCuts of [true, false]) {
-        const { cluster } = onServers({ hub: 2, leaf: tellsOfCuts ? 1 : 2 });
-        cluster.tellsOfCuts = tellsOfCuts;
+      for (const reportsCuts of [true, false]) {
+        const { cluster } = onServers({ hub: 2, leaf: reportsCuts ? 1 : 2 });
+        cluster.reportsCuts = reportsCuts;
         const endMs = cluster.nowMs + ms;
-        if (tellsOfCuts) cluster.reaches = (from, to) => from.server === to.server || cluster.nowMs >= endMs;
+        if (reportsCuts) cluster.reaches = (from, to) => from.server === to.server || cluster.nowMs >= endMs;
         else
           cluster.extraDelayMs = (from, to) =>
             from.server === to.server ? 0 : Math.max(0, endMs - cluster.nowMs);
@@ -219,7 +219,7 @@ describe("links between bus servers", () => {
     "one peer's heartbeat after a %i ms outage does not end the other peers' grace period",
     (ms) => {
       const { cluster } = onServers({ a: 2, b: 4 }, 75);
-      cluster.tellsOfCuts = false;
+      cluster.reportsCuts = false;
       cluster.reaches = (from, to) => from.server === to.server;
       cluster.run(ms);
       cluster.reaches = () => true;
@@ -325,7 +325,7 @@ describe("a congested link between bus servers", () => {
 
   test("incoming data postpones failure detection for at most a minute if pings get no reply", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
-    cluster.tellsOfCuts = false;
+    cluster.reportsCuts = false;
     // Only the pings are lost, so the pinged node still sees the observer as up.
     cluster.loses = (from, message) => from === node("a") && message.kind === "hello";
     cluster.freeze(node("b"));
@@ -377,7 +377,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
 
   test("a failure report caused by one broken link does not make other nodes suspect the peer", () => {
     const { cluster, nodes } = large();
-    cluster.tellsOfCuts = false;
+    cluster.reportsCuts = false;
     cluster.reaches = (from, to) => from !== nodes[4] || to !== nodes[3];
     cluster.run(1_500);
     expect(nodes[3]?.membership.counts.rumoursSent).toBeGreaterThan(0);
@@ -394,7 +394,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
 
   test("a node that receives nothing from any peer sends no failure reports", () => {
     const { cluster, nodes } = large();
-    cluster.tellsOfCuts = false;
+    cluster.reportsCuts = false;
     cluster.reaches = (_, to) => to !== nodes[3];
     cluster.run(3_000);
     expect(nodes[3]?.membership.counts.rumoursSent).toBe(0);

@@ -4,51 +4,51 @@ import { addToDigest } from "../../../src/monitor/digest.ts";
 import { MAX_EXITS_IN_FLIGHT, WATCHER_SILENCE_MS } from "../../../src/monitor/limits.ts";
 import { WatcherRecord } from "../../../src/monitor/watches/watcher-record.ts";
 import { retainedBy } from "../retained.ts";
-import { Wired } from "./wired.ts";
+import { MonitorNetwork } from "./monitor-network.ts";
 
 function setUp() {
-  const wired = new Wired(2);
-  return { wired, here: wired.side(0), there: wired.side(1) };
+  const network = new MonitorNetwork(2);
+  return { network, here: network.side(0), there: network.side(1) };
 }
 
 test("cancelled process and node monitors never fire and leave no state", () => {
-  const { wired, here, there } = setUp();
+  const { network, here, there } = setUp();
   const monitors = [here, there].flatMap((side, index) => {
-    wired.feed(here, { kind: "watchNode", monitor: 100 + index, node: side.id });
-    return [100 + index, wired.watch(here, wired.spawn(side))];
+    network.feed(here, { kind: "watchNode", monitor: 100 + index, node: side.id });
+    return [100 + index, network.watch(here, network.spawn(side))];
   });
-  for (const monitor of [...monitors, ...monitors]) wired.feed(here, { kind: "unwatch", monitor });
-  wired.run(10_000);
+  for (const monitor of [...monitors, ...monitors]) network.feed(here, { kind: "unwatch", monitor });
+  network.run(10_000);
   for (const side of [here, there]) {
     expect(side.monitors.deadlineMs).toBeUndefined();
     expect(retainedBy(side.monitors, ["LocalProcesses", "Monitors.#up"])).toEqual(
       side === here ? [] : ["IncomingWatches.#watchers"],
     );
   }
-  wired.down(here, there);
+  network.down(here, there);
   expect(here.fired).toEqual([]);
 });
 
 test("a node drops a peer's monitors after a timeout if the peer's last messages were lost", () => {
-  const { wired, here, there } = setUp();
-  const monitor = wired.watch(here, wired.spawn(there));
-  wired.flow();
-  wired.loses = ({ kind }) => kind === "unwatch" || kind === "watchCheck";
-  wired.feed(here, { kind: "unwatch", monitor });
-  wired.run(WATCHER_SILENCE_MS - 1);
+  const { network, here, there } = setUp();
+  const monitor = network.watch(here, network.spawn(there));
+  network.deliver();
+  network.loses = ({ kind }) => kind === "unwatch" || kind === "watchCheck";
+  network.feed(here, { kind: "unwatch", monitor });
+  network.run(WATCHER_SILENCE_MS - 1);
   expect(there.monitors.gauges().watchesHeld).toBe(1);
-  wired.run(1);
+  network.run(1);
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
 test("a node drops a peer's old monitors when that peer rejoins", () => {
-  const { wired, here, there } = setUp();
-  wired.watch(here, wired.spawn(there));
-  wired.flow();
-  wired.down(here, there);
-  wired.up(here, there);
-  wired.feed(there, { kind: "peerRejoined", node: here.id });
-  wired.flow();
+  const { network, here, there } = setUp();
+  network.watch(here, network.spawn(there));
+  network.deliver();
+  network.down(here, there);
+  network.up(here, there);
+  network.feed(there, { kind: "peerRejoined", node: here.id });
+  network.deliver();
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
@@ -80,26 +80,26 @@ test("a watcher that missed more exits than are retained must resend its full mo
 });
 
 test("only running local processes are reported alive, even right after a lookup", () => {
-  const { wired, here, there } = setUp();
-  const pid = wired.spawn(here);
+  const { network, here, there } = setUp();
+  const pid = network.spawn(here);
   expect([pid, makePid(there.id, 1), pid].map((each) => here.local.isAlive(each))).toEqual([
     true,
     false,
     true,
   ]);
-  wired.exit(here, pid);
+  network.exit(here, pid);
   expect(here.local.isAlive(pid)).toBe(false);
 });
 
 test("requests for a peer's monitor list back off until the list arrives", () => {
-  const wired = new Wired(2);
-  const [watcher, watched] = [wired.side(0), wired.side(1)];
-  wired.loses = ({ kind }) => kind === "watch" || kind === "watchAll";
-  wired.watch(watcher, wired.spawn(watched));
-  wired.run(20_000);
+  const network = new MonitorNetwork(2);
+  const [watcher, watched] = [network.side(0), network.side(1)];
+  network.loses = ({ kind }) => kind === "watch" || kind === "watchAll";
+  network.watch(watcher, network.spawn(watched));
+  network.run(20_000);
   expect(watched.monitors.counts.repairs).toBeLessThan(10);
-  wired.loses = () => false;
-  wired.run(5_000);
+  network.loses = () => false;
+  network.run(5_000);
   expect(watched.monitors.gauges().watchesHeld).toBe(1);
 });
 

@@ -15,7 +15,7 @@ import { failureOf, startCluster } from "../features/objects/cluster.ts";
 /** Replaces a user callback. `proper` is the value that a correct callback would return. */
 type Probe = (proper: unknown, argument?: unknown) => never;
 
-interface Stage {
+interface Fixture {
   readonly shells: Shells;
   readonly store: ObjectStore;
   readonly a: ClusterNode;
@@ -26,31 +26,31 @@ interface Callback {
   /** The fields by which a warning identifies the callback. */
   readonly logged: object;
   /** Makes node `a` run the callback. Resolves with the caller's result, if there is a caller. */
-  run(stage: Stage, probe: Probe): Promise<unknown>;
+  run(fixture: Fixture, probe: Probe): Promise<unknown>;
 }
 
 const never = (): Promise<never> => new Promise(() => undefined);
 
-function host({ a, store }: Stage, parts: Partial<AnyDefinition>) {
+function host({ a, store }: Fixture, parts: Partial<AnyDefinition>) {
   const type = defineObject("box", { state: () => ({ list: [1] }), calls: { go: () => "done" }, ...parts });
   return { type, host: a.host(type, { store }) };
 }
 
-function call({ b, shells }: Stage, name = "go", ...args: unknown[]): Promise<unknown> {
+function call({ b, shells }: Fixture, name = "go", ...args: unknown[]): Promise<unknown> {
   return shells.until(failureOf(b.call({ object: "box", key: ["k"] }, { call: name, args })));
 }
 
 function ofBox(name: string, parts: (probe: Probe) => Partial<AnyDefinition>): Callback {
   return {
     logged: { callback: `box.${name}`, object: "box", key: ["k"] },
-    run(stage, probe) {
-      host(stage, parts(probe));
-      return call(stage, name === "look" ? name : "go", { list: [1] });
+    run(fixture, probe) {
+      host(fixture, parts(probe));
+      return call(fixture, name === "look" ? name : "go", { list: [1] });
     },
   };
 }
 
-async function splitAndHeal({ shells }: Stage, meanwhile: () => Promise<unknown>): Promise<void> {
+async function splitAndHeal({ shells }: Fixture, meanwhile: () => Promise<unknown>): Promise<void> {
   shells.network.partition([["a"], ["b"]]);
   await shells.run(12_000);
   await shells.until(meanwhile());
@@ -88,10 +88,10 @@ const CALLBACKS: Record<string, Callback> = {
   },
   resolver: {
     logged: { callback: "resolver", name: "n" },
-    async run(stage, probe) {
-      const { a, b, shells } = stage;
+    async run(fixture, probe) {
+      const { a, b, shells } = fixture;
       const first = a.spawn();
-      await splitAndHeal(stage, async () => {
+      await splitAndHeal(fixture, async () => {
         await a.names.register("n", first, {
           resolve: (clash) => probe({ keep: first.pid, losers: "exit" }, clash),
         });
@@ -119,19 +119,19 @@ const CALLBACKS: Record<string, Callback> = {
   state: ofBox("state", (probe) => ({ state: (key) => probe({}, key) })),
   upgrade: {
     logged: { callback: "box.upgrade", key: ["k"] },
-    async run(stage, probe) {
-      const old = host(stage, { calls: { go: (self) => self.state } });
-      await call(stage);
-      await stage.shells.until(old.host.close());
-      await stage.shells.run(100);
-      host(stage, { version: 2, upgrade: (state) => probe({}, state) });
-      return call(stage);
+    async run(fixture, probe) {
+      const old = host(fixture, { calls: { go: (self) => self.state } });
+      await call(fixture);
+      await fixture.shells.until(old.host.close());
+      await fixture.shells.run(100);
+      host(fixture, { version: 2, upgrade: (state) => probe({}, state) });
+      return call(fixture);
     },
   },
   merge: {
     logged: { callback: "box.merge", key: "k" },
-    async run(stage, probe) {
-      const { a, b, shells } = stage;
+    async run(fixture, probe) {
+      const { a, b, shells } = fixture;
       const calls = { go: (self: { state: unknown }) => self.state };
       const type = defineObject("box", {
         state: () => ({ list: [1] }),
@@ -139,7 +139,7 @@ const CALLBACKS: Record<string, Callback> = {
         merge: (mine, theirs) => probe(mine, theirs),
       });
       for (const node of [a, b]) node.host(type);
-      await splitAndHeal(stage, () => Promise.all([a, b].map((node) => node.object(type, "k").go())));
+      await splitAndHeal(fixture, () => Promise.all([a, b].map((node) => node.object(type, "k").go())));
       await shells.run(3_000);
     },
   },
@@ -166,10 +166,10 @@ const CALLBACKS: Record<string, Callback> = {
 };
 
 /** Overwrites every mutable part of a value. */
-function vandalise(value: unknown, depth = 0): void {
+function mutateDeeply(value: unknown, depth = 0): void {
   if (typeof value !== "object" || value === null || value instanceof AbortSignal || depth > 3) return;
   for (const [key, part] of Object.entries(value)) {
-    vandalise(part, depth + 1);
+    mutateDeeply(part, depth + 1);
     Reflect.set(value, key, "changed");
   }
   if (Array.isArray(value)) Reflect.set(value, "length", 0);
@@ -186,7 +186,7 @@ const BEHAVIOURS: Record<string, (proper: unknown, argument: unknown) => unknown
   hangs: never,
   "returns an invalid value": () => Symbol("nonsense"),
   "changes its argument": (proper, argument) => {
-    vandalise(argument);
+    mutateDeeply(argument);
     return proper;
   },
 };
@@ -199,7 +199,7 @@ function collectRejections(): readonly unknown[] {
   return unhandled;
 }
 
-async function setUp(seed: string, slowCallbackMs = 1_000): Promise<Stage> {
+async function setUp(seed: string, slowCallbackMs = 1_000): Promise<Fixture> {
   const { shells, store } = await startCluster(seed);
   const options = { limits: { slowCallbackMs } };
   return { shells, store, a: await shells.start("a", options), b: await shells.start("b", options) };
@@ -223,15 +223,15 @@ describe.each(Object.entries(CALLBACKS))("user callback: %s", (name, callback) =
     }) as Probe;
     // The whole test, including the start of the nodes, runs inside an AsyncLocalStorage context.
     await request.run("ann", async () => {
-      const stage = await setUp(name);
-      const { a, b, shells } = stage;
-      const told = await callback.run(stage, probe);
+      const fixture = await setUp(name);
+      const { a, b, shells } = fixture;
+      const result = await callback.run(fixture, probe);
       await shells.run(1_500);
 
       expect(new Set(contexts)).toEqual(new Set([undefined]));
       expect(unhandled).toEqual([]);
       expect(a.stats().bugs + b.stats().bugs).toBe(0);
-      const reported = inspect([told, shells.log], { depth: 5 });
+      const reported = inspect([result, shells.log], { depth: 5 });
       if (behaviour === "throws" || behaviour === "rejects") expect(reported).toContain("boom");
       if (behaviour === "changes its argument") expect(reported).not.toMatch(/Error|changed/);
       const slow = shells.log.filter(({ details }) => "ageMs" in details).map(({ details }) => details);
@@ -318,23 +318,23 @@ describe.each(["a", "b"] as const)(
     test.each([5_000, 60])(
       "a timeout error names the handler that blocked the call (timeout: %i ms)",
       async (timeoutMs) => {
-        const stage = await setUp("behind a handler");
-        const process = stage.a.spawn(never);
-        stage.a.send(process, 1);
-        await stage.shells.run(300);
-        const error = await stage.shells.until(failureOf(stage[from].call(process, 2, { timeoutMs })));
+        const fixture = await setUp("behind a handler");
+        const process = fixture.a.spawn(never);
+        fixture.a.send(process, 1);
+        await fixture.shells.run(300);
+        const error = await fixture.shells.until(failureOf(fixture[from].call(process, 2, { timeoutMs })));
         const blockedBy = expect.stringContaining(`handler (process ${process.pid}) is still running`);
         expect(error).toMatchObject({ code: "TIMEOUT", message: blockedBy, blockedBy });
       },
     );
 
     test("a timeout error names the blocking object method only if it is still running", async () => {
-      const stage = await setUp("behind a call");
-      const { shells } = stage;
+      const fixture = await setUp("behind a call");
+      const { shells } = fixture;
       const calls = { checkout: never, slow: () => pause(shells.clock, 1_000) };
       const Cart = defineObject("cart", { state: () => 0, calls });
-      stage.a.host(Cart);
-      const cart = stage[from].object(Cart, "ann");
+      fixture.a.host(Cart);
+      const cart = fixture[from].object(Cart, "ann");
       const [, own, behind] = await shells.until(
         Promise.all([cart.slow(), cart.checkout(), cart.slow()].map(failureOf)),
       );
@@ -346,22 +346,22 @@ describe.each(["a", "b"] as const)(
     });
 
     test("a timeout error names the object read that is still running", async () => {
-      const stage = await setUp("behind a read");
-      host(stage, { reads: { look: never } });
-      const read = stage[from].call({ object: "box", key: "k" }, { call: "look" });
-      await expect(stage.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
+      const fixture = await setUp("behind a read");
+      host(fixture, { reads: { look: never } });
+      const read = fixture[from].call({ object: "box", key: "k" }, { call: "look" });
+      await expect(fixture.shells.until(read)).rejects.toThrow('box.look (key "k") is still running');
     });
 
     test("a timeout error names a blocking onStart hook or singleton start", async () => {
-      const stage = await setUp("behind a start");
-      const { type } = host(stage, { onStart: never });
-      stage.a.singleton("job", never);
-      await stage.shells.run(500);
+      const fixture = await setUp("behind a start");
+      const { type } = host(fixture, { onStart: never });
+      fixture.a.singleton("job", never);
+      await fixture.shells.run(500);
       const calls = [
-        stage[from].call({ object: type.name, key: "k" }, { call: "go" }),
-        stage[from].call({ name: "job" }, 1),
+        fixture[from].call({ object: type.name, key: "k" }, { call: "go" }),
+        fixture[from].call({ name: "job" }, 1),
       ];
-      expect(await stage.shells.until(Promise.all(calls.map(failureOf)))).toMatchObject([
+      expect(await fixture.shells.until(Promise.all(calls.map(failureOf)))).toMatchObject([
         { outcome: "none", message: expect.stringContaining('box.onStart (key "k") is still running') },
         { code: "TIMEOUT", message: expect.stringContaining('start (singleton "job") is still running') },
       ]);
@@ -411,12 +411,12 @@ test("an async function is refused where a synchronous one is required, without 
 });
 
 test("printing, logging or serialising an object handle makes no call", async () => {
-  const stage = await setUp("handle");
-  const { type } = host(stage, {});
+  const fixture = await setUp("handle");
+  const { type } = host(fixture, {});
   const lines: string[] = [];
   const logger = pino({ base: null, timestamp: false }, { write: (line) => lines.push(line) });
   for (const known of [type, objectNamed("box")]) {
-    const handle = stage.a.object(known, "ann");
+    const handle = fixture.a.object(known, "ann");
     expect(JSON.stringify({ handle })).toBe('{"handle":{"object":"box","key":"ann"}}');
     expect([`${handle}`, handle.toString(), [handle].toLocaleString()]).toEqual(Array(3).fill('box("ann")'));
     expect(inspect({ handle })).toBe('{ handle: ObjectHandle box("ann") }');
@@ -424,7 +424,7 @@ test("printing, logging or serialising an object handle makes no call", async ()
     logger.info({ handle });
     logger.info(handle, "as the details");
   }
-  await stage.shells.run(100);
+  await fixture.shells.run(100);
   expect(lines[0]).toContain('"key":"ann"');
-  expect(stage.a.stats().objects).toMatchObject({ shards: 0, starts: 0 });
+  expect(fixture.a.stats().objects).toMatchObject({ shards: 0, starts: 0 });
 });

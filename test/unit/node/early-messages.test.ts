@@ -11,7 +11,7 @@ function nodeOf(index: number): NodeId {
   return makeNodeId(`stranger-${index}`, makeIncarnation(1_700_000_000_000, [1, index]));
 }
 
-class Keeping {
+class EarlyMessagesFixture {
   readonly clock = new VirtualClock();
   readonly deadlines = new Deadlines(this.clock);
   readonly early: EarlyMessages;
@@ -33,7 +33,7 @@ class Keeping {
 
 describe("messages that arrive before the sender's handshake completes", () => {
   test("messages buffered during a handshake are delivered once, in order, or expire", () => {
-    const { clock, early, deadlines } = new Keeping();
+    const { clock, early, deadlines } = new EarlyMessagesFixture();
     const [node, silent] = [nodeOf(1), nodeOf(2)];
     for (const byte of [1, 2, 3]) early.add(node, { family: USER_FAMILY, content: new Uint8Array([byte]) });
     early.add(silent, { family: USER_FAMILY, content: new Uint8Array([4]) });
@@ -47,18 +47,18 @@ describe("messages that arrive before the sender's handshake completes", () => {
   test.each([0, 1, 1_000])(
     "the handshake buffer is bounded by real memory use for segments of %i bytes",
     (bytes) => {
-      const keeping = new Keeping();
+      const fixture = new EarlyMessagesFixture();
       const offered = 200_000;
-      for (let index = 0; index < offered; index += 1) keeping.keep(nodeOf(index % 1_000), bytes);
+      for (let index = 0; index < offered; index += 1) fixture.keep(nodeOf(index % 1_000), bytes);
       let kept = 0;
-      for (let index = 0; index < 1_000; index += 1) kept += keeping.early.take(nodeOf(index)).length;
-      expect(kept + keeping.dropped).toBe(offered);
+      for (let index = 0; index < 1_000; index += 1) kept += fixture.early.take(nodeOf(index)).length;
+      expect(kept + fixture.dropped).toBe(offered);
       // Each Uint8Array has about 200 bytes of overhead.
       expect(kept * (bytes + 200)).toBeLessThan(16 * MIB);
       expect(kept).toBeGreaterThan(5_000);
       // Delivering the buffered messages has freed their space.
-      keeping.keep(nodeOf(1), bytes);
-      expect(keeping.early.take(nodeOf(1)).length).toBe(1);
+      fixture.keep(nodeOf(1), bytes);
+      expect(fixture.early.take(nodeOf(1)).length).toBe(1);
     },
   );
 });

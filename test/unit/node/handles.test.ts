@@ -1,7 +1,7 @@
 import { inspect } from "node:util";
 import { expect, test } from "vitest";
 import { createPubSub, defineObject } from "../../../src/index.ts";
-import { setUp } from "./strict/stage.ts";
+import { setUp } from "./strict/fixture.ts";
 
 async function handles() {
   const { shells, start } = setUp("handles");

@@ -20,12 +20,12 @@ async function setUp(seed: string) {
     return "answer";
   });
   good.groups.join("g", process);
-  const say = async (stream: Stream, bytes: Uint8Array): Promise<void> => {
+  const inject = async (stream: Stream, bytes: Uint8Array): Promise<void> => {
     bad.parts.core.outbox.sendTo(good.id, stream, bytes);
     await shells.run(10);
   };
   const to = serialOfPid(process.pid);
-  return { bad, good, process, say, seen, shells, to };
+  return { bad, good, process, inject, seen, shells, to };
 }
 
 /** Unset, because these messages are addressed to a pid and not to a strict name. */
@@ -33,12 +33,12 @@ const holding = undefined;
 
 describe("a malicious cluster member", () => {
   test("a malicious node cannot send messages as another node's process", async () => {
-    const { bad, good, process, say, seen, to } = await setUp("impostor");
+    const { bad, good, process, inject, seen, to } = await setUp("impostor");
     const own = makePid(bad.parts.core.self, 1);
     const payload = pack("hi");
     for (const from of [process.pid, own]) {
-      await say(repeatedStream({ kind: "send", to, from, holding, span: undefined }), payload);
-      await say(
+      await inject(repeatedStream({ kind: "send", to, from, holding, span: undefined }), payload);
+      await inject(
         repeatedStream({
           kind: "group",
           scope: "default",
@@ -49,7 +49,7 @@ describe("a malicious cluster member", () => {
         }),
         payload,
       );
-      await say(
+      await inject(
         USER,
         userMessages.encode({
           ...{ kind: "call", to, call: 1, timeoutMs: 100, payload, from, holding },
@@ -72,11 +72,11 @@ describe("a malicious cluster member", () => {
   });
 
   test("a malicious node cannot reply to calls made to other nodes", async () => {
-    const { bad, good, say, shells } = await setUp("false answer");
+    const { bad, good, inject, shells } = await setUp("false answer");
     const stuck = good.spawn(() => new Promise(() => {}));
     const call = good.call(stuck, 1, { timeoutMs: 500 }).catch((error: unknown) => error);
     for (let id = 0; id < 20; id += 1) {
-      await say(USER, userMessages.encode({ kind: "reply", call: id, payload: pack("false") }));
+      await inject(USER, userMessages.encode({ kind: "reply", call: id, payload: pack("false") }));
     }
     expect(await shells.until(call)).toMatchObject({ code: "TIMEOUT" });
     expect(good.stats().messages.lateReplies).toBe(20);
@@ -84,12 +84,12 @@ describe("a malicious cluster member", () => {
   });
 
   test("arbitrary bytes from a malicious node are dropped, and valid messages still arrive", async () => {
-    const { good, say, seen, shells, to } = await setUp("hostile bytes");
-    const sound = repeatedStream({ kind: "send", to, from: undefined, holding, span: undefined });
+    const { good, inject, seen, shells, to } = await setUp("hostile bytes");
+    const valid = repeatedStream({ kind: "send", to, from: undefined, holding, span: undefined });
     const streams: Stream[] = [
       USER,
       STATE,
-      sound,
+      valid,
       { family: REPEATED_FAMILY, prelude: new Uint8Array([0x93, 1]) },
     ];
     const anyStream = fc.oneof(
@@ -119,13 +119,13 @@ describe("a malicious cluster member", () => {
     );
     await fc.assert(
       fc.asyncProperty(anyStream, anyBytes, async (stream, bytes) => {
-        await say(stream, bytes);
+        await inject(stream, bytes);
       }),
       { numRuns: 400 },
     );
     expect(good.stats()).toMatchObject({ bugs: 0, processes: 1 });
     seen.length = 0;
-    await say(sound, pack("still here"));
+    await inject(valid, pack("still here"));
     expect(seen).toEqual(["still here"]);
     expect(shells.log.filter((line) => line.level === "error")).toEqual([]);
   });
@@ -136,18 +136,18 @@ describe("a malicious cluster member", () => {
     const leases = new MemoryLeases({ clock, random: new SeededRandom("lease lies") });
     const bad = await shells.startShell("bad");
     const good = await shells.start("good", { leases });
-    const told = await shells.until(good.strictNames.register("x", good.spawn()));
-    const say = async (message: ClusterMessage): Promise<void> => {
+    const lease = await shells.until(good.strictNames.register("x", good.spawn()));
+    const inject = async (message: ClusterMessage): Promise<void> => {
       bad.parts.core.outbox.sendTo(good.id, STATE, clusterMessages.encode(message));
       await shells.run(10);
     };
     for (let question = 0; question < 20; question += 1) {
-      await say({ kind: "leaseAnswer", question, holds: true });
+      await inject({ kind: "leaseAnswer", question, holds: true });
     }
-    await say({ kind: "leaseTurn", scope: "default", name: "x" });
-    await say({ kind: "leaseTurn", scope: "no such", name: "y" });
+    await inject({ kind: "leaseTurn", scope: "default", name: "x" });
+    await inject({ kind: "leaseTurn", scope: "no such", name: "y" });
     expect(good.stats()).toMatchObject({ messages: { unasked: 20, malformed: 0 }, bugs: 0 });
-    const token = Number(told.token);
+    const token = Number(lease.token);
     for (const wrong of [{ name: "y" }, { scope: "s" }, { token: token + 1 }, { claim: 99_999 }]) {
       const question = {
         kind: "leaseAsk",
@@ -157,15 +157,15 @@ describe("a malicious cluster member", () => {
         claim: 1,
         token,
       } as const;
-      await say({ ...question, ...wrong });
+      await inject({ ...question, ...wrong });
     }
     // The malicious node has no lease servers, so it counts each of the four replies as unsolicited.
     expect(bad.parts.core.counts.messages.unasked).toBe(4);
-    expect(told.isHeld()).toBe(true);
+    expect(lease.isHeld()).toBe(true);
   });
 
   test("malformed lease messages from a malicious node are dropped and counted", async () => {
-    const { good, say } = await setUp("malformed leases");
+    const { good, inject } = await setUp("malformed leases");
     const malformed = [
       [100, -1, "default", "x", 1, 1],
       [100, 1, "", "x", 1, 1],
@@ -174,7 +174,7 @@ describe("a malicious cluster member", () => {
       [101, 1, "yes"],
       [102, "default"],
     ];
-    for (const message of malformed) await say(STATE, pack(message));
+    for (const message of malformed) await inject(STATE, pack(message));
     expect(good.stats()).toMatchObject({ messages: { malformed: malformed.length, unasked: 0 }, bugs: 0 });
   });
 

@@ -8,12 +8,12 @@ import { Shells } from "../../support/shells.ts";
 /** A type that JavaScript cannot freeze, with functions to create, mutate and read a value of it. */
 interface Kind {
   readonly make: () => unknown;
-  readonly spoil: (value: never) => unknown;
+  readonly mutate: (value: never) => unknown;
   readonly look: (value: never) => unknown;
 }
 
-function kind<T>(make: () => T, spoil: (value: T) => unknown, look: (value: T) => unknown): Kind {
-  return { make, spoil, look };
+function kind<T>(make: () => T, mutate: (value: T) => unknown, look: (value: T) => unknown): Kind {
+  return { make, mutate, look };
 }
 
 const KINDS: readonly (readonly [string, Kind])[] = [
@@ -117,14 +117,14 @@ const cases = KINDS.flatMap(([what, each]) =>
 );
 
 /** Adds three group members on each node, each of which mutates the messages it receives. */
-function spoilers(
+function mutatingMembers(
   nodes: readonly ClusterNode[],
-  spoil: (value: unknown) => unknown,
+  mutate: (value: unknown) => unknown,
 ): { readonly looks: unknown[]; readonly processes: Process[] } {
   const looks: unknown[] = [];
   const processes = nodes.flatMap((node) =>
     [1, 2, 3].map(() => {
-      const process = node.spawn((message) => void looks.push(spoil(message)));
+      const process = node.spawn((message) => void looks.push(mutate(message)));
       node.groups.join("g", process);
       return process;
     }),
@@ -133,13 +133,13 @@ function spoilers(
 }
 
 describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
-  const sound = (): unknown => wrap(each.make());
+  const fresh = (): unknown => wrap(each.make());
   const look = (value: unknown): unknown => each.look(unwrap(value) as never);
-  const spoil = (value: unknown): unknown => each.spoil(unwrap(value) as never);
-  const intact = look(sound());
-  const lookThenSpoil = (value: unknown): unknown => {
+  const mutate = (value: unknown): unknown => each.mutate(unwrap(value) as never);
+  const intact = look(fresh());
+  const readThenMutate = (value: unknown): unknown => {
     const seen = look(value);
-    spoil(value);
+    mutate(value);
     return seen;
   };
 
@@ -147,13 +147,13 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     const shells = new Shells("read-only:messages");
     const nodes = await shells.startAll("a", "b");
     const [a] = nodes;
-    const { looks, processes } = spoilers(nodes, lookThenSpoil);
+    const { looks, processes } = mutatingMembers(nodes, readThenMutate);
     await shells.run(50);
-    a.groups.publish("g", sound());
-    a.groups.publish("g", sound(), { except: a.spawn() });
-    for (const process of processes) a.send(process, sound());
+    a.groups.publish("g", fresh());
+    a.groups.publish("g", fresh(), { except: a.spawn() });
+    for (const process of processes) a.send(process, fresh());
     await shells.run(50);
-    await shells.until(a.multicall({ group: "g" }, sound()));
+    await shells.until(a.multicall({ group: "g" }, fresh()));
     expect(looks).toEqual(Array.from({ length: 24 }, () => intact));
   });
 
@@ -162,11 +162,11 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
     const nodes = await shells.startAll("a", "b");
     const looks: unknown[] = [];
     for (const node of nodes) {
-      const spoiler = (message: unknown): void => {
+      const mutator = (message: unknown): void => {
         looks.push([...(message as Uint8Array)]);
         (message as Uint8Array).fill(0);
       };
-      node.groups.join("g", [node.spawn(spoiler), node.spawn(spoiler)]);
+      node.groups.join("g", [node.spawn(mutator), node.spawn(mutator)]);
     }
     await shells.run(50);
     nodes[0].groups.publish("g", new Uint8Array([1, 2, 3]));
@@ -177,11 +177,11 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
   test("mutating a call's reply does not affect later replies", async () => {
     const shells = new Shells("read-only:answers");
     const nodes = await shells.startAll("a", "b");
-    const kept = sound();
+    const kept = fresh();
     for (const node of nodes) {
       const callee = node.spawn(() => kept);
       for (let round = 0; round < 2; round += 1) {
-        expect(lookThenSpoil(await shells.until(nodes[0].call(callee, "?")))).toEqual(intact);
+        expect(readThenMutate(await shells.until(nodes[0].call(callee, "?")))).toEqual(intact);
       }
     }
     expect(look(kept)).toEqual(intact);
@@ -199,8 +199,8 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
       groups.watch("g"),
     ]);
     const waits = nodes.flatMap(({ names }) => [names.waitFor("n"), names.waitFor("n")]);
-    const registered = await shells.until(a.names.register("n", holder, { meta: sound() }));
-    a.groups.join("g", holder, { meta: sound() });
+    const registered = await shells.until(a.names.register("n", holder, { meta: fresh() }));
+    a.groups.join("g", holder, { meta: fresh() });
     await shells.until(a.settled());
 
     const metas = (): readonly unknown[] =>
@@ -219,7 +219,7 @@ describe.each(cases)("$what, $where", ({ each, wrap, unwrap }) => {
       if (event?.kind === "joined") shown.push(event.member.meta);
     }
     expect(shown).toHaveLength(1 + 8 + 4 + 8);
-    for (const meta of shown) expect(lookThenSpoil(meta)).toEqual(intact);
+    for (const meta of shown) expect(readThenMutate(meta)).toEqual(intact);
     for (const meta of metas()) expect(look(meta)).toEqual(intact);
   });
 });

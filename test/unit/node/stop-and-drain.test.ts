@@ -167,11 +167,11 @@ describe("stopping a node", () => {
     const shells = new Shells("drain and others");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const moved: Promise<unknown>[] = [];
-    const [heir, hers] = [b.spawn(), b.spawn()];
+    const [successor, hers] = [b.spawn(), b.spawn()];
     const handler = (message: unknown) => (message === "hang" ? new Promise(() => {}) : message);
     const leaving = a.spawn(handler, {
       onNotice: ({ kind }) => {
-        if (kind === "draining") moved.push(a.names.transfer("service", heir));
+        if (kind === "draining") moved.push(a.names.transfer("service", successor));
       },
     });
     const other = a.spawn();
@@ -181,7 +181,7 @@ describe("stopping a node", () => {
     a.send(leaving, "hang");
     const drained = a.drain({ deadlineMs: 4_000 });
     await shells.run(100);
-    expect(await shells.until(Promise.all(moved))).toMatchObject([{ pid: heir.pid }]);
+    expect(await shells.until(Promise.all(moved))).toMatchObject([{ pid: successor.pid }]);
     for (const node of [b, c]) {
       const asked = [
         node.names.register("late", leaving),
@@ -204,24 +204,24 @@ describe("stopping a node", () => {
     }
     expect(await shells.until(b.names.unregister("kept"))).toBe(true);
     await shells.until(drained);
-    expect(c.names.whereis("service")?.pid).toBe(heir.pid);
+    expect(c.names.whereis("service")?.pid).toBe(successor.pid);
   });
 
   test("names that processes transfer on the drain notice have moved when drain() ends", async () => {
     const shells = new Shells("drain and transfer");
     const [a, b, c] = await shells.startAll("a", "b", "c");
-    const heir = b.spawn();
+    const successor = b.spawn();
     const names = Array.from({ length: 50 }, (_, index) => `service ${index}`);
     const leaving = a.spawn(undefined, {
       onNotice: async () => {
-        for (const name of names) await a.names.transfer(name, heir);
+        for (const name of names) await a.names.transfer(name, successor);
       },
     });
     for (const name of names) await shells.until(a.names.register(name, leaving));
     await shells.until(a.settled());
     await shells.until(a.drain());
     await shells.run(100);
-    for (const name of names) expect(c.names.whereis(name)?.pid).toBe(heir.pid);
+    for (const name of names) expect(c.names.whereis(name)?.pid).toBe(successor.pid);
   });
 
   test("drain() does not wait beyond its deadline", async () => {

@@ -10,7 +10,7 @@ const COUNT = 100;
 const all = (action: (index: number) => unknown) =>
   Promise.all(Array.from({ length: COUNT }, (_, index) => action(index)));
 
-interface Stage {
+interface Fixture {
   readonly node: ClusterNode;
   readonly shells: Shells;
   /** Uses the CPU for 10 ms. */
@@ -18,48 +18,50 @@ interface Stage {
 }
 
 /** Hosts an object type with this definition, and returns a function that gets an object by key. */
-function hosted({ node, shells }: Stage, parts: object) {
+function hosted({ node, shells }: Fixture, parts: object) {
   const type = defineObject("t", { state: () => ({ n: 0 }), calls: { touch: () => 1 }, ...parts });
   node.host(type, { store: new SimulatedObjects(shells.clock, new SeededRandom("budget")) });
   return (key: unknown) =>
     node.object(type, `${key}`) as unknown as Record<"touch" | "first", () => Promise<unknown>>;
 }
 
-const CASES: Record<string, (stage: Stage) => unknown> = {
-  "calls queued at one object": (stage) => {
-    const of = hosted(stage, { calls: { first: () => pause(stage.shells.clock, 500), touch: stage.work } });
+const CASES: Record<string, (fixture: Fixture) => unknown> = {
+  "calls queued at one object": (fixture) => {
+    const of = hosted(fixture, {
+      calls: { first: () => pause(fixture.shells.clock, 500), touch: fixture.work },
+    });
     void of("x").first();
     return all(() => of("x").touch());
   },
-  "reads that waited for an object to start": (stage) => {
-    const of = hosted(stage, { calls: {}, reads: { touch: stage.work } });
+  "reads that waited for an object to start": (fixture) => {
+    const of = hosted(fixture, { calls: {}, reads: { touch: fixture.work } });
     return all(() => of("x").touch());
   },
-  "alarms that are due together": (stage) => {
+  "alarms that are due together": (fixture) => {
     const touch = (self: { alarm(afterMs: number): void }) => self.alarm(2_000);
-    const of = hosted(stage, { calls: { touch }, onAlarm: stage.work });
+    const of = hosted(fixture, { calls: { touch }, onAlarm: fixture.work });
     return all((key) => of(key).touch());
   },
-  "the after-save callbacks of one save": (stage) => {
+  "the after-save callbacks of one save": (fixture) => {
     const touch = (self: { state: { n: number }; after(effect: () => void): void }) => {
       self.state.n += 1;
-      self.after(stage.work);
+      self.after(fixture.work);
     };
-    const of = hosted(stage, { calls: { touch } });
+    const of = hosted(fixture, { calls: { touch } });
     return all(() => of("x").touch());
   },
-  "initial-state callbacks": (stage) => {
-    const of = hosted(stage, { state: () => [stage.work()] });
+  "initial-state callbacks": (fixture) => {
+    const of = hosted(fixture, { state: () => [fixture.work()] });
     return all((key) => of(key).touch());
   },
-  onStart: (stage) => {
-    const of = hosted(stage, { onStart: stage.work });
+  onStart: (fixture) => {
+    const of = hosted(fixture, { onStart: fixture.work });
     return all((key) => of(key).touch());
   },
-  onStop: async (stage) => {
-    const of = hosted(stage, { onStop: stage.work, together: () => "one shard" });
+  onStop: async (fixture) => {
+    const of = hosted(fixture, { onStop: fixture.work, together: () => "one shard" });
     await all((key) => of(key).touch());
-    await stage.node.drain();
+    await fixture.node.drain();
   },
   "queued events of a watch": async ({ node, work }) => {
     const [watch, member] = [node.groups.watch(), node.spawn()];

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { FETCH_SLOTS } from "../../../src/replication/limits.ts";
-import { type Message, Site } from "./site.ts";
+import { type Message, Replica } from "./replica.ts";
 
 /** The size of a log entry, as the test replica estimates it. */
 const ENTRY_BYTES = 50;
@@ -13,22 +13,23 @@ interface Path {
 }
 
 /** One reader that fetches the logs of several nodes over one shared, queued link, in virtual time. */
-class Star {
-  readonly reader: Site;
-  readonly owners: readonly Site[];
-  readonly hung = new Set<Site>();
+class SharedLink {
+  readonly reader: Replica;
+  readonly owners: readonly Replica[];
+  readonly hung = new Set<Replica>();
   nowMs = 0;
   entriesSent = 0;
   longestQueueMs = 0;
   readonly #path: Path;
-  #inFlight: { atMs: number; from: Site; to: Site; message: Message }[] = [];
+  #inFlight: { atMs: number; from: Replica; to: Replica; message: Message }[] = [];
   #freeAtMs = 0;
 
   constructor(owners: number, path: Path) {
-    const site = (name: string) => new Site(makeNodeId(name, makeIncarnation(1, [0, 1])), path.roundTripMs);
+    const replica = (name: string) =>
+      new Replica(makeNodeId(name, makeIncarnation(1, [0, 1])), path.roundTripMs);
     this.#path = path;
-    this.reader = site("reader");
-    this.owners = Array.from({ length: owners }, (_, index) => site(`owner${index}`));
+    this.reader = replica("reader");
+    this.owners = Array.from({ length: owners }, (_, index) => replica(`owner${index}`));
   }
 
   /** Makes each node write new log entries, and drops their broadcast. */
@@ -52,7 +53,7 @@ class Star {
   /** Runs until the reader has the logs of all owners that are not hung. Returns how long that took. */
   catchUp(eachStep = () => {}): number {
     const startMs = this.nowMs;
-    const isBehind = (owner: Site) =>
+    const isBehind = (owner: Replica) =>
       !this.hung.has(owner) &&
       this.reader.replication.positionOf(owner.id) < owner.replication.positionOf(owner.id);
     while (this.owners.some(isBehind)) {
@@ -74,7 +75,7 @@ class Star {
     this.reader.tick(this.nowMs);
   }
 
-  #send(from: Site, toId: string, message: Message): void {
+  #send(from: Replica, toId: string, message: Message): void {
     const to = this.owners.find(({ id }) => id === toId) ?? this.reader;
     let sentAtMs = this.nowMs;
     if (to === this.reader) {
@@ -93,11 +94,11 @@ function entriesIn(message: Message): number {
   return message.kind === "operations" ? message.operations.length : 0;
 }
 
-function joining(owners: number, entries: number, path: Path): Star {
-  const star = new Star(owners, path);
-  star.writeUnseen(entries);
-  star.connect();
-  return star;
+function joining(owners: number, entries: number, path: Path): SharedLink {
+  const link = new SharedLink(owners, path);
+  link.writeUnseen(entries);
+  link.connect();
+  return link;
 }
 
 const FAR = { roundTripMs: 2_000, bytesPerMs: 100_000 };
@@ -108,21 +109,21 @@ const PATHS = [
 ] as const;
 
 test.each(PATHS)("each node's table is sent only once over a %s link", (_, path) => {
-  const star = joining(5, 9_000, path);
-  star.catchUp();
-  expect(star.entriesSent).toBe(5 * 9_000);
-  expect(star.longestQueueMs).toBeLessThan(15_000);
-  expect(star.reader.replication.counts.snapshots).toBe(5);
+  const link = joining(5, 9_000, path);
+  link.catchUp();
+  expect(link.entriesSent).toBe(5 * 9_000);
+  expect(link.longestQueueMs).toBeLessThan(15_000);
+  expect(link.reader.replication.counts.snapshots).toBe(5);
 });
 
 test.each(PATHS)("a long run of missed log entries is sent only once over a %s link", (_, path) => {
-  const star = joining(5, 1, path);
-  star.catchUp();
-  star.writeUnseen(9_000);
-  for (const owner of star.owners) star.reader.replication.beat(owner.id, 9_001, 0, star.nowMs);
-  star.catchUp();
-  expect(star.entriesSent).toBe(5 * 9_001);
-  expect(star.longestQueueMs).toBeLessThan(15_000);
+  const link = joining(5, 1, path);
+  link.catchUp();
+  link.writeUnseen(9_000);
+  for (const owner of link.owners) link.reader.replication.beat(owner.id, 9_001, 0, link.nowMs);
+  link.catchUp();
+  expect(link.entriesSent).toBe(5 * 9_001);
+  expect(link.longestQueueMs).toBeLessThan(15_000);
 });
 
 test.each([
@@ -133,49 +134,49 @@ test.each([
 });
 
 test("hung peers lose their transfer slots", () => {
-  const star = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
-  star.step();
-  for (const owner of star.owners.slice(0, -1)) star.hung.add(owner);
-  expect(star.catchUp()).toBeLessThan(5_000);
+  const link = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
+  link.step();
+  for (const owner of link.owners.slice(0, -1)) link.hung.add(owner);
+  expect(link.catchUp()).toBeLessThan(5_000);
 });
 
 test("a node does not resend queued log data when the reader retries too early", () => {
-  const star = joining(1, 9_000, NARROW);
-  const [owner] = star.owners as [Site];
+  const link = joining(1, 9_000, NARROW);
+  const [owner] = link.owners as [Replica];
   const askAgain = () => {
-    if (star.nowMs % 300 !== 0) return;
-    const received = Math.ceil(star.reader.table(owner.id).size / 990);
+    if (link.nowMs % 300 !== 0) return;
+    const received = Math.ceil(link.reader.table(owner.id).size / 990);
     const request: Message =
-      star.nowMs === 0
+      link.nowMs === 0
         ? { kind: "need", scope: "default", after: 0, snapshot: false }
         : { kind: "snapshotMore", scope: "default", id: 1, next: Math.max(1, received) };
-    star.reader.sent.push([owner.id, request]);
+    link.reader.sent.push([owner.id, request]);
   };
-  star.catchUp(askAgain);
-  expect(star.entriesSent).toBe(9_000);
+  link.catchUp(askAgain);
+  expect(link.entriesSent).toBe(9_000);
 });
 
 test("a late snapshot request does not start a new snapshot", () => {
-  const star = joining(1, 9_000, FAR);
-  const [owner] = star.owners as [Site];
-  star.catchUp();
+  const link = joining(1, 9_000, FAR);
+  const [owner] = link.owners as [Replica];
+  link.catchUp();
   const late = { kind: "snapshotMore", scope: "default", id: 1, next: 1 } as const;
-  owner.replication.message(star.reader.id, late, star.nowMs + 20_000);
+  owner.replication.message(link.reader.id, late, link.nowMs + 20_000);
   expect(owner.sent).toEqual([]);
 });
 
 test("a snapshot that was not requested is ignored", () => {
-  const star = joining(1, 10, FAR);
-  const [owner] = star.owners as [Site];
-  star.catchUp();
+  const link = joining(1, 10, FAR);
+  const [owner] = link.owners as [Replica];
+  link.catchUp();
   const chunk = { id: 9, upTo: 10, index: 0, last: true, pause: false, entries: [] };
-  star.reader.replication.message(owner.id, { kind: "snapshot", scope: "default", ...chunk }, star.nowMs);
-  expect(star.reader.table(owner.id).size).toBe(10);
+  link.reader.replication.message(owner.id, { kind: "snapshot", scope: "default", ...chunk }, link.nowMs);
+  expect(link.reader.table(owner.id).size).toBe(10);
 });
 
 test("a reader sends one delayed request when an older-release peer restarts its snapshot", () => {
   const { owners, reader } = joining(1, 0, FAR);
-  const [owner] = owners as [Site];
+  const [owner] = owners as [Replica];
   for (const id of [1, 2, 3]) {
     for (const index of [0, 1, 2]) {
       const chunk = { id, upTo: id, index, last: false, pause: index === 2, entries: [] };

@@ -10,17 +10,17 @@ import {
 } from "../../../src/replication/limits.ts";
 import { LogBudgets } from "../../../src/replication/log-budgets.ts";
 import { OwnLog } from "../../../src/replication/own-log.ts";
-import { LARGE, type Message, Site } from "./site.ts";
+import { LARGE, type Message, Replica } from "./replica.ts";
 
 describe("a replicated log", () => {
-  let owner: Site;
-  let reader: Site;
+  let owner: Replica;
+  let reader: Replica;
   let nowMs: number;
 
   beforeEach(() => {
     nowMs = 0;
-    owner = new Site(makeNodeId("owner", makeIncarnation(1, [0, 1])));
-    reader = new Site(makeNodeId("reader", makeIncarnation(1, [0, 2])));
+    owner = new Replica(makeNodeId("owner", makeIncarnation(1, [0, 1])));
+    reader = new Replica(makeNodeId("reader", makeIncarnation(1, [0, 2])));
     owner.replication.peerUp(reader.id, 0);
     reader.replication.peerUp(owner.id, 0);
     exchange();
@@ -158,7 +158,7 @@ describe("a replicated log", () => {
       owner.replication.write({ key: `large${key}`, value: key });
     owner.replication.flush();
     owner.sent.length = 0;
-    const newcomer = new Site(makeNodeId("newcomer", makeIncarnation(1, [0, 3])));
+    const newcomer = new Replica(makeNodeId("newcomer", makeIncarnation(1, [0, 3])));
     owner.replication.peerUp(newcomer.id, 0);
     newcomer.replication.peerUp(owner.id, 0);
     const known: number[] = [];

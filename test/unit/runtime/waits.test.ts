@@ -206,8 +206,8 @@ test("callbacks on one AbortSignal share one listener, and can be removed indivi
       };
     },
   });
-  const told: number[] = [];
-  const callbacks = Array.from({ length: 100 }, (_, index) => () => void told.push(index));
+  const notified: number[] = [];
+  const callbacks = Array.from({ length: 100 }, (_, index) => () => void notified.push(index));
   for (const callback of callbacks) aborts.add(spied, callback);
   expect(listeners.size).toBe(1);
   for (const callback of callbacks) aborts.remove(spied, callback);
@@ -215,5 +215,5 @@ test("callbacks on one AbortSignal share one listener, and can be removed indivi
   for (const callback of callbacks.slice(0, 3)) aborts.add(spied, callback);
   aborts.remove(spied, callbacks[1] as () => void);
   controller.abort();
-  expect(told).toEqual([0, 2]);
+  expect(notified).toEqual([0, 2]);
 });

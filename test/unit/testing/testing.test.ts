@@ -42,7 +42,7 @@ describe("simulate", () => {
       seeds: 8,
       async workload(sim) {
         const leases: Lease[] = [];
-        const stand = async (node: ClusterNode): Promise<void> => {
+        const acquire = async (node: ClusterNode): Promise<void> => {
           const lease = await node.strictNames.register("job", node.spawn(), {
             wait: true,
             timeoutMs: 60_000,
@@ -51,7 +51,7 @@ describe("simulate", () => {
           for (const { token } of leases) expect(lease.token).toBeGreaterThan(token);
           leases.push(lease);
         };
-        for (const node of sim.nodes) void stand(node).catch(() => undefined);
+        for (const node of sim.nodes) void acquire(node).catch(() => undefined);
         await sim.eventually(() => leases.length === 1);
         const holder = leases[0]?.pid.split("@")[0] ?? "";
         const [first = "", second = ""] = sim.leases.servers;

@@ -131,39 +131,39 @@ describe("invalid frames", () => {
   test("state frames may overtake user frames after a reconnect, but neither is accepted twice", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
-    const said = sender.frame();
+    const user = sender.frame();
     const mixed = sender.frameOf([segment("s", STATE), segment("u")]);
     const state = sender.frameOf([segment("s", STATE)]);
     expect(admit(state)).toBeDefined();
-    expect(admit(said)).toBeDefined();
+    expect(admit(user)).toBeDefined();
     expect(admit(mixed)).toBeDefined();
-    for (const copy of [state, said, mixed]) expect(admit(copy)).toBeUndefined();
+    for (const copy of [state, user, mixed]) expect(admit(copy)).toBeUndefined();
     expect(drops).toEqual(["replayed", "replayed", "replayed"]);
   });
 
   test("frames with a wrong cluster, version, recipient, sender or size are dropped with that cause", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
-    const sound = sender.frame();
+    const valid = sender.frame();
     const foreign = new Sender(other, [], "another cluster").frame();
-    admit({ subject: sound.subject, data: foreign.data });
+    admit({ subject: valid.subject, data: foreign.data });
     admit({ subject: foreign.subject, data: foreign.data });
-    admit({ subject: sender.subjects.node(node("me", 7)), data: sound.data });
-    admit({ subject: sender.subjects.scope("not open"), data: sound.data });
-    admit({ subject: new Subjects("c", node("mallory")).node(self), data: sound.data });
-    admit({ subject: sound.subject, data: Buffer.concat([sound.data, Buffer.alloc(20_000)]) });
+    admit({ subject: sender.subjects.node(node("me", 7)), data: valid.data });
+    admit({ subject: sender.subjects.scope("not open"), data: valid.data });
+    admit({ subject: new Subjects("c", node("mallory")).node(self), data: valid.data });
+    admit({ subject: valid.subject, data: Buffer.concat([valid.data, Buffer.alloc(20_000)]) });
     admit({
-      subject: sound.subject,
-      data: Uint8Array.from(sound.data, (byte, index) => (index === 2 ? 9 : byte)),
+      subject: valid.subject,
+      data: Uint8Array.from(valid.data, (byte, index) => (index === 2 ? 9 : byte)),
     });
-    admit({ subject: sound.subject, data: sound.data.subarray(0, -1) });
-    admit({ subject: sound.subject, data: sound.data.subarray(0, 20) });
-    admit({ subject: "somewhere.else", data: sound.data });
+    admit({ subject: valid.subject, data: valid.data.subarray(0, -1) });
+    admit({ subject: valid.subject, data: valid.data.subarray(0, 20) });
+    admit({ subject: "somewhere.else", data: valid.data });
     expect(drops).toEqual([
       ...["cluster", "misdirected", "misdirected", "misdirected", "forged", "oversized", "version"],
       ...["malformed", "malformed", "misdirected"],
     ]);
-    expect(admit(sound)).toBeDefined();
+    expect(admit(valid)).toBeDefined();
   });
 
   test("a node ignores its own broadcast without counting it as an error", () => {

@@ -5,7 +5,7 @@ import { memoryObjects } from "../../../../src/features/objects/stores/memory.ts
 import { pause } from "../../../../src/kernel/clock.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { repeated } from "../../marathon.ts";
-import { setUp } from "../../node/strict/stage.ts";
+import { setUp } from "../../node/strict/fixture.ts";
 
 const SEEDS = repeated(10);
 const KEYS = 6;

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { defineObject, objectNamed } from "../../../../src/features/objects/define.ts";
 import { Shells } from "../../../support/shells.ts";
-import { setUp } from "../../node/strict/stage.ts";
+import { setUp } from "../../node/strict/fixture.ts";
 import { failureOf, startCluster } from "./cluster.ts";
 
 const Plain = defineObject("plain", { state: () => 0, calls: { go: () => true } });

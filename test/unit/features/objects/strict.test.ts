@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { defineObject } from "../../../../src/features/objects/define.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { SimulatedObjects } from "../../../../src/testing/memory-objects.ts";
-import { setUp, TTL_MS } from "../../node/strict/stage.ts";
+import { setUp, TTL_MS } from "../../node/strict/fixture.ts";
 import { failureOf } from "./cluster.ts";
 
 const running = new Map<string, number>();

@@ -3,7 +3,7 @@ import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import type { Role, Started } from "../../../../src/features/singleton/types.ts";
 import { pause } from "../../../../src/kernel/clock.ts";
 import { Shells } from "../../../support/shells.ts";
-import { setUp } from "../../node/strict/stage.ts";
+import { setUp } from "../../node/strict/fixture.ts";
 
 const never = (): Promise<never> => new Promise(() => undefined);
 

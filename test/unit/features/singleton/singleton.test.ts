@@ -3,7 +3,7 @@ import type { ClusterNode } from "../../../../src/api/cluster-node.ts";
 import type { Role } from "../../../../src/features/singleton/types.ts";
 import { InvalidArgumentError, NoSuchProcessError } from "../../../../src/kernel/errors.ts";
 import { Shells } from "../../../support/shells.ts";
-import { setUp, stall, TTL_MS } from "../../node/strict/stage.ts";
+import { setUp, stall, TTL_MS } from "../../node/strict/fixture.ts";
 
 interface Seen {
   readonly at: string;

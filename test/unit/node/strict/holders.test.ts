@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { IndeterminateError, NoSuchNameError, type TimeoutError } from "../../../../src/kernel/errors.ts";
 import { MAX_CACHED_HOLDERS } from "../../../../src/node/strict/limits.ts";
 import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
-import { setUp, TTL_MS } from "./stage.ts";
+import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("looking up the holder of a strict name", () => {
   test("strict lookup asks the holder's node if the votes are inconclusive, and never guesses", async () => {

@@ -12,32 +12,32 @@ function holder(token: number): StrictHolder {
 }
 
 function setUp() {
-  const told: string[] = [];
+  const events: string[] = [];
   const known = new KnownHolders((scope: string, change: HolderChange) =>
-    told.push(`${change.kind} ${scope} ${change.name} ${change.holder.token}`),
+    events.push(`${change.kind} ${scope} ${change.name} ${change.holder.token}`),
   );
-  return { known, told };
+  return { known, events };
 }
 
 test("holder cache reports a holder once, and a replacement as unregistered then registered", () => {
-  const { known, told } = setUp();
+  const { known, events } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);
   expect(known.get(X)).toEqual({ holder: holder(1), atMs: 20 });
   known.record(X, holder(2), 30);
-  expect(told).toEqual(["registered default x 1", "unregistered default x 1", "registered default x 2"]);
+  expect(events).toEqual(["registered default x 1", "unregistered default x 1", "registered default x 2"]);
 });
 
 test("holder cache ignores late reports about an earlier holder", () => {
-  const { known, told } = setUp();
+  const { known, events } = setUp();
   known.record(X, holder(2), 10);
   known.record(X, holder(1), 20);
   known.free(X, 1n);
   expect(known.get(X)).toEqual({ holder: holder(2), atMs: 10 });
-  expect(told).toEqual(["registered default x 2"]);
+  expect(events).toEqual(["registered default x 2"]);
   known.free(X, 2n);
   known.free(X);
-  expect(told).toEqual(["registered default x 2", "unregistered default x 2"]);
+  expect(events).toEqual(["registered default x 2", "unregistered default x 2"]);
 });
 
 test("holder cache can be queried by scope, or by scope and name", () => {
@@ -55,21 +55,21 @@ test("holder cache can be queried by scope, or by scope and name", () => {
 });
 
 test("a full holder cache evicts the least recently updated entries without an event", () => {
-  const { known, told } = setUp();
+  const { known, events } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   for (let index = 0; index < MAX_CACHED_HOLDERS; index += 1) known.record(key(index), holder(1), index);
   known.record(key(0), holder(1), MAX_CACHED_HOLDERS);
   expect(known.of("default", undefined).size).toBe(MAX_CACHED_HOLDERS);
-  told.length = 0;
+  events.length = 0;
   known.record(key(MAX_CACHED_HOLDERS), holder(1), MAX_CACHED_HOLDERS + 1);
   expect(known.of("default", undefined).size).toBe(MAX_CACHED_HOLDERS);
   expect(known.get(key(1))).toBeUndefined();
   for (const kept of [0, 2, MAX_CACHED_HOLDERS]) expect(known.get(key(kept))).toBeDefined();
-  expect(told).toEqual([`registered default n${MAX_CACHED_HOLDERS} 1`]);
+  expect(events).toEqual([`registered default n${MAX_CACHED_HOLDERS} 1`]);
 });
 
 test("holder cache never evicts names that this node holds", () => {
-  const { known, told } = setUp();
+  const { known, events } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   known.record(X, holder(1), 0, true);
   for (let index = 0; index <= 2 * MAX_CACHED_HOLDERS; index += 1)
@@ -79,9 +79,9 @@ test("holder cache never evicts names that this node holds", () => {
   expect(known.get(X)).toEqual({ holder: holder(1), atMs: 0 });
   expect(known.of("default", undefined).size).toBe(2 * MAX_CACHED_HOLDERS + 2);
   expect(known.of("other", undefined).size).toBe(MAX_CACHED_HOLDERS);
-  told.length = 0;
+  events.length = 0;
   known.free(X, 1n);
-  expect(told).toEqual(["unregistered default x 1"]);
+  expect(events).toEqual(["unregistered default x 1"]);
   // This node lost the name to another node, so it is now an ordinary, evictable cache entry.
   known.record(key(0), holder(2), 1);
   known.free(key(0), 1n);

@@ -7,7 +7,7 @@ import {
 } from "../../../../src/kernel/errors.ts";
 import type { ExitReason } from "../../../../src/kernel/exit-reason.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
-import { setUp, stall, TTL_MS } from "./stage.ts";
+import { setUp, stall, TTL_MS } from "./fixture.ts";
 
 describe("a lease", () => {
   test("release() ends a lease locally at once, and resolves even if the servers are unreachable", async () => {
@@ -98,9 +98,9 @@ describe("a lease", () => {
     const a = await start("a");
     const process = a.spawn();
     const lease = await shells.until(a.strictNames.register("x", process));
-    const told: [string, boolean][] = [];
-    lease.signal.addEventListener("abort", () => told.push(["lease", process.signal.aborted]));
-    process.signal.addEventListener("abort", () => told.push(["process", lease.isHeld()]));
+    const events: [string, boolean][] = [];
+    lease.signal.addEventListener("abort", () => events.push(["lease", process.signal.aborted]));
+    process.signal.addEventListener("abort", () => events.push(["process", lease.isHeld()]));
     const ends: ExitReason[] = [];
     void process.exited.then((reason) => ends.push(reason));
     cutAll();
@@ -109,7 +109,7 @@ describe("a lease", () => {
     expect(lease.isHeld()).toBe(true);
     await shells.eventually(() => lease.signal.aborted);
     expect(shells.clock.now().monotonicMs).toBeLessThan(endsMs + 5);
-    expect(told).toEqual([
+    expect(events).toEqual([
       ["lease", false],
       ["process", false],
     ]);

@@ -8,12 +8,12 @@ import { type ClusterMessage, clusterMessages } from "../../../../src/machine/pr
 import { encodeHolder, readHolder } from "../../../../src/node/strict/holder.ts";
 import { keyOf } from "../../../../src/node/strict/key.ts";
 import { STATE } from "../../../../src/wire/frame.ts";
-import { type Stage, setUp, TTL_MS } from "./stage.ts";
+import { type Fixture, setUp, TTL_MS } from "./fixture.ts";
 
 const OWNER = makeNodeId("evil", "0".repeat(17));
 
 /** Acts as a foreign client of the lease servers, and acquires the first `servers` votes for a name. */
-function vote({ store }: Stage, name: string, value: Uint8Array, owner: string = OWNER, servers = 3): void {
+function vote({ store }: Fixture, name: string, value: Uint8Array, owner: string = OWNER, servers = 3): void {
   const session = makeSessionId(owner, 1);
   for (const [server, member] of store.members.slice(0, servers).entries()) {
     const { configuration } = member.snapshot() ?? {};
@@ -44,17 +44,19 @@ describe("a lease record that no node wrote", () => {
   test.each(wrongs)(
     "a lease record with %s in place of its holder makes lookups fail as indeterminate",
     async (what, value) => {
-      const stage = setUp(`vote with ${what}`);
-      const a = await stage.start("a");
-      await stage.shells.until(a.strictNames.register("y", a.spawn()));
-      vote(stage, "x", value);
-      const unclear = await stage.failure(a.strictNames.lookup("x"));
+      const fixture = setUp(`vote with ${what}`);
+      const a = await fixture.start("a");
+      await fixture.shells.until(a.strictNames.register("y", a.spawn()));
+      vote(fixture, "x", value);
+      const unclear = await fixture.failure(a.strictNames.lookup("x"));
       expect(unclear).toBeInstanceOf(IndeterminateError);
       expect(unclear).toMatchObject({ unclearName: "x", cause: expect.any(MalformedError) });
-      expect(await stage.failure(a.strictNames.register("x", a.spawn()))).toBeInstanceOf(IndeterminateError);
+      expect(await fixture.failure(a.strictNames.register("x", a.spawn()))).toBeInstanceOf(
+        IndeterminateError,
+      );
       expect(a.stats().messages.malformed).toBe(2);
       expect(a.strictNames.whereis("x")).toBeUndefined();
-      expect(await stage.shells.until(a.strictNames.lookup("y"))).toMatchObject({ node: a.id });
+      expect(await fixture.shells.until(a.strictNames.lookup("y"))).toMatchObject({ node: a.id });
       expect(a.stats()).toMatchObject({ bugs: 0 });
     },
   );
@@ -62,14 +64,14 @@ describe("a lease record that no node wrote", () => {
   test.each(["nobody", "", "a@"])(
     "a lease record with the invalid owner %j causes no internal error",
     async (owner) => {
-      const stage = setUp(`owner ${owner}`);
-      const { shells, store } = stage;
-      const a = await stage.start("a");
+      const fixture = setUp(`owner ${owner}`);
+      const { shells, store } = fixture;
+      const a = await fixture.start("a");
       const lease = await shells.until(a.strictNames.register("y", a.spawn()));
-      vote(stage, "x", encodeHolder(makePid(OWNER, 1), Value.undefined), owner, 2);
+      vote(fixture, "x", encodeHolder(makePid(OWNER, 1), Value.undefined), owner, 2);
       // Only one of the two servers that voted is reachable, so the lookup would have to ask the owner.
       store.cut(0);
-      const unclear = await stage.failure(a.strictNames.lookup("x", { timeoutMs: TTL_MS / 4 }));
+      const unclear = await fixture.failure(a.strictNames.lookup("x", { timeoutMs: TTL_MS / 4 }));
       expect(unclear).toBeInstanceOf(IndeterminateError);
       // Puts the invalid owner first in the queue for a name that is then released.
       const session = makeSessionId(owner, 1);
@@ -104,12 +106,12 @@ describe("a malicious node", () => {
     await shells.run(TTL_MS);
     shells.network.partition([["a"], ["b", "bad"]]);
     const asking = failure(b.strictNames.lookup("x", { timeoutMs: 5_000 }));
-    const say = (message: ClusterMessage): void =>
+    const inject = (message: ClusterMessage): void =>
       bad.parts.core.outbox.sendTo(b.id, STATE, clusterMessages.encode(message));
     // b keeps sending new queries, so the forged replies cover every query id it may use.
     for (let round = 0; round < 80; round += 1) {
       for (let question = 1; question <= 300; question += 1)
-        say({ kind: "leaseAnswer", question, holds: true });
+        inject({ kind: "leaseAnswer", question, holds: true });
       await shells.run(50);
     }
     expect(await asking).toBeInstanceOf(IndeterminateError);

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { setUp } from "./stage.ts";
+import { setUp } from "./fixture.ts";
 
 test("messages that find the outbound queue full after a lookup count as undelivered and are freed", async () => {
   const { shells, start } = setUp("no room");

@@ -11,7 +11,7 @@ import {
 } from "../../../../src/kernel/errors.ts";
 import type { Lease } from "../../../../src/node/strict/types.ts";
 import { Shells } from "../../../support/shells.ts";
-import { setUp, TTL_MS } from "./stage.ts";
+import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("strict names", () => {
   test("a strict name has one holder at a time, and each new holder gets a higher token", async () => {

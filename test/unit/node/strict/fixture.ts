@@ -7,7 +7,7 @@ import { Shells } from "../../../support/shells.ts";
 export const TTL_MS = 10_000;
 
 /** A test fixture with nodes in virtual time and in-memory lease servers. */
-export interface Stage {
+export interface Fixture {
   readonly shells: Shells;
   readonly store: MemoryLeases;
   start(name: string, options?: Partial<NodeOptions>): Promise<ClusterNode>;
@@ -17,7 +17,7 @@ export interface Stage {
   healAll(): void;
 }
 
-export function setUp(seed: string, servers = 3): Stage {
+export function setUp(seed: string, servers = 3): Fixture {
   const shells = new Shells(seed);
   const { clock } = shells;
   const store = new MemoryLeases({ clock, random: new SeededRandom(`${seed} servers`), servers });

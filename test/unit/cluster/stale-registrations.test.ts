@@ -16,7 +16,7 @@ const STEPS = 200;
 const SLOWEST_MS = 150;
 
 /** Records each time this node shows an older registration after it has shown a newer one. */
-function watch(node: MachineNode, ghosts: string[]): void {
+function watch(node: MachineNode, staleReads: string[]): void {
   const latest = new Map<string, NameEntry>();
   const table = node.machine.names("default");
   if (!(table instanceof NameTable)) throw new Error(`${node.id} has no names`);
@@ -27,7 +27,7 @@ function watch(node: MachineNode, ghosts: string[]): void {
       if (holder === undefined) continue;
       // Without a conflict, each registration starts after the previous one ended, so it has a later timestamp.
       if (before !== undefined && holder.stamp < before.stamp) {
-        ghosts.push(`${node.id} shows ${holder.owner}:${holder.id} after ${before.owner}:${before.id}`);
+        staleReads.push(`${node.id} shows ${holder.owner}:${holder.id} after ${before.owner}:${before.id}`);
       }
       latest.set(name, holder);
     }
@@ -35,14 +35,14 @@ function watch(node: MachineNode, ghosts: string[]): void {
 }
 
 /** Registrations, takeovers, transfers, releases and exits, while some links are slower than others. */
-function churn(seed: string): { readonly ghosts: readonly string[]; readonly cluster: MachineCluster } {
+function churn(seed: string): { readonly staleReads: readonly string[]; readonly cluster: MachineCluster } {
   const cluster = new MachineCluster({ seed, delayMs: [0.1, 40] });
   const nodes = cluster.startMany(NODES);
   const processes = nodes.map((node) => ({ node, pid: node.spawn() }));
   const random = cluster.random.fork("churn");
   const pick = <T>(list: readonly T[]): T => list[Math.floor(fraction(random) * list.length)] as T;
-  const ghosts: string[] = [];
-  for (const node of nodes) watch(node, ghosts);
+  const staleReads: string[] = [];
+  for (const node of nodes) watch(node, staleReads);
   for (let step = 0; step < STEPS; step += 1) {
     const [node, name, target, draw] = [pick(nodes), pick(NAMES), pick(processes), fraction(random)];
     if (draw < 0.35) node.register(name, target.pid);
@@ -60,7 +60,7 @@ function churn(seed: string): { readonly ghosts: readonly string[]; readonly clu
     cluster.run(fraction(random) * 4);
   }
   cluster.run(3_000);
-  return { ghosts, cluster };
+  return { staleReads, cluster };
 }
 
 describe("changing name holders over slow links", () => {
@@ -72,7 +72,7 @@ describe("changing name holders over slow links", () => {
 
   test("no node shows an older registration after a newer one, even over slow links", () => {
     expect(runs.length).toBe(SEEDS.length);
-    expect(runs.flatMap(({ ghosts }) => ghosts)).toEqual([]);
+    expect(runs.flatMap(({ staleReads }) => staleReads)).toEqual([]);
   });
 
   test("changing name holders over slow links causes no conflict and leaks no state", () => {

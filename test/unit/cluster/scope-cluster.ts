@@ -1,6 +1,6 @@
 import { makeIncarnation, makeNodeId, type NodeId, type Pid } from "../../../src/kernel/ids.ts";
 import { Value } from "../../../src/kernel/value.ts";
-import { type Parcel, ScopeNode } from "./scope-node.ts";
+import { type Packet, ScopeNode } from "./scope-node.ts";
 
 type NameKind = "register" | "takeOver" | "transfer";
 
@@ -12,7 +12,7 @@ type Command =
   | { readonly kind: "exit" | "beat" | "resolve"; readonly node: number; readonly pid: number };
 
 /** One event of a test script. Numbers select among the existing items, so every script is valid, even after shrinking. */
-export type Happening =
+export type ScriptEvent =
   | Command
   | { readonly kind: "restart"; readonly node: number }
   | { readonly kind: "deliver" | "lose"; readonly link: number; readonly count: number }
@@ -43,9 +43,9 @@ export interface Tables {
  * A few scope state machines and the messages in flight between them. Each link is FIFO; there is no order across
  * links.
  */
-export class ScopeWorld {
+export class ScopeCluster {
   nodes: ScopeNode[] = [];
-  readonly #links = new Map<string, { readonly from: NodeId; readonly to: NodeId; parcels: Parcel[] }>();
+  readonly #links = new Map<string, { readonly from: NodeId; readonly to: NodeId; packets: Packet[] }>();
   readonly #dead: NodeId[] = [];
   #nowMs = 1_000;
   #started = 0;
@@ -57,49 +57,49 @@ export class ScopeWorld {
     if (!this.nodes.every((node) => node.mayRegister)) throw new Error("the nodes did not join each other");
   }
 
-  happen(happening: Happening): void {
-    switch (happening.kind) {
+  applyEvent(event: ScriptEvent): void {
+    switch (event.kind) {
       case "deliver":
       case "lose":
-        this.#take(happening.link, happening.count, happening.kind === "deliver");
+        this.#take(event.link, event.count, event.kind === "deliver");
         return;
       case "repeat": {
-        const parcels = this.#link(happening.link)?.parcels;
-        const [first] = parcels ?? [];
-        if (first?.kind === "messages" && first.isRepair) parcels?.unshift(first);
+        const packets = this.#link(event.link)?.packets;
+        const [first] = packets ?? [];
+        if (first?.kind === "messages" && first.isRepair) packets?.unshift(first);
         return;
       }
       case "tick":
-        this.#nowMs += happening.ms;
+        this.#nowMs += event.ms;
         for (const node of this.nodes) node.tick();
         return;
       case "giveUp": {
         const others = [...this.nodes.map(({ id }) => id), ...this.#dead];
-        const other = others[happening.other % others.length];
-        if (other !== undefined) this.#node(happening.node).giveUp(other);
+        const other = others[event.other % others.length];
+        if (other !== undefined) this.#node(event.node).giveUp(other);
         return;
       }
       case "greet":
-        if (happening.node % NODES !== happening.other % NODES)
-          this.#node(happening.node).greet(this.#node(happening.other).id);
+        if (event.node % NODES !== event.other % NODES)
+          this.#node(event.node).greet(this.#node(event.other).id);
         return;
       case "restart":
-        this.#restart(happening.node % NODES);
+        this.#restart(event.node % NODES);
         return;
       case "joinMany": {
-        const node = this.#node(happening.node);
+        const node = this.#node(event.node);
         const [pid] = node.pids;
-        for (let index = 0; index < happening.count && pid !== undefined; index += 1)
+        for (let index = 0; index < event.count && pid !== undefined; index += 1)
           node.join(`many-${index}`, pid);
         return;
       }
       default:
-        this.#command(happening);
+        this.#command(event);
     }
   }
 
   /** Repairs all faults: connects all nodes, delivers all messages and resolves all conflicts, until nothing changes. */
-  comeToRest(): void {
+  repairAndSettle(): void {
     for (let round = 0; round < ROUNDS && !this.isAtRest(); round += 1) this.#round();
     for (let round = 0; round < ROUNDS_AFTER; round += 1) this.#round();
   }
@@ -153,24 +153,24 @@ export class ScopeWorld {
     return this.nodes.some((node) => node.pids.includes(pid));
   }
 
-  #command(happening: Command): void {
-    const node = this.#node(happening.node);
-    switch (happening.kind) {
+  #command(event: Command): void {
+    const node = this.#node(event.node);
+    switch (event.kind) {
       case "register":
       case "takeOver":
       case "transfer":
       case "unregister":
-        if (node.mayRegister) this.#commandNames(node, happening);
+        if (node.mayRegister) this.#commandNames(node, event);
         return;
       case "join":
       case "leave": {
-        const pid = node.pids[happening.pid % node.pids.length];
-        const group = GROUPS[happening.group % GROUPS.length];
-        if (pid !== undefined && group !== undefined) node[happening.kind](group, pid);
+        const pid = node.pids[event.pid % node.pids.length];
+        const group = GROUPS[event.group % GROUPS.length];
+        if (pid !== undefined && group !== undefined) node[event.kind](group, pid);
         return;
       }
       case "exit": {
-        const pid = node.pids[happening.pid % node.pids.length];
+        const pid = node.pids[event.pid % node.pids.length];
         if (pid !== undefined) node.exit(pid);
         node.spawn();
         return;
@@ -184,18 +184,18 @@ export class ScopeWorld {
     }
   }
 
-  #commandNames(node: ScopeNode, happening: Extract<Command, { kind: NameKind | "unregister" }>): void {
-    const name = NAMES[happening.name % NAMES.length] ?? "x";
-    if (happening.kind === "unregister") {
+  #commandNames(node: ScopeNode, event: Extract<Command, { kind: NameKind | "unregister" }>): void {
+    const name = NAMES[event.name % NAMES.length] ?? "x";
+    if (event.kind === "unregister") {
       node.command((request) => ({ kind: "unregister", request, name, pid: undefined }));
       return;
     }
     const pids = this.nodes.flatMap((one) => one.pids);
-    const pid = pids[happening.pid % pids.length];
+    const pid = pids[event.pid % pids.length];
     if (pid === undefined) return;
     node.command((request) => {
-      if (happening.kind === "transfer") return { kind: "transfer", request, name, to: pid };
-      const takeover = happening.kind === "takeOver";
+      if (event.kind === "transfer") return { kind: "transfer", request, name, to: pid };
+      const takeover = event.kind === "takeOver";
       return { kind: "register", request, name, pid, meta: Value.undefined, takeover, resolver: 0 };
     });
   }
@@ -205,9 +205,9 @@ export class ScopeWorld {
     const id = makeNodeId(`n${index}`, makeIncarnation(this.#started, [index, this.#started]));
     const node: ScopeNode = new ScopeNode(id, {
       nowMs: () => this.#nowMs,
-      post: (to, parcel) => this.#post(id, to, parcel),
-      postToAll: (parcel) => {
-        for (const other of this.nodes) if (other.id !== id) this.#post(id, other.id, parcel);
+      post: (to, packet) => this.#post(id, to, packet),
+      postToAll: (packet) => {
+        for (const other of this.nodes) if (other.id !== id) this.#post(id, other.id, packet);
       },
     });
     for (let process = 0; process < PROCESSES; process += 1) node.spawn();
@@ -217,7 +217,7 @@ export class ScopeWorld {
   /** Kills and restarts a node. Messages it had sent still arrive, but messages sent to it are lost. */
   #restart(index: number): void {
     const killed = this.#node(index);
-    for (const link of this.#links.values()) if (link.to === killed.id) link.parcels = [];
+    for (const link of this.#links.values()) if (link.to === killed.id) link.packets = [];
     this.#dead.push(killed.id);
     this.nodes[index] = this.#start(index);
   }
@@ -241,22 +241,22 @@ export class ScopeWorld {
     }
   }
 
-  #post(from: NodeId, to: NodeId, parcel: Parcel): void {
+  #post(from: NodeId, to: NodeId, packet: Packet): void {
     const key = `${from}>${to}`;
-    const link = this.#links.get(key) ?? { from, to, parcels: [] };
+    const link = this.#links.get(key) ?? { from, to, packets: [] };
     this.#links.set(key, link);
-    link.parcels.push(parcel);
+    link.packets.push(packet);
   }
 
   #take(index: number, count: number, arrives: boolean): boolean {
     const link = this.#link(index);
-    const parcels = link?.parcels.splice(0, count) ?? [];
+    const packets = link?.packets.splice(0, count) ?? [];
     const to = this.nodes.find(({ id }) => id === link?.to);
-    if (link !== undefined && arrives) for (const parcel of parcels) to?.receive(link.from, parcel);
-    return parcels.length > 0;
+    if (link !== undefined && arrives) for (const packet of packets) to?.receive(link.from, packet);
+    return packets.length > 0;
   }
 
-  #link(index: number): { readonly from: NodeId; readonly to: NodeId; parcels: Parcel[] } | undefined {
+  #link(index: number): { readonly from: NodeId; readonly to: NodeId; packets: Packet[] } | undefined {
     return [...this.#links.values()][index % this.#links.size];
   }
 

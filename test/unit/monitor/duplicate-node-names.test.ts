@@ -8,7 +8,11 @@ function duplicates(cluster: Cluster, on: SimulatedNode): string[] {
 }
 
 /** Starts a node named "web", whose name the test reuses, and one other node. */
-function beside(): { readonly cluster: Cluster; readonly other: SimulatedNode; readonly old: SimulatedNode } {
+function startTwoNodes(): {
+  readonly cluster: Cluster;
+  readonly other: SimulatedNode;
+  readonly old: SimulatedNode;
+} {
   const cluster = new Cluster();
   const other = cluster.start("other");
   const old = cluster.start("web");
@@ -36,20 +40,20 @@ describe("a node that restarts", () => {
   });
 
   test("a restarted node replaces its suspected predecessor at once: down event first, then up", () => {
-    const { cluster, other, old } = beside();
+    const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.start("web", { replaces: true });
     cluster.run(20);
-    const seen = cluster.happenings.filter(
+    const seen = cluster.recorded.filter(
       ({ on, effect }) => on === other.id && ["up", "down"].includes(effect.kind),
     );
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
   test("a node that has not verified its name is free does not replace its predecessor", () => {
-    const { cluster, other, old } = beside();
+    const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
     cluster.start("web", { replaces: false });
@@ -60,7 +64,7 @@ describe("a node that restarts", () => {
   });
 
   test("a new node does not replace a live node with the same name", () => {
-    const { cluster, other, old } = beside();
+    const { cluster, other, old } = startTwoNodes();
     cluster.start("web", { replaces: true });
     cluster.run(3_000);
     expect(cluster.of("down", other).filter(({ effect }) => effect.node === old.id)).toEqual([]);
@@ -69,7 +73,7 @@ describe("a node that restarts", () => {
 
 describe("two live nodes with the same name", () => {
   test("of two live nodes with the same name, the older stays and the newer must close", () => {
-    const { cluster, other, old } = beside();
+    const { cluster, other, old } = startTwoNodes();
     const young = cluster.start("web", { replaces: true });
     cluster.run(200);
     expect(duplicates(cluster, young)).toEqual([old.id]);
@@ -99,7 +103,7 @@ describe("two live nodes with the same name", () => {
     const young = cluster.start("web", { replaces: true });
     cluster.run(3_000);
     expect(right.up).toEqual([young.id]);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.reaches = () => true;
     cluster.run(4_000);
     expect(duplicates(cluster, young)).toEqual([old.id]);
@@ -137,7 +141,7 @@ describe("two live nodes with the same name", () => {
     cluster.run(9_500);
     const young = cluster.start("web", { replaces: true });
     cluster.run(3_000);
-    cluster.happenings.length = 0;
+    cluster.recorded.length = 0;
     cluster.thaw(old);
     cluster.run(3_000);
     expect(duplicates(cluster, old)).toEqual([young.id]);

@@ -16,7 +16,7 @@ export type Message = ReplicationMessage<Write>;
 /** Ten writes of values this large fill `logBytes`. */
 export const LARGE = 1_000_000;
 
-export class Site {
+export class Replica {
   readonly tables = new Map<NodeId, Map<string, { sequence: number; value: number }>>();
   readonly sent: [to: NodeId | "all", message: Message][] = [];
   readonly replication: Replication<Write>;

@@ -7,7 +7,7 @@ import type { MonitorMessage } from "../../../src/monitor/watches/protocol.ts";
 
 export const normal: ExitReason = { kind: "normal" };
 
-export class Side {
+export class MonitorNode {
   readonly local: LocalProcesses;
   readonly monitors: Monitors;
   readonly fired: { monitor: number; down: Down }[] = [];
@@ -24,8 +24,8 @@ export class Side {
  * Nodes that run only monitors, on FIFO links that can lose messages. The test decides which peers each node sees as
  * up.
  */
-export class Wired {
-  readonly sides: Side[];
+export class MonitorNetwork {
+  readonly nodes: MonitorNode[];
   nowMs = 0;
   loses: (message: MonitorMessage) => boolean = () => false;
   sent: { from: NodeId; to: NodeId; message: MonitorMessage }[] = [];
@@ -33,22 +33,22 @@ export class Wired {
   #monitors = 0;
 
   constructor(count: number) {
-    this.sides = Array.from(
+    this.nodes = Array.from(
       { length: count },
-      (_, index) => new Side(makeNodeId(`n${index}`, "0".repeat(17))),
+      (_, index) => new MonitorNode(makeNodeId(`n${index}`, "0".repeat(17))),
     );
-    for (const side of this.sides) {
-      for (const other of this.sides) if (other !== side) this.up(side, other);
+    for (const side of this.nodes) {
+      for (const other of this.nodes) if (other !== side) this.up(side, other);
     }
   }
 
-  side(index: number): Side {
-    const side = this.sides[index];
+  side(index: number): MonitorNode {
+    const side = this.nodes[index];
     if (side === undefined) throw new Error(`no node ${index}`);
     return side;
   }
 
-  feed(side: Side, input: MonitorInput): void {
+  feed(side: MonitorNode, input: MonitorInput): void {
     for (const effect of side.monitors.step(input, { monotonicMs: this.nowMs, wallMs: 0 })) {
       if (effect.kind === "fire") {
         side.fired.push({ monitor: effect.monitor, down: effect.down });
@@ -60,22 +60,22 @@ export class Wired {
     }
   }
 
-  up(on: Side, peer: Side): void {
+  up(on: MonitorNode, peer: MonitorNode): void {
     on.up.add(peer.id);
     this.feed(on, { kind: "peerUp", node: peer.id });
   }
 
-  down(on: Side, peer: Side, cause: NodeDownCause = "silent"): void {
+  down(on: MonitorNode, peer: MonitorNode, cause: NodeDownCause = "silent"): void {
     on.up.delete(peer.id);
     this.feed(on, { kind: "peerDown", node: peer.id, cause });
   }
 
   /** Delivers the messages in flight: all of them, or the first `most`. */
-  flow(most = Number.POSITIVE_INFINITY): void {
+  deliver(most = Number.POSITIVE_INFINITY): void {
     for (let count = 0; count < most; count += 1) {
       const frame = this.#queue.shift();
       if (frame === undefined) return;
-      const to = this.sides.find((side) => side.id === frame.to);
+      const to = this.nodes.find((side) => side.id === frame.to);
       if (to?.up.has(frame.from))
         this.feed(to, { kind: "message", from: frame.from, message: frame.message });
     }
@@ -84,30 +84,30 @@ export class Wired {
   run(ms: number): void {
     for (const endMs = this.nowMs + ms; ; ) {
       const nextMs = Math.min(
-        ...this.sides.map((side) => side.monitors.deadlineMs ?? Number.POSITIVE_INFINITY),
+        ...this.nodes.map((side) => side.monitors.deadlineMs ?? Number.POSITIVE_INFINITY),
       );
       if (nextMs > endMs) {
         this.nowMs = endMs;
         return;
       }
       this.nowMs = nextMs;
-      for (const side of this.sides) this.feed(side, { kind: "tick" });
-      this.flow();
+      for (const side of this.nodes) this.feed(side, { kind: "tick" });
+      this.deliver();
     }
   }
 
-  spawn(side: Side): Pid {
+  spawn(side: MonitorNode): Pid {
     side.serials += 1;
     const pid = makePid(side.id, side.serials);
     this.feed(side, { kind: "spawned", pid });
     return pid;
   }
 
-  exit(side: Side, pid: Pid, reason = normal): void {
+  exit(side: MonitorNode, pid: Pid, reason = normal): void {
     this.feed(side, { kind: "exited", pid, reason });
   }
 
-  watch(side: Side, pid: Pid): number {
+  watch(side: MonitorNode, pid: Pid): number {
     this.#monitors += 1;
     this.feed(side, { kind: "watch", monitor: this.#monitors, pid });
     return this.#monitors;

@@ -7,7 +7,7 @@ const MANY = 6_000;
 const MEASURED = 300;
 const AT_ONCE = 2_000;
 
-interface Work {
+interface Cost {
   readonly frames: number;
   readonly bytes: number;
   readonly steps: number;
@@ -15,7 +15,7 @@ interface Work {
 }
 
 /** Three nodes that register names and count the cost. */
-class Registering {
+class RegistrationMeter {
   readonly cluster = new MachineCluster({ seed: "work" });
   readonly #nodes: readonly MachineNode[];
   readonly #pids;
@@ -38,7 +38,7 @@ class Registering {
   }
 
   /** Measures the cost of one registration, summed over all nodes, at the current table size. */
-  measure(): Work {
+  measure(): Cost {
     const before = { frames: this.cluster.frames, bytes: this.cluster.bytes, steps: this.#steps };
     const collections = countCollectionWork(() => {
       for (let count = 0; count < MEASURED; count += 1) this.#register(1);
@@ -71,17 +71,17 @@ class Registering {
   }
 }
 
-let few: Work;
-let many: Work;
+let few: Cost;
+let many: Cost;
 
 beforeAll(() => {
-  const registering = new Registering();
-  registering.fillTo(FEW);
-  few = registering.measure();
-  registering.fillTo(MANY);
-  many = registering.measure();
-  registering.cluster.run(1_000);
-  expect(registering.namesOnEachNode()).toEqual([MANY + MEASURED, MANY + MEASURED, MANY + MEASURED]);
+  const meter = new RegistrationMeter();
+  meter.fillTo(FEW);
+  few = meter.measure();
+  meter.fillTo(MANY);
+  many = meter.measure();
+  meter.cluster.run(1_000);
+  expect(meter.namesOnEachNode()).toEqual([MANY + MEASURED, MANY + MEASURED, MANY + MEASURED]);
 });
 
 test.each(["frames", "steps", "collections"] as const)(

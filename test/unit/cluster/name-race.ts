@@ -21,26 +21,26 @@ export interface RaceReport {
   /** Times when a node saw a name as free although it was held. */
   readonly gaps: readonly string[];
   /** Times when a node showed a registration that it had already seen replaced. */
-  readonly ghosts: readonly string[];
+  readonly staleReads: readonly string[];
   readonly clashes: number;
   readonly exits: number;
   /** Nodes that a peer declared down, although they had not left. */
   readonly downs: readonly string[];
 }
 
-interface Asked {
+interface PendingRequest {
   readonly node: MachineNode;
   readonly request: number;
 }
 
 /** What one node has seen: each name's current registration, and the rank of the newest one seen so far. */
-interface Seen {
+interface ReaderView {
   readonly now: Map<string, string>;
   readonly latest: Map<string, number>;
 }
 
 /** The current registration of a name. */
-interface Held {
+interface CurrentHolder {
   readonly pid: Pid;
   readonly revision: string;
   readonly node: MachineNode;
@@ -51,7 +51,7 @@ interface Held {
  * transferred, taken over and released. The next race starts as soon as the release returns, so most nodes still see
  * the old holder. Every name is checked after every step of every node.
  */
-export class RaceArena {
+export class NameRace {
   readonly cluster: MachineCluster;
   readonly #mostDelayMs: number;
   readonly #racers: readonly MachineNode[];
@@ -62,8 +62,8 @@ export class RaceArena {
   readonly #ends = new Map<string, string>();
   readonly #faults: string[] = [];
   readonly #gaps: string[] = [];
-  readonly #ghosts: string[] = [];
-  readonly #places = new Map<string, number>();
+  readonly #staleReads: string[] = [];
+  readonly #ranks = new Map<string, number>();
   readonly #watched: MachineNode[] = [];
   #rounds = 0;
   #transfers = 0;
@@ -79,7 +79,7 @@ export class RaceArena {
     this.#racers = this.cluster.startMany(RACERS);
     this.#pids = new Map(this.#racers.map((node) => [node, [node.spawn(), node.spawn()]]));
     for (const node of this.#racers) this.#watch(node);
-    this.#comeAndGo();
+    this.#joinOrLeave();
   }
 
   run(rounds: number): RaceReport {
@@ -101,7 +101,7 @@ export class RaceArena {
       visits: this.#visits,
       faults: this.#faults,
       gaps: this.#gaps,
-      ghosts: this.#ghosts,
+      staleReads: this.#staleReads,
       clashes: this.cluster.clashes.length,
       exits: this.#watched.reduce((sum, node) => sum + node.exits.length, 0),
       downs: this.#watched.flatMap((node) => node.nodeEvents.flatMap((event) => deathIn(event))),
@@ -124,8 +124,8 @@ export class RaceArena {
   }
 
   /** All racing nodes register the name at about the same time. */
-  *#race(name: string): Generator<() => boolean, Held | undefined> {
-    const asked: Asked[] = [];
+  *#race(name: string): Generator<() => boolean, CurrentHolder | undefined> {
+    const asked: PendingRequest[] = [];
     for (const node of this.#racers) {
       this.cluster.clock.after(this.#draw() * this.#mostDelayMs, () => {
         asked.push({ node, request: node.register(name, this.#pick(this.#pids.get(node) ?? [])) });
@@ -142,12 +142,12 @@ export class RaceArena {
     return won[0] === undefined ? undefined : this.#heldAs(won[0].registration);
   }
 
-  *#handOn(name: string, from: Held): Generator<() => boolean, Held | undefined> {
+  *#handOn(name: string, from: CurrentHolder): Generator<() => boolean, CurrentHolder | undefined> {
     const to = this.#pick([...this.#pids.values()].flat().filter((pid) => pid !== from.pid));
     const byTransfer = this.#draw() < 0.6;
     if (byTransfer) this.#transfers += 1;
     else this.#takeovers += 1;
-    const node = this.#callerWhoSees(name, from);
+    const node = this.#nodeThatSees(name, from);
     const asked = {
       node,
       request: byTransfer ? node.transfer(name, to) : node.register(name, to, { takeover: true }),
@@ -162,9 +162,9 @@ export class RaceArena {
     return this.#heldAs(answer.registration);
   }
 
-  *#release(name: string, held: Held): Generator<() => boolean, void> {
+  *#release(name: string, held: CurrentHolder): Generator<() => boolean, void> {
     this.#ends.set(held.revision, "released");
-    const node = this.#callerWhoSees(name, held);
+    const node = this.#nodeThatSees(name, held);
     const asked = { node, request: node.unregister(name) };
     yield () => isAnswered(asked);
     const answer = takeAnswer(asked);
@@ -172,11 +172,11 @@ export class RaceArena {
   }
 
   /** At random intervals, starts a temporary node, begins its leave, or stops it. */
-  #comeAndGo(): void {
+  #joinOrLeave(): void {
     this.cluster.clock.after(5 + this.#draw() * 12 * this.#mostDelayMs, () => {
       const visitor = this.#visitors[Math.floor(this.#draw() * VISITORS)];
       if (visitor === undefined) {
-        if (this.#visitors.length < VISITORS) this.#welcome();
+        if (this.#visitors.length < VISITORS) this.#startVisitor();
       } else if (visitor.leaving === undefined) {
         if (visitor.node.ready)
           visitor.leaving = visitor.node.request((request) => ({ kind: "retire", request }));
@@ -185,11 +185,11 @@ export class RaceArena {
         this.#visitors.splice(this.#visitors.indexOf(visitor), 1);
         this.#visits += 1;
       }
-      this.#comeAndGo();
+      this.#joinOrLeave();
     });
   }
 
-  #welcome(): void {
+  #startVisitor(): void {
     const node = this.cluster.start(`visitor-${this.#watched.length}`);
     this.#visitors.push({ node, leaving: undefined });
     this.#watch(node);
@@ -197,13 +197,13 @@ export class RaceArena {
 
   #watch(node: MachineNode): void {
     this.#watched.push(node);
-    const seen: Seen = { now: new Map(), latest: new Map() };
+    const seen: ReaderView = { now: new Map(), latest: new Map() };
     node.afterStep = () => {
       if (node.ready && !node.dead) this.#look(node, seen);
     };
   }
 
-  #look(node: MachineNode, seen: Seen): void {
+  #look(node: MachineNode, seen: ReaderView): void {
     const names = node.machine.names("default");
     for (const name of NAMES) {
       const revision = names?.whereis(name)?.revision;
@@ -211,19 +211,19 @@ export class RaceArena {
       if (revision === before) continue;
       if (revision === undefined) seen.now.delete(name);
       else seen.now.set(name, revision);
-      const latest = Math.max(seen.latest.get(name) ?? 0, this.#placeOf(before));
+      const latest = Math.max(seen.latest.get(name) ?? 0, this.#rankOf(before));
       seen.latest.set(name, latest);
       if (revision === undefined && before !== undefined && !this.#wasReleased(before)) {
         this.#gaps.push(`${node.id} sees nobody as ${name} after ${before}, at ${this.#nowMs} ms`);
-      } else if (revision !== undefined && this.#placeOf(revision, latest) < latest) {
-        this.#ghosts.push(`${node.id} sees ${revision} as ${name} again, at ${this.#nowMs} ms`);
+      } else if (revision !== undefined && this.#rankOf(revision, latest) < latest) {
+        this.#staleReads.push(`${node.id} sees ${revision} as ${name} again, at ${this.#nowMs} ms`);
       }
     }
   }
 
   /** Returns a registration's rank in the order of replies, or `otherwise` if it has no reply yet. */
-  #placeOf(revision: string | undefined, otherwise = 0): number {
-    return (revision === undefined ? undefined : this.#places.get(revision)) ?? otherwise;
+  #rankOf(revision: string | undefined, otherwise = 0): number {
+    return (revision === undefined ? undefined : this.#ranks.get(revision)) ?? otherwise;
   }
 
   /** Whether this registration, or a later one that it was transferred to, was released. */
@@ -233,15 +233,19 @@ export class RaceArena {
     return end === "released";
   }
 
-  #callerWhoSees(name: string, held: Held): MachineNode {
+  #nodeThatSees(name: string, held: CurrentHolder): MachineNode {
     const seeing = this.#racers.filter((node) => node.holder(name) === held.pid);
     return seeing.length === 0 ? held.node : this.#pick(seeing);
   }
 
-  #heldAs(registration: { readonly pid: Pid; readonly revision: string; readonly node: string }): Held {
+  #heldAs(registration: {
+    readonly pid: Pid;
+    readonly revision: string;
+    readonly node: string;
+  }): CurrentHolder {
     const node = this.#racers.find(({ id }) => id === registration.node);
     if (node === undefined) throw new Error(`${registration.node} does not race`);
-    this.#places.set(registration.revision, this.#places.size + 1);
+    this.#ranks.set(registration.revision, this.#ranks.size + 1);
     return { pid: registration.pid, revision: registration.revision, node };
   }
 
@@ -254,11 +258,11 @@ export class RaceArena {
   }
 }
 
-function isAnswered({ node, request }: Asked): boolean {
+function isAnswered({ node, request }: PendingRequest): boolean {
   return node.answers.has(request);
 }
 
-function takeAnswer({ node, request }: Asked) {
+function takeAnswer({ node, request }: PendingRequest) {
   const answer = node.answers.get(request);
   if (answer === undefined) throw new Error("awaited, then not there");
   node.answers.delete(request);

@@ -4,7 +4,7 @@ import type { NodeId } from "../../../src/kernel/ids.ts";
 import { nodeNamed, RecordedTable, stampAt } from "./entries.ts";
 
 /** A fake context for testing one name component alone: a name table, live peers, and a record of sent messages. */
-export class Alone implements NameContext {
+export class FakeNameContext implements NameContext {
   readonly recorded = new RecordedTable();
   readonly sent: [NodeId, NameMessage][] = [];
   readonly effects: NameEffect[] = [];
@@ -50,7 +50,7 @@ export class Alone implements NameContext {
   }
 
   /** Returns the messages sent to a node. */
-  saidTo(node: NodeId): NameMessage[] {
+  sentTo(node: NodeId): NameMessage[] {
     return this.sent.filter(([to]) => to === node).map(([, message]) => message);
   }
 }

@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { NoQuorumError } from "../../../../src/kernel/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
-import { setUp, TTL_MS } from "./stage.ts";
+import { setUp, TTL_MS } from "./fixture.ts";
 
 test("strict names become available with default timeouts after the lease servers were idle", async () => {
   const { shells, start } = setUp("left alone");
@@ -19,8 +19,8 @@ test("strict names become available with default timeouts after the lease server
   const failed = b.strictNames.register("x", b.spawn(), { timeoutMs: TTL_MS / 2 }).catch((error) => error);
   await shells.run(1_000);
   // The warning must come at once, and only once: it is the only hint that a waiting caller gets.
-  const told = shells.log.filter(({ message }) => message === "Strict names are not available yet.");
-  expect(told).toMatchObject([
+  const warnings = shells.log.filter(({ message }) => message === "Strict names are not available yet.");
+  expect(warnings).toMatchObject([
     { level: "warn", details: { reason: expect.stringContaining("will be available in") } },
   ]);
   const error: unknown = await shells.until(failed);

@@ -85,7 +85,7 @@ test("a process that handles one broadcast twice concurrently releases the bytes
   expect(node.stats().inboundBytes).toBe(0);
 });
 
-test("messages that waited for the bus and for a handshake release their bytes", async () => {
+test("messages buffered during a disconnect and a handshake are freed after delivery", async () => {
   const { leaks, node, shells } = await setUp();
   const sender = await shells.start("b", { failureDetection: { busGraceMs: 120_000 } });
   const received: unknown[] = [];
@@ -105,7 +105,7 @@ test("messages that waited for the bus and for a handshake release their bytes",
   expect(await leaks()).toEqual([]);
 });
 
-test("messages that waited for a node that is now down release their bytes", async () => {
+test("messages buffered for a node are freed when that node goes down", async () => {
   const { core, leaks, node, shells } = await setUp();
   const { pid } = (await shells.start("b")).spawn();
   shells.network.disconnect("a");

@@ -82,7 +82,7 @@ describe("test messages during a server switch", () => {
     expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
   });
 
-  test("a server switch waits longer once its test message has arrived in one direction", async () => {
+  test("a NATS server switch gets more time once its test message has arrived in one direction", async () => {
     const { isOver, move, received, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(8_000);
@@ -133,7 +133,7 @@ describe.each([
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a server switch ignores a ping if buffered messages were dropped during it", async () => {
+  test("a NATS server switch does not trust a ping during which buffered messages were dropped", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

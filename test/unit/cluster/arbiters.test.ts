@@ -66,7 +66,7 @@ describe("a hung node that holds names", () => {
   }
 
   test.each(["c", "b"] as const)(
-    "racing registrations of names held on %s fail within arbiterTimeoutMs",
+    "concurrent registrations of names held on node %s fail within arbiterTimeoutMs while a node hangs",
     (holder) => {
       const { a, cluster, held } = hanging(holder);
       const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>

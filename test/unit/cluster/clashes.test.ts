@@ -114,7 +114,7 @@ describe("name conflict after a two-way partition heals", () => {
   // 1. a registers x. c is partitioned away and registers it too.
   // 2. b takes x over from a, and a learns of that late.
   // 3. The partition heals and c wins. c's entry must also replace a's, or a would start a second conflict.
-  test("a conflict verdict also replaces the holder that the loser had taken the name from", () => {
+  test("resolving a name conflict also removes the holder that the loser had replaced", () => {
     const cluster = new MachineCluster({ seed: "inherits" });
     const [a, b, c] = cluster.startMany(["a", "b", "c"]);
     if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

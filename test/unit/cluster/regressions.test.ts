@@ -164,7 +164,7 @@ describe("log entries written in one event-loop turn", () => {
     });
   }
 
-  test("log entries of one event-loop turn are sent in one batch, despite claims in between", () => {
+  test("log entries of one event-loop turn are sent in one batch, even between name requests", () => {
     const { cluster, nodes, pids } = startThreeNodes("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
@@ -221,7 +221,7 @@ describe("a scope that is being opened", () => {
   // 1. b opens a scope, and a, which has it open, is notified.
   // 2. a asks b to take over a name that a holds in that scope.
   // 3. b has not seen a in the scope yet, so it would act as the only arbiter and grant itself the name.
-  test("a node runs no remote registrations in a scope until it has joined that scope", () => {
+  test("a node registers names for other nodes in a scope only after it has joined that scope", () => {
     const { cluster, nodes, pids } = startThreeNodes("opening");
     const [a, b] = nodes;
     const opened = openScope(a, "s");

@@ -52,7 +52,7 @@ test("a registration whose reply was lost is undone, even if the first cancellat
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("a cancelled registration stays while another caller relies on it", () => {
+test("cancelling a registration keeps the name if another caller registered the same process", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.spawn();
@@ -77,7 +77,7 @@ test("cancelling an old registration does not end a later registration of the na
   expect(a.holder("x")).toBe(pid);
 });
 
-test("duplicate requests for an earlier registration do not stop the next from being cancelled", () => {
+test("retries of an earlier registration do not prevent cancelling a later one", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.register("x", a.hold("x"));

@@ -60,7 +60,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("claims go to a joining node only together with the previous arbiter", () => {
+  test("a joining node grants a name only together with the name's previous arbiter", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);
@@ -131,7 +131,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.joined).toBe(true);
   });
 
-  test("a node acknowledges a join only after its claims from before the join have finished", () => {
+  test("a node acknowledges a joining peer only after its own earlier name requests have finished", () => {
     oldestOpenView = membership.view;
     membership.peerUp(a, 0);
     membership.message(a, { ...OLD_RELEASE_FIELDS, kind: "joinAsk", scope, session: 4 }, 0);
@@ -186,7 +186,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("peers stop using a leaving node as sole arbiter, and confirm after catching up on logs", () => {
+  test("peers never let a leaving node grant names alone, and confirm its leave once caught up", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

@@ -40,7 +40,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("arbiter's grant lists the name's recently ended registrations, except the claimer's own", () => {
+  test("when granting a name, the arbiter lists other nodes' recently ended registrations of it", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -52,7 +52,7 @@ describe("name arbiter", () => {
 
   // 1. b saw a as the holder, but a went down before this node met it.
   // 2. b cancels its claim, and the cancellation is lost.
-  test("arbiter drops a claim blocked on an unknown node once retries stop", () => {
+  test("arbiter drops a name request that waits for an unknown node once the requester stops retrying", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + context.limits.arbiterTimeoutMs - 1);
@@ -67,7 +67,7 @@ describe("name arbiter", () => {
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
-  test("arbiter refuses queued claims once the granted name is registered, even if it is released again", () => {
+  test("arbiter refuses queued requests for a name once it is registered, even if released again", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
@@ -86,7 +86,7 @@ describe("name arbiter", () => {
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
-  test("arbiter grants the next claim when a grant is returned or its node goes down", () => {
+  test("arbiter grants a name to the next requester when the first cancels or goes down", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.handleClaim(claim(self, 1), 0);
@@ -96,7 +96,7 @@ describe("name arbiter", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("arbiter grants the next claim after the previous claimer confirms it has finished", () => {
+  test("arbiter grants a name to the next requester once the first confirms it has finished", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);

@@ -7,7 +7,7 @@ const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
 describe("replaced registrations", () => {
-  test("a replaced registration is listed as superseded while its entry is still live", () => {
+  test("a new registration lists the one it replaces as superseded while that is still live", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(b, 4, put("x"));
     expect(splitSuperseded(context, "x", BY_B)).toEqual({
@@ -16,7 +16,7 @@ describe("replaced registrations", () => {
     });
   });
 
-  test("a replaced registration is listed as ended once it is a tombstone, avoiding circular waits", () => {
+  test("a new registration lists the one it replaces as ended once that is a tombstone", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(
       b,

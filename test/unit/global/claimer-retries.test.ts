@@ -51,7 +51,7 @@ test("a name claim is resent once per interval, not when an unrelated node goes 
   ]);
 });
 
-test("claimer counts a duplicate grant once, merges arbiters' replies and returns unused grants", () => {
+test("a node requesting a name counts duplicate grants once, merges replies and returns unused grants", () => {
   const { begin, ended, grant, sent } = setUp();
   begin();
   for (const node of [a, a, b]) grant(node);
@@ -75,7 +75,7 @@ test("a timed-out claim skips suspected arbiters, and later claims try the silen
   expect(begin().skipped.size).toBe(0);
 });
 
-test("a claim waits for an unknown holder's log or a timeout, but a takeover does not", () => {
+test("a registration waits for an unknown holder's log or a timeout, but a takeover does not", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

@@ -21,7 +21,7 @@ function claiming() {
   };
 }
 
-test("claimer finds the oldest membership view without scanning every open claim", () => {
+test("finding the oldest membership view in use does not scan every pending name request", () => {
   const { claimer, begin } = claiming();
   let looks = 0;
   const get = () => {
@@ -33,7 +33,7 @@ test("claimer finds the oldest membership view without scanning every open claim
   expect(looks).toBe(1);
 });
 
-test("claimer reports the oldest membership view even when a delayed claim starts under a newer one", () => {
+test("a delayed name request that starts later does not hide an older membership view in use", () => {
   const { membership, claimer, begin } = claiming();
   claimer.noteUnknownHolder("waits", { owner: nodeNamed("unmet"), id: 5 }, nodeNamed("loser"), 0);
   const [waits, asks] = [begin("waits"), begin("asks")];

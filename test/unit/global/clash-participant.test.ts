@@ -42,7 +42,7 @@ function promised() {
   return { entry, participant, pin, send, receive };
 }
 
-test("a registration promised to one conflict coordinator is reported as busy to others", () => {
+test("a registration locked by one conflict coordinator is reported as busy to others", () => {
   const { send, receive } = promised();
   expect(receive(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
@@ -50,7 +50,7 @@ test("a registration promised to one conflict coordinator is reported as busy to
   expect(receive(c, "promise", "other", { id: 2 })).toBe("gone");
 });
 
-test("a conflict participant ignores a release that belongs to another conflict", () => {
+test("a node ignores an unlock message that belongs to a different name conflict", () => {
   const { receive } = promised();
   receive(b, "unpromise", "earlier");
   expect(receive(c, "promise", "other")).toBe("busy");
@@ -58,7 +58,7 @@ test("a conflict participant ignores a release that belongs to another conflict"
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a conflict participant's promise ends when its coordinator or its registration ends", () => {
+test("a conflict coordinator's lock on a registration ends when the coordinator or the registration ends", () => {
   const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -71,7 +71,7 @@ test("a conflict participant's promise ends when its coordinator or its registra
   expect(participant.strayPromises).toBe(0);
 });
 
-test("only the coordinator that holds a participant's promise can commit a conflict verdict", () => {
+test("only the coordinator that has locked a registration can commit the result of its conflict", () => {
   const { pin, receive } = promised();
   expect([
     receive(c, "pin", "first"),

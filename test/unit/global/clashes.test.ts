@@ -171,7 +171,7 @@ describe("changes while a name conflict is being resolved", () => {
     },
   );
 
-  test("a no-winner conflict verdict is discarded if the coordinator's own contender has exited", () => {
+  test("a resolver's decision to keep no holder is discarded if the coordinator's own process has exited", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [older, younger] = contenders(cluster, a, b);
@@ -295,7 +295,7 @@ test.each(["promise", "promised", "pin", "pinned"] as const)(
   },
 );
 
-test("a lost release message does not block the next conflict coordinator", () => {
+test("a lost unlock message does not block the next conflict coordinator", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [oldest, second, third] = contenders(cluster, a, b, c);
@@ -310,7 +310,7 @@ test("a lost release message does not block the next conflict coordinator", () =
 });
 
 describe("promises in the two-phase commit of a name conflict", () => {
-  test("a conflict coordinator releases its participants when one of them does not reply", () => {
+  test("a conflict coordinator unlocks all registrations when one participant does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     contenders(cluster, a, b, c);
@@ -323,7 +323,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("a conflict loser stays bound to its coordinator until it has read the verdict", () => {
+  test("the losing registration of a conflict stays locked until its node has read the result", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -343,7 +343,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(1);
   });
 
-  test("a conflict participant ignores a late release from an earlier round", () => {
+  test("a late unlock message from an earlier round does not unlock a conflicting registration", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -353,7 +353,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(a.exits).toMatchObject([{ pid: loser }]);
   });
 
-  test("a conflict participant's promise is void once its coordinator has rejoined the cluster", () => {
+  test("a conflict coordinator loses its locks when it rejoins the cluster", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);

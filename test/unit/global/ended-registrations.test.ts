@@ -14,7 +14,7 @@ import { nodeNamed } from "./entries.ts";
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const lost = (id: number, owner = b) => ({ owner, id, how: "clashExit" }) as const;
 
-test("an early report that a registration ended covers earlier ones, and is kept until applied", () => {
+test("a peer's report that a registration ended is kept until the owner's log confirms it", () => {
   const ended = new EndedRegistrations();
   ended.note("x", { owner: a, id: 5 });
   ended.note("x", { owner: a, id: 3 });
@@ -24,7 +24,7 @@ test("an early report that a registration ended covers earlier ones, and is kept
   expect(ended.isEmpty).toBe(true);
 });
 
-test("early reports of ended registrations are dropped after a snapshot or when their node goes down", () => {
+test("peers' reports of ended registrations are dropped on the owner's snapshot or failure", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });
@@ -52,7 +52,7 @@ test("the cache of ended registrations drops entries after two generations", () 
   expect([ends.of("n0").length, ends.of(`n${MAX_RECENT_ENDS}`).length]).toEqual([0, 1]);
 });
 
-test("a new registration supersedes known, ended and taken-over registrations", () => {
+test("a new registration lists all earlier ones it replaces: known, ended and taken over", () => {
   const ref = { owner: b, id: 2 };
   expect(collectSuperseded([lost(1)], [lost(2)], [], [])).toEqual([lost(1), lost(2)]);
   expect(collectSuperseded([], [], [ref], [])).toEqual([{ ...ref, how: "ended" }]);

@@ -67,7 +67,7 @@ test("a name never appears free during a handover if the former holder's log arr
 });
 
 test.each([true, false])(
-  "an arbiter closes a grant when a snapshot contains its registration (first snapshot: %s)",
+  "an arbiter sees from a snapshot that a granted name was registered (first snapshot: %s)",
   (isFirst) => {
     using cluster = new NameCluster();
     const { a, c } = cluster;

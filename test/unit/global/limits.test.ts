@@ -72,7 +72,7 @@ test("a name table over its limit still accepts an update of the same size", () 
   expect(a.update("x", META.toUpperCase()).outcome).toBe("registration");
 });
 
-test("shard names are exempt from tableBytes", () => {
+test("the internal names of object shards do not count against the tableBytes limit", () => {
   using cluster = new NameCluster({ tableBytes: 1, scope: SHARD_SCOPE });
   for (const name of ["x", "y"]) cluster.a.hold(name);
 });
@@ -126,7 +126,7 @@ test("an arbiter's claim queue is bounded, and has room again when claims finish
   expect(isQueued(0)).toBe(true);
 });
 
-test("the lookup cache is cleared when it is full", () => {
+test("the name lookup cache is cleared when it is full", () => {
   const cache = new LookupCache();
   const node = nodeNamed("a");
   const found = { pid: makePid(node, 1), meta: undefined, node, revision: "" };

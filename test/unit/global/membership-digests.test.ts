@@ -138,7 +138,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node lists the nodes that claimed names from it only if they are few ($claimers nodes)",
+  "a leaving node lists its name requesters to peers only if they are few ($claimers requesters)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);
@@ -168,7 +168,7 @@ test.each([false, true])(
   },
 );
 
-test("a leaving node sends no log positions to a peer that is ahead on an active log", () => {
+test("a leaving node sends no log positions to a peer that is already ahead of it", () => {
   const { mesh, leaver, behind: ahead, writer } = beforeLeave(8);
   ahead.context.recorded.positions.set(writer.id, 6);
   ahead.membership.logAdvanced(writer.id, 400);
@@ -178,7 +178,7 @@ test("a leaving node sends no log positions to a peer that is ahead on an active
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node waits for a peer that lags on an active log, and lists only that log", () => {
+test("a leaving node waits for a peer that lags on one log, and sends only that log's position", () => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   behind.context.recorded.positions.set(writer.id, 4);
   behind.membership.logAdvanced(writer.id, 400);
@@ -200,7 +200,7 @@ test("nodes that leave together send no lists of log positions", () => {
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node lists only the log of the node that a peer just saw go down", () => {
+test("a leaving node sends a peer only the log position of a node that just went down", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);

@@ -38,7 +38,7 @@ function won(name: string, node: NodeId): NamePut {
 test.each<[string, (machine: NameMachine) => void]>([
   ["goes down", (machine) => machine.peerDown(b, { kind: "normal" }, 0)],
   ["reconnects after it declared this node down", (machine) => machine.peerRejoined(b, 0)],
-])("a conflict participant is released from its promise when the coordinator %s", (_how, end) => {
+])("a conflicting registration is unlocked when its coordinator %s", (_how, end) => {
   const { ask, machine } = setUp();
   ask(b, { kind: "promise", clash: "first" });
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "busy" } });
@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("a node confirms only its current registration or an open claim to an arbiter", () => {
+test("a node confirms to an arbiter that a name is in use only while it holds or requests it", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),

@@ -163,7 +163,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a visible registration reported as ended stays until its own node gives the reason", () => {
+    test("a registration that a third node reports as ended stays visible until its own node confirms", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("name table drops an early end report once the owner's log catches up or the owner is down", () => {
+    test("name table forgets a peer's report of an ended registration once the owner catches up or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("name table emits an event for each entry while catching up with an announced new holder", () => {
+  test("name table emits each metadata change of a new holder that a peer announced early", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("name table keeps the later of two registrations announced ahead of their node's log", () => {
+  test("name table keeps the later of two registrations that peers announce before the owner does", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
@@ -304,7 +304,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>c ended"]);
   });
 
-  test("name table counts a registration once when it is announced ahead of its node's log", () => {
+  test("name table counts a registration once if a peer announces it before its owner does", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -326,7 +326,7 @@ describe("name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("name table drops an announced new holder that its own node's log does not confirm", () => {
+  test("name table drops a holder announced by a peer if the owner's log does not confirm it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));

@@ -96,8 +96,11 @@ test("a returning node can cancel a registration it requested before it went dow
   expect(sent()).toEqual(["response 1", "requestWithdrawn 1", "requestWithdrawn 1"]);
 });
 
-test.each(["register", "adopt"])("%s is refused for a process of another node", (kind) => {
-  const { send, receive } = setUp();
-  receive(b, "request", { command: { ...register(c), kind } });
-  expect(send.mock.lastCall?.[1].outcome).toEqual({ kind: "noSuchProcess" });
-});
+test.each(["register", "adopt"])(
+  "the name command %s is refused if it targets a process of another node",
+  (kind) => {
+    const { send, receive } = setUp();
+    receive(b, "request", { command: { ...register(c), kind } });
+    expect(send.mock.lastCall?.[1].outcome).toEqual({ kind: "noSuchProcess" });
+  },
+);

@@ -44,7 +44,7 @@ describe("lost messages", () => {
     expect([request.outcome, a.holder("x")]).toEqual([true, next]);
   });
 
-  test("a name is not blocked when the message that returns its grant is lost", () => {
+  test("a name can still be registered if the message that returns an unused grant is lost", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(c);
@@ -110,7 +110,7 @@ describe("an unresponsive arbiter", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "an unresponsive arbiter is skipped together with all %s nodes",
+    "a registration skips an unresponsive arbiter and all %s nodes after one timeout",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -170,7 +170,7 @@ test("a just-released name is granted even if the release reaches the arbiter la
   expect(request.outcome).toBe("registration");
 });
 
-test("a peer that had declared this node down gets open claims again and loses its grants", () => {
+test("when a peer rejoins, pending name requests are resent to it and its grants are dropped", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [asked, granted] = [cluster.nameAt(b), cluster.nameAt(a)];
@@ -222,7 +222,7 @@ describe("arbiter replies", () => {
     expect(cluster.count("claimReleased")).toBe(2);
   });
 
-  test("a duplicate of a grant that was already used is not returned to the arbiter", () => {
+  test("a node ignores a duplicate grant for a name that it has already registered", () => {
     using cluster = new NameCluster();
     const { name, request, reply } = claiming(cluster);
     for (let copy = 0; copy < 2; copy += 1)

@@ -319,7 +319,7 @@ describe("value equality", () => {
     expect(doubled({ a: 1, b: 2 }).equals(doubled({ a: 1, b: 2 }))).toBe(true);
   });
 
-  test("value comparison does not match objects in Sets or Map keys pairwise", () => {
+  test("value comparison avoids quadratic matching of objects in Sets and Map keys", () => {
     const set = encode(new Set([{ a: 1, b: 2 }]));
     expect(set.equals(encode(new Set([{ b: 2, a: 1 }])))).toBe(false);
     const map = encode(new Map([[{ a: 1, b: 2 }, 1]]));

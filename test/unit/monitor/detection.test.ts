@@ -115,7 +115,7 @@ describe("a closed connection", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a disconnect advisory starts the grace period at once, but does not down a connected node", () => {
+  test("a NATS disconnect advisory starts the grace period, but a connected node stays up", () => {
     const { cluster, nodes } = settled(3);
     mark(cluster);
     cluster.kill(at(nodes, 2));
@@ -260,7 +260,7 @@ describe("missing heartbeats", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node that stalled probes a disconnected peer again before declaring it down", () => {
+  test("after its own stall, a node probes a disconnected peer again before declaring it down", () => {
     const { cluster, nodes } = settled(3);
     const [observer, gone] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(gone);
@@ -373,7 +373,7 @@ describe("bus outages", () => {
     expect(downs(cluster, at(nodes, 0)).map(({ afterMs }) => afterMs)).toEqual(Array(3).fill(10_000));
   });
 
-  test("a disconnect advisory after a bus restart downs the peer without waiting for busGraceMs", () => {
+  test("after a bus restart, a disconnect advisory marks a peer down without waiting for busGraceMs", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(50);

@@ -248,7 +248,7 @@ describe("checking that a node name is free", () => {
     expect(claim.deadlineMs).toBeUndefined();
   });
 
-  test("a node name is free after deadAfterMs if its subscriber never replies", () => {
+  test("a node name counts as free after deadAfterMs if its current owner never replies", () => {
     const seen = run(new NodeNameClaim(DEFAULT_TIMES), [[0, { kind: "start" }]], 20_000);
     expect(seen.at(-1)).toBe("8000 free");
     expect(seen.filter((line) => line.endsWith("ask")).length).toBe(80);

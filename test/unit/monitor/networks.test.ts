@@ -267,7 +267,7 @@ describe("links between bus servers", () => {
     expect(times.map((ms) => Math.floor(ms / 1_000))).toEqual([10, 10]);
   });
 
-  test("killed nodes are down within a second if another node on their server still replies", () => {
+  test("killed nodes are detected within a second if another node on their server still replies", () => {
     const { cluster, node } = onServers({ a: 2, b: 4 }, 75);
     for (const index of [1, 2, 3]) cluster.kill(node("b", index));
     cluster.run(1_100);
@@ -284,7 +284,7 @@ describe("links between bus servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("if the node pinged to check a remote server hangs, another node there is pinged", () => {
+  test("a node checks a remote server through a second peer if the first peer hangs", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));

@@ -248,7 +248,7 @@ test("exit messages in flight cause no monitor checksum mismatch", () => {
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("one monitor resync is enough, regardless of exits reported earlier", () => {
+test("after one monitor resync, later checksums match and cause no further resync", () => {
   const { network, here, there } = setUp();
   const pids = Array.from({ length: 10 }, () => network.spawn(there));
   for (const pid of pids) network.watch(here, pid);

@@ -218,7 +218,7 @@ test("a process whose mailbox fills the heap leaves room for a process that keep
   expect(await shells.until(node.call(quick, TEXT))).toBe("answer");
 });
 
-test("when memory is low, a mailbox over its default share reduces the limit for tables", async () => {
+test("when memory is low, an oversized mailbox leaves less room for names and groups", async () => {
   const { memory, node } = await start("inboundBytes", {}, "tableBytes");
   const join = () => node.groups.join("g", node.spawn(), { meta: TEXT });
   const stuck = node.spawn(() => NEVER);

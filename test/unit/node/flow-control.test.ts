@@ -109,7 +109,7 @@ describe("a slow link", () => {
 });
 
 describe("a receiver that does not read", () => {
-  test("a paused receiver gets a whole burst after earlier log entries, and flushed() waits for it", async () => {
+  test("a paused receiver gets a whole burst in order after resuming, and flushed() waits for it", async () => {
     const { a, b, next, onB, shells } = await setUp();
     const known: number[] = [];
     const looker = b.spawn(() => void known.push(b.groups.count("late"), onB.got.length));

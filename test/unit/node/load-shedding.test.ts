@@ -172,7 +172,7 @@ describe.each([
     ["a shutdown signal", () => shutdown, false],
     ["a new signal from another node", () => new AbortController().signal, true],
   ])(
-    "calls with %s are all answered while other calls are aborted late",
+    "under overload, calls with %s are all answered while other calls are aborted late",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -239,7 +239,7 @@ describe.each([
     expect(failed.filter(({ atMs }) => atMs > 4_000)).toEqual([]);
   });
 
-  test("answers rare slow calls in time during an overload", async () => {
+  test("an overloaded server still answers occasional slow calls in time", async () => {
     // Every twentieth call that runs takes 300 ms.
     let runs = 0;
     const { begun, ended, send, shells } = await setUp(callee, () => (++runs % 20 === 0 ? 300 : 5));

@@ -39,7 +39,7 @@ test("a message counts against the mailbox limit with its decoded size", async (
   expect(a.stats().inboundBytes).toBeGreaterThan(600_000);
 });
 
-test("slow processes stay within inboundBytes, and leave room for one that keeps up", async () => {
+test("slow processes stay within the inboundBytes limit, and leave room for a fast process", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 1_000_000 });
   const slow = Array.from({ length: 10 }, (_, index) =>
     a.spawn(never, { concurrency: 1 + 1_000 * (index % 2) }),
@@ -141,7 +141,7 @@ test("calls waiting for a hung store leave room for reads", async () => {
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("handed-over in-memory states leave room for objects that have a store", async () => {
+test("in-memory object states received in a handover leave room for persistent objects", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",

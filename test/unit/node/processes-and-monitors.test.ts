@@ -3,7 +3,7 @@ import { CallFailedError, InvalidArgumentError, NoSuchProcessError } from "../..
 import { Shells } from "../../support/shells.ts";
 
 describe("processes and monitors", () => {
-  test("a monitor fires once, with the reason, for a process, a name and a node", async () => {
+  test("a monitor of a process, a name or a node fires once, with the reason", async () => {
     const shells = new Shells("monitors");
     const [a, b] = await shells.startAll("a", "b");
     const process = b.spawn();

@@ -207,7 +207,7 @@ describe("stopping a node", () => {
     expect(c.names.whereis("service")?.pid).toBe(successor.pid);
   });
 
-  test("names that processes transfer on the drain notice have moved when drain() ends", async () => {
+  test("processes can transfer their names to other nodes before drain() completes", async () => {
     const shells = new Shells("drain and transfer");
     const [a, b, c] = await shells.startAll("a", "b", "c");
     const successor = b.spawn();

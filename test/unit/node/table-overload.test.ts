@@ -63,7 +63,7 @@ describe("tableBytes", () => {
     await shells.until(a.names.register("x", pid, { meta }));
   });
 
-  test("full tables accept updates and takeovers that add nothing", async () => {
+  test("a full name table accepts updates and takeovers that add no bytes", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 20 * KIB });
     const pid = a.spawn().pid;
     a.groups.join("g", pid, { meta: large(0) });
@@ -169,7 +169,7 @@ describe("watchBytes", () => {
 });
 
 describe("bursts of name operations", () => {
-  test("queued name requests count with their metadata, and refused ones share one error", async () => {
+  test("queued name requests count their metadata against the limit, and refusals share one error", async () => {
     const { shells, a, b } = await cluster({ pendingBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
@@ -206,7 +206,7 @@ describe("bursts of name operations", () => {
       await shells.until(a.names.register(`later ${index}`, pid, { meta: large(index) }));
   });
 
-  test("name requests keep moving past a hung node, and are refused early after one timed out", async () => {
+  test("queued name requests proceed past a hung node, and fail fast after one has timed out", async () => {
     const { shells, a, b } = await cluster();
     const [there, here] = [b.spawn().pid, a.spawn().pid];
     shells.network.pause("b");

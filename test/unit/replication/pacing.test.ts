@@ -133,7 +133,7 @@ test.each([
   expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
 });
 
-test("hung peers lose their transfer slots", () => {
+test("a hung peer does not keep one of the limited slots for log transfers", () => {
   const link = joining(FETCH_SLOTS.first + 1, 2_000, NARROW);
   link.step();
   for (const owner of link.owners.slice(0, -1)) link.hung.add(owner);
@@ -174,7 +174,7 @@ test("a snapshot that was not requested is ignored", () => {
   expect(link.reader.table(owner.id).size).toBe(10);
 });
 
-test("a reader sends one delayed request when an older-release peer restarts its snapshot", () => {
+test("a node retries once, after a delay, when a peer on an older release restarts its snapshot", () => {
   const { owners, reader } = joining(1, 0, FAR);
   const [owner] = owners as [Replica];
   for (const id of [1, 2, 3]) {
@@ -192,7 +192,7 @@ test("a reader sends one delayed request when an older-release peer restarts its
 
 const RELEASED = { roundTripMs: 0, bytesPerMs: 64 };
 
-test("requests to a silent older-release peer are repeated every 3 s without backoff", () => {
+test("log requests to a silent peer on an older release repeat every 3 s without backoff", () => {
   const { reader } = joining(1, 0, RELEASED);
   const askedAtMs: number[] = [];
   for (let nowMs = 0; nowMs <= 12_000; nowMs += 100) {
@@ -202,7 +202,7 @@ test("requests to a silent older-release peer are repeated every 3 s without bac
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("only one transfer continues after older-release peers restart their snapshots", () => {
+test("only one snapshot transfer continues after peers on an older release restart theirs", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

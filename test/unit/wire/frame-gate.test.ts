@@ -92,7 +92,7 @@ describe("a valid frame", () => {
     expect([newer, older, node("unheard")].map((id) => gate.takesPieces(id))).toEqual([true, false, false]);
   });
 
-  test("a frame's signature covers its subject, so it is rejected on another subject", () => {
+  test("a signed frame is rejected when it is replayed on another NATS subject", () => {
     const { admit, drops } = makeGate({ secrets: ["first secret"] });
     const sender = new Sender(other, ["first secret"]);
     const { data } = sender.frame(sender.subjects.all);
@@ -128,7 +128,7 @@ describe("invalid frames", () => {
     expect(drops).toEqual(["replayed", "replayed", "stale"]);
   });
 
-  test("state frames may overtake user frames after a reconnect, but neither is accepted twice", () => {
+  test("replication frames may overtake user messages after a reconnect, but neither is accepted twice", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const user = sender.frame();
@@ -246,7 +246,7 @@ describe("replay protection state per sender", () => {
   });
 });
 
-test("a frame keeps state segments and user segments separate", () => {
+test("a frame keeps replication data and user messages in separate segments", () => {
   const sender = new Sender();
   const subjects = sender.subjects;
   const writer = new FrameWriter(subjects.clusterHash, other, undefined);

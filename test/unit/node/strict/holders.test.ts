@@ -5,7 +5,7 @@ import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("looking up the holder of a strict name", () => {
-  test("strict lookup asks the holder's node if the votes are inconclusive, and never guesses", async () => {
+  test("a lease lookup asks the holder's node if the servers' votes are inconclusive", async () => {
     const { failure, shells, start, store } = setUp("ask");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
@@ -22,7 +22,7 @@ describe("looking up the holder of a strict name", () => {
     expect(unclear).toMatchObject({ unclearName: "x" });
   });
 
-  test("strict lookup finds no holder after a release, even if stale votes remain", async () => {
+  test("a lease lookup finds no holder after a release, even if some servers still list one", async () => {
     const { shells, start, store } = setUp("given back");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
@@ -34,7 +34,7 @@ describe("looking up the holder of a strict name", () => {
     expect(await shells.until(b.strictNames.lookup("x", { timeoutMs: 2 * TTL_MS }))).toBeUndefined();
   });
 
-  test("a refused strict registration caches the current holder for whereis", async () => {
+  test("a refused lease request caches the current holder for whereis", async () => {
     const { failure, shells, start } = setUp("hint of a refusal");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));

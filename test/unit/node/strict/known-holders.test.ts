@@ -19,7 +19,7 @@ function setUp() {
   return { known, events };
 }
 
-test("holder cache reports a holder once, and a replacement as unregistered then registered", () => {
+test("the lease holder cache emits one event per new holder, and two for a replacement", () => {
   const { known, events } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);
@@ -28,7 +28,7 @@ test("holder cache reports a holder once, and a replacement as unregistered then
   expect(events).toEqual(["registered default x 1", "unregistered default x 1", "registered default x 2"]);
 });
 
-test("holder cache ignores late reports about an earlier holder", () => {
+test("the lease holder cache ignores late reports about an earlier holder", () => {
   const { known, events } = setUp();
   known.record(X, holder(2), 10);
   known.record(X, holder(1), 20);
@@ -40,7 +40,7 @@ test("holder cache ignores late reports about an earlier holder", () => {
   expect(events).toEqual(["registered default x 2", "unregistered default x 2"]);
 });
 
-test("holder cache can be queried by scope, or by scope and name", () => {
+test("the lease holder cache can be queried by scope, or by scope and name", () => {
   const { known } = setUp();
   known.record(X, holder(1), 0);
   known.record(keyOf("default", "y"), holder(2), 0);
@@ -54,7 +54,7 @@ test("holder cache can be queried by scope, or by scope and name", () => {
   expect([...known.of("other", "y")]).toEqual([]);
 });
 
-test("a full holder cache evicts the least recently updated entries without an event", () => {
+test("a full lease holder cache evicts the least recently updated entries without an event", () => {
   const { known, events } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   for (let index = 0; index < MAX_CACHED_HOLDERS; index += 1) known.record(key(index), holder(1), index);
@@ -68,7 +68,7 @@ test("a full holder cache evicts the least recently updated entries without an e
   expect(events).toEqual([`registered default n${MAX_CACHED_HOLDERS} 1`]);
 });
 
-test("holder cache never evicts names that this node holds", () => {
+test("the lease holder cache never evicts names that this node holds", () => {
   const { known, events } = setUp();
   const key = (index: number): string => keyOf("default", `n${index}`);
   known.record(X, holder(1), 0, true);

@@ -37,7 +37,7 @@ test.each([
   ["onConnected", undefined],
   ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
 ] as const)(
-  "a strict registration waits until slow lease server connections report %s",
+  "a lease request waits until slow lease server connections report %s",
   async (outcome, message) => {
     const { failure, shells, start, store } = setUp("slow connections");
     const open = (options: LeaseOpenOptions) => {

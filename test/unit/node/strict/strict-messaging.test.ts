@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { setUp } from "./fixture.ts";
 
-test("messages that find the outbound queue full after a lookup count as undelivered and are freed", async () => {
+test("messages dropped by a full outbound queue after a name lookup are counted and freed", async () => {
   const { shells, start } = setUp("no room");
   const a = await start("a");
   const b = await start("b", { limits: { outboundBytes: 10_000 } });

@@ -43,7 +43,7 @@ test.each([
   expect(looksLikeJson(text)).toBe(false);
 });
 
-test("a byte order mark is ignored before JSON, and kept before text", async () => {
+test("a byte order mark in a CLI message is ignored before JSON, and kept before text", async () => {
   expect(await readMessage('\ufeff{"add":5}')).toEqual({ add: 5 });
   expect(parseMeta('\ufeff{"shard":3}')).toEqual({ shard: 3 });
   expect(await readMessage("\ufeffname;price")).toBe("\ufeffname;price");

@@ -33,7 +33,7 @@ describe.each(commands.map((command) => [command.name(), command] as const))("%s
   });
 
   test("every option of the command is in the CLI reference", () => {
-    // An entry ends at the next command or heading.
+    // A command's entry in the reference ends at the next command or heading.
     const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
     const [, section = ""] = entry.exec(REFERENCE) ?? [];
     const everywhere = ["--cluster", "--node", "--nats", "--scope", "--json"];

@@ -40,9 +40,9 @@ test.each(["before", "after"])(
 );
 
 test.each([
-  ["an abandoned session does not keep", true],
-  ["a live session keeps", false],
-])("a late vote of %s a name", (_, isAbandoned) => {
+  ["does not keep a name held if its session was abandoned", true],
+  ["keeps a name held if its session is alive", false],
+])("a late vote %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -53,9 +53,9 @@ test.each([
 });
 
 test.each([
-  ["an abandoned session does not keep", true],
-  ["a live session keeps", false],
-])("a vote attached in %s a name", (_, isAbandoned) => {
+  ["does not keep a name held if its session was abandoned", true],
+  ["keeps a name held if its session is alive", false],
+])("a vote added after the grant %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);

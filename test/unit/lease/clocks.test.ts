@@ -131,7 +131,7 @@ describe("clocks", () => {
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
       world.run(100_000, () => asked.outcome !== undefined || !world.holds(a, grant));
       expect(asked.outcome?.kind).not.toBe("granted");
-      // A step back expires no session, so the holder goes on renewing it.
+      // Setting the server's clock back expires no session, so the holder keeps renewing.
       expect(world.holds(a, grant)).toBe(byMs < 0);
       world.heal(a, 2);
       world.run(3 * TTL_MS);

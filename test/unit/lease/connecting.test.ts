@@ -29,17 +29,20 @@ function registerWhileConnecting(servers: number[]): ScriptedQuorum {
   return script;
 }
 
-test.each([0.9, 2])("a registration waits for connections that take %d times the usual wait", (factor) => {
-  const script = registerWhileConnecting([0, 1, 2]);
-  // Clear the requests of the lost connections, so that later replies go to the new ones.
-  for (const server of [0, 1]) script.keep(server);
-  run(script, factor * WAIT_MS);
-  report(script, "connected", [0, 1]);
-  run(script, WAIT_MS / 3);
-  for (const server of [0, 1]) script.keep(server);
-  for (const server of [0, 1]) script.grant(server, 7);
-  expect(script.effectsOf("granted")).toMatchObject([{ token: 7 }]);
-});
+test.each([0.9, 2])(
+  "a registration waits for connections that take %d times its usual wait for servers",
+  (factor) => {
+    const script = registerWhileConnecting([0, 1, 2]);
+    // Clear the requests of the lost connections, so that later replies go to the new ones.
+    for (const server of [0, 1]) script.keep(server);
+    run(script, factor * WAIT_MS);
+    report(script, "connected", [0, 1]);
+    run(script, WAIT_MS / 3);
+    for (const server of [0, 1]) script.keep(server);
+    for (const server of [0, 1]) script.grant(server, 7);
+    expect(script.effectsOf("granted")).toMatchObject([{ token: 7 }]);
+  },
+);
 
 test("a registration fails as soon as too few connection attempts remain for a majority", () => {
   const script = registerWhileConnecting([0, 1, 2]);

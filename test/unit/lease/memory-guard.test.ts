@@ -27,7 +27,7 @@ test.each([
   [0, "ready"],
   [SETTINGS.ttlMs / 2, "ready"],
   [SETTINGS.ttlMs / 2 + 1, "guarded"],
-])("a server whose clock moves by %d ms between two requests is %s", (ms, kind) => {
+])("a lease server whose clock moves by %d ms between two requests becomes %s", (ms, kind) => {
   expect(setUp().statusAfter(ms).kind).toBe(kind);
 });
 
@@ -74,12 +74,15 @@ test.each([
   ["attach", "kept"],
   ["confirm", "noSession"],
   ["release", "noSession"],
-] as const)("a renewal that relies on %s to extend the session gets %s", (kind, expected) => {
-  const { ask, statusAfter } = setUp();
-  const inSession = { session: makeSessionId("a", 1), connection: 1 };
-  ask({ kind: "open", ...inSession });
-  statusAfter(400);
-  ask({ kind, ...inSession, items: [] });
-  for (const ms of [400, 400]) statusAfter(ms);
-  expect(ask({ kind: "renew", ...inSession }).kind).toBe(expected);
-});
+] as const)(
+  "renewing a session that only a request of kind %s could have extended gets the reply %s",
+  (kind, expected) => {
+    const { ask, statusAfter } = setUp();
+    const inSession = { session: makeSessionId("a", 1), connection: 1 };
+    ask({ kind: "open", ...inSession });
+    statusAfter(400);
+    ask({ kind, ...inSession, items: [] });
+    for (const ms of [400, 400]) statusAfter(ms);
+    expect(ask({ kind: "renew", ...inSession }).kind).toBe(expected);
+  },
+);

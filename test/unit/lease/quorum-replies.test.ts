@@ -329,7 +329,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a waiter that is %s overtakes other waiters when its turn comes",
+  "a waiter that is %s starts its ballot ahead of other waiters when its turn comes",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>

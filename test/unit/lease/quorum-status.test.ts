@@ -38,7 +38,7 @@ test("the quorum status expects a quorum once enough guard periods have ended", 
   ]);
 });
 
-test("a holder query is answered once: locally, by the holder, or by its timeout", () => {
+test("a query to a name's holder is answered once: locally, by the holder, or by a timeout", () => {
   const clock = new VirtualClock();
   let lastId = 0;
   const core = {

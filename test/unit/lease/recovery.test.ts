@@ -27,7 +27,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a server restarted (data: %s) never gives a holder's vote to another node, and rejoins the quorum",
+    "a restarted server (data: %s) never gives a holder's vote to another node, and rejoins the quorum",
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];

@@ -5,7 +5,7 @@ import { ScriptedQuorum } from "./scripted-quorum.ts";
 
 const { guardMs, requestMs } = leaseTimes(DEFAULT_LEASE_SETTINGS);
 
-test("each round of a ballot has its own timeout", () => {
+test("each round of a lease vote has its own timeout", () => {
   const script = new ScriptedQuorum();
   script.acquire("x");
   script.advance(0.9 * requestMs);
@@ -30,7 +30,7 @@ test("a retried ballot wins on high-latency servers", () => {
   expect(world.sent(node, "acquire")).toBeGreaterThan(3);
 });
 
-test("a slow ballot after a guard period does not fail the registration", () => {
+test("a slow vote after a server's guard period does not fail the registration", () => {
   const roundTripMs = 1_000;
   const script = new ScriptedQuorum(1, false);
   const guardEndMs = script.nowMs + guardMs;

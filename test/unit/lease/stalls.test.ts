@@ -37,7 +37,7 @@ test.each([
   }
 });
 
-test("a refused request does not postpone the next renewal", () => {
+test("a refused lease request does not postpone the next renewal", () => {
   const script = new ScriptedQuorum(1);
   script.advance(TTL_MS / 3 - 100);
   script.step({ kind: "lookup", command: 1, name: "x", timeoutMs: TTL_MS });

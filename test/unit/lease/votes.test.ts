@@ -83,7 +83,7 @@ describe("votes and renewals", () => {
 });
 
 describe("late messages", () => {
-  test("releasing an earlier registration does not clear the next one of the same node", () => {
+  test("a late release of an earlier registration does not clear the same node's next one", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");

@@ -53,7 +53,7 @@ test.each([
   { id: "" },
   { id: "a", expiresMs: 1 },
   { id: "a", expiresMs: Number.NaN },
-])("a client is refused if connect returns %j", async (user) => {
+])("a channel client is refused if connect() returns %j", async (user) => {
   result = user;
   expect((await admit()).kind).toBe("refused");
 });

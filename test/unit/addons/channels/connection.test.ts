@@ -121,7 +121,7 @@ describe("joins", () => {
     expect(aborted).toHaveBeenCalledOnce();
   });
 
-  test("a connection that closes during a rejoin starts no channel", async () => {
+  test("a connection that closes during a rejoin does not start the new channel", async () => {
     const { connection, send, transport } = await join("room:1");
     transport.send = () => connection.close("slow");
     send("2", "2", "room:1", "phx_join", {});
@@ -156,7 +156,7 @@ describe("events", () => {
     expect(transport.take()).toEqual([["3", "3", "slow", "phx_reply", OK]]);
   });
 
-  test("handlers get the output of an asynchronous schema, and never invalid input", async () => {
+  test("channel handlers receive the output of an asynchronous schema, and never invalid input", async () => {
     const text = z.string().refine(async (text) => text !== "bad", "not allowed");
     here.app.channel("checked", {
       accepts: { say: z.object({ text }) },
@@ -187,7 +187,7 @@ describe("events", () => {
     ["a broadcast of an unknown event", ({ broadcast }) => broadcast("other" as never, {} as never)],
     ["a push over outboundBytes", ({ push }) => push("said", { text: "x".repeat(8_192) })],
     ["track without presence", ({ track }) => track({})],
-  ])("%s is logged once, and hidden from the client", async (_what, run) => {
+  ])("in a channel, %s is logged once and hidden from the client", async (_what, run) => {
     here.app.channel("own", {
       accepts: { run: Any },
       emits: { said: Any },
@@ -206,7 +206,7 @@ describe("events", () => {
     expect(here.complaints).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
   });
 
-  test("broadcasts keep their order behind an asynchronous schema", async () => {
+  test("broadcasts stay in order when their schema is asynchronous", async () => {
     const app = here.app.channel("ordered", {
       ...SILENT,
       emits: { slow: z.object({ n: z.number() }).refine(async ({ n }) => n > 0), fast: z.object({}) },
@@ -225,7 +225,7 @@ describe("events", () => {
     ]);
   });
 
-  test("another node's broadcast over outboundBytes is dropped and logged", async () => {
+  test("a broadcast from another node that exceeds outboundBytes is dropped and logged", async () => {
     const { transport } = await join("room:1");
     await serveWithoutSockets(b)
       .app.to("room:1")
@@ -255,7 +255,7 @@ describe("events", () => {
 });
 
 describe("revoked access", () => {
-  test("a connection closes at expiresMs, even beyond the range of a timer", async () => {
+  test("a connection closes at expiresMs, even beyond the maximum timer delay", async () => {
     const lifetimeMs = 2 ** 31 + 1_000;
     const { transport } = here.connect({ id: "ann", expiresMs: Date.now() + lifetimeMs });
     vi.advanceTimersByTime(lifetimeMs - 1);
@@ -292,7 +292,7 @@ describe("revoked access", () => {
 });
 
 describe("feeds", () => {
-  test("a history channel replays from a cursor, with the join's ref", async () => {
+  test("a history channel replays missed messages from a cursor, tagged with the join's ref", async () => {
     const app = here.app.channel("log", { ...SILENT, emits: { said: Any }, history: true, join: () => true });
     const { first, transport } = await join("log");
     await shells.eventually(() => first.length + transport.sent.length === 2);

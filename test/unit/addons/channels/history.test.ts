@@ -27,7 +27,7 @@ async function start(seed: string, given: Partial<HistoryParts["limits"]> = {}) 
   // No channel server runs here, so register the history's gauges with the leak check directly.
   exposeGauges(partsOf(node).core, (gauges) => history.readGauges(gauges));
   const say = (n: number, text = "") => history.append("room", "said", JSON.stringify({ n, text }));
-  /** Joins, and returns the numbers of the messages or the resets that arrive, and the last cursor. */
+  /** Joins the channel. Returns the message numbers or resets that arrive, and the last cursor. */
   const visit = async (since?: unknown) => {
     const got: unknown[] = [];
     let cursor = since;

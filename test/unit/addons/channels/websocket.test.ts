@@ -70,7 +70,7 @@ test("WebSocket frames from one event loop turn are sent in one write", () => {
   expect(webSocket.writes).toEqual([3]);
 });
 
-test("a client that pings without reading is closed as slow", () => {
+test("a WebSocket client that sends pings but never reads is disconnected as too slow", () => {
   webSocket.bufferedAmount = 8_193;
   webSocket.emit("ping");
   expect(closes).toEqual(["slow"]);

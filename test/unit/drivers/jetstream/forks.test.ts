@@ -285,7 +285,7 @@ test("the log digest depends on every byte, its position, and all earlier entrie
   );
 });
 
-test("log entries in an older layout are reported", () => {
+test("a log that starts with an entry in an older layout is reported as misconfigured", () => {
   const { log, a } = makePair();
   const node = new LogNode(new ForkedLog(1), "n", 0);
   const old = pack(["old", 1, 1, "an older one", "open", A, 1]);

@@ -60,7 +60,7 @@ test("earlier log positions are unknown after a snapshot, and a new epoch's dige
   expect(history.mark).toEqual({ epoch: 2, count: 0, digest: fresh.mark.digest });
 });
 
-test("a log reset ends the sessions opened before it, and only recent sessions are tracked", () => {
+test("a lease log reset ends the sessions opened before it, and only recent sessions are tracked", () => {
   const resets = new LogResetTracker();
   const ended = () => [0, 1, 999].map((number) => resets.hasEnded(makeSessionId("a", number)));
   resets.opened(makeSessionId("a", 0));
@@ -72,7 +72,7 @@ test("a log reset ends the sessions opened before it, and only recent sessions a
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("after a loss, a log is trusted only with a later epoch and all known tokens", () => {
+test("after data loss, a lease log is trusted only once it has a later epoch and all known tokens", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));
@@ -107,7 +107,7 @@ test("a single log entry can raise the epoch and the minimum token only by a lim
   ]);
 });
 
-test("log fields are checked for type and range, and bytes are copied", () => {
+test("lease log fields are checked for type and range, and their bytes are copied", () => {
   expect([counter(0), counter(MAX_MARK), integer(-5n)]).toEqual([0, MAX_MARK, -5]);
   expect(bytes(DATA).buffer).not.toBe(DATA.buffer);
   const invalid = [

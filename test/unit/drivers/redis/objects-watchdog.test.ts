@@ -54,9 +54,9 @@ function watch(isShared: boolean, connection = fakeConnection(), client: object 
 }
 
 test.each([
-  ["the store's own connection is closed after one timeout", false, TIMEOUT_MS],
-  ["a user's connection is closed after two timeouts", true, 2 * TIMEOUT_MS],
-])("%s of silence", (_, isShared, limitMs) => {
+  ["the store's own connection after one timeout", false, TIMEOUT_MS],
+  ["a user-supplied connection after two timeouts", true, 2 * TIMEOUT_MS],
+])("the Redis watchdog closes %s of silence", (_, isShared, limitMs) => {
   const { isClosedAfter, send } = watch(isShared);
   send();
   expect([isClosedAfter(FIRST_CHECK_MS + limitMs - 1), isClosedAfter(1)]).toEqual([false, true]);
@@ -91,7 +91,7 @@ test("an idle Redis connection has no watchdog timer until its next request", ()
   expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a large save gets its own timeout once the request before it has left the queue", () => {
+test("a large Redis save gets its own timeout once the request before it has left the queue", () => {
   const { clock, isClosedAfter, queue, send } = watch(false);
   send();
   send([OUR_KEY, Buffer.alloc(65_536)], 5_000);

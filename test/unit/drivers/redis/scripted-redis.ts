@@ -13,7 +13,7 @@ interface HeldCommand {
 /** Stands in for the socket of an `ioredis` client. It answers the handshake itself, and holds lease requests until the test answers them. */
 class ScriptedRedis {
   readonly redis: Redis;
-  /** Answers by command, or by setting for `CONFIG GET`. An `Error` is an error reply. */
+  /** The replies, keyed by command, or by setting for `CONFIG GET`. An `Error` is an error reply. */
   readonly answers: Record<string, unknown>;
   readonly requests: HeldCommand[] = [];
   scriptLoads = 0;

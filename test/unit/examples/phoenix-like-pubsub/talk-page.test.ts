@@ -88,7 +88,7 @@ test("a refused visitor name reverts to the last name that the server accepted",
   expect(page.hints).toEqual(["This name is not allowed. It must have visible characters."]);
 });
 
-test("an invalid name in the join does not replace a newer name", async () => {
+test("an invalid visitor name in the join does not replace a newer name", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.doings.rename("Ann");

@@ -260,7 +260,7 @@ test.each([
   for (const text of [...messages, shells.log[0]?.message]) expect(text).toContain("disagree on together()");
 });
 
-test("a drain calls onStop after an onStart that finishes meanwhile", async () => {
+test("a drain calls onStop for an object whose onStart finishes during the drain", async () => {
   const hooks: string[] = [];
   const { a, at, shells } = await setUp(true, {
     async onStart(self) {

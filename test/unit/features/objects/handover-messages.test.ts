@@ -79,7 +79,7 @@ test.each([
   expect([sent.length, events]).toEqual([times, ["lost 2"]]);
 });
 
-test("a shard that returns to its node gets its states back once", async () => {
+test("a shard that returns to its previous node gets its states back exactly once", async () => {
   const { events, handover, sent, world } = setUp();
   world.assigned = "self";
   await handover.handOver(1, recordsOf(1, 100), undefined);

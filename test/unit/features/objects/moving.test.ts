@@ -98,7 +98,7 @@ test("in-memory objects keep their state when their node leaves, and merge state
   for (const key of keys) expect(await shells.until(c.object(Log, key).lines())).toHaveLength(3);
 });
 
-test("an object that ran on both sides of a network split can be called at once when its other owner has left", async () => {
+test("an object that ran on both sides of a split can be called as soon as its second owner has left", async () => {
   const { nodes, shells, store } = await startCluster("left behind", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store });

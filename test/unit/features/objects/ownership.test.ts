@@ -61,7 +61,7 @@ function setUp({ closeMs = 0, isBusy = false } = {}) {
 test.each([
   ["its store", false, 1_000, 32],
   ["user code", true, 100, 48],
-])("16 shards move at once, and more while a move waits for %s", async (_, isBusy, afterMs, more) => {
+])("at most 16 shards move at once, unless a move is waiting for %s", async (_, isBusy, afterMs, more) => {
   const { ownership, seen, shells, takeAllAndRelease } = setUp({ closeMs: 1_500, isBusy });
   for (let round = 0; round < 2; round += 1) {
     await takeAllAndRelease();

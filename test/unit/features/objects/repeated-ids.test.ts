@@ -65,7 +65,7 @@ test("a reused call id with different arguments warns even if the cached result 
   expect(warningsOf(shells)).toHaveLength(1);
 });
 
-test("equal arguments have the same digest", () => {
+test("equal call arguments have the same digest", () => {
   const shared = { n: 1 };
   const cycle = (keys: string): unknown => {
     const root: Record<string, unknown> = {};
@@ -91,7 +91,7 @@ test("equal arguments have the same digest", () => {
   for (const [one, other] of pairs) expect(digestArguments(one)).toBe(digestArguments(other));
 });
 
-test("different arguments have different digests", () => {
+test("different call arguments have different digests", () => {
   const values = [
     ...[undefined, null, 1, "1", 1n, true, Object(1), Object(2), [], {}, [1, 2], [2, 1], [[1], 2], [[1, 2]]],
     ...[{ a: 1, b: 2 }, { a: 2, b: 1 }, { c: 1, d: 2 }, new Date(1), new Date(2), /a/, /a/g],

@@ -190,7 +190,7 @@ test("an import does not count a Buffer's marker against the size limit", async 
 });
 
 test.each(["92", "0101", "c190", "c19101", "c191920291 05", "c19192 0001", "c19191 63", "810101"])(
-  "the damaged state %s is not exported",
+  "the damaged state with the bytes %s is not exported",
   (hex) =>
     expect(lineOfBytes(Buffer.from(hex.replace(" ", ""), "hex"))).rejects.toMatchObject({
       name: "MalformedError",

@@ -37,13 +37,13 @@ async function setUp() {
   return { a, b, exportWith, firstPage, restOf, reader, shells };
 }
 
-test("an export without a store fails if a host is lost, and a new listing succeeds", async () => {
+test("an export of in-memory objects fails if a host is lost, and a new listing succeeds", async () => {
   const { b, exportWith, reader, shells } = await setUp();
   expect(await exportWith(() => b.stop())).toMatchObject({ ...INCOMPLETE, node: b.id });
   expect((await shells.until(reader.states(Counter).list({ limit: 1 }))).keys).toHaveLength(1);
 });
 
-test("an export without a store is complete if its hosts drain just as another starts", async () => {
+test("an export of in-memory objects is complete if its hosts drain just as another starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = async (): Promise<void> => {
     await b.drain();
@@ -53,13 +53,13 @@ test("an export without a store is complete if its hosts drain just as another s
   expect(await exportWith(() => void replaceHosts())).toEqual({ resolved: KEYS });
 });
 
-test("an export without a store fails if the last hosts drain before another starts", async () => {
+test("an export of in-memory objects fails if the last hosts drain before another starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = () => Promise.all([a.drain(), b.drain()]).then(() => reader.host(Counter));
   expect(await exportWith(replaceHosts)).toMatchObject(INCOMPLETE);
 });
 
-test("a listing without a store fails on any node if a host is lost between pages, even after another listing starts", async () => {
+test("a listing of in-memory objects fails on any node if a host is lost between pages, even after another listing starts", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.stop());
@@ -69,7 +69,7 @@ test("a listing without a store fails on any node if a host is lost between page
     expect(await restOf(node, next)).toMatchObject({ ...INCOMPLETE, node: b.id });
 });
 
-test("a listing without a store continues on another node if a host was lost before it began", async () => {
+test("a listing of in-memory objects continues on another node if a host was lost before it began", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   await firstPage(a);
   await shells.until(b.stop());
@@ -78,7 +78,7 @@ test("a listing without a store continues on another node if a host was lost bef
   expect(await restOf(a, next)).toEqual({ resolved: a.stats().objects.active - 5 });
 });
 
-test("a listing without a store fails on another node if a host joins and is lost between its pages", async () => {
+test("a listing of in-memory objects fails on another node if a host joins and is lost between pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(b);
   reader.host(Counter);
@@ -89,7 +89,7 @@ test("a listing without a store fails on another node if a host joins and is los
   expect(await restOf(a, next)).toMatchObject({ ...INCOMPLETE, node: reader.id });
 });
 
-test("a listing without a store continues on any node after a host has drained", async () => {
+test("a listing of in-memory objects continues on any node after a host has drained", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.drain());

@@ -158,7 +158,7 @@ test("an import larger than its in-flight byte limit completes", async () => {
   expect(await shells.until(states.import([...lines, line("c", 0)]))).toMatchObject({ imported: 3 });
 });
 
-test("an import repairs an object that cannot start", async () => {
+test("importing a valid state repairs an object that cannot start", async () => {
   const { counter, shells, states } = await open("repair");
   await shells.until(states.import(line("k", { count: -1 })));
   expect(await shells.until(failureOf(counter("k").add()))).toMatchObject({ code: "CALL_FAILED" });
@@ -173,7 +173,7 @@ test("one invalid line prevents the whole import", async () => {
   expect(await shells.until(states.list())).toStrictEqual({ keys: [] });
 });
 
-test("an import without a store survives the drain of a host", async () => {
+test("an import into in-memory objects survives the drain of a host", async () => {
   const { nodes, shells, states } = await open("drain", false);
   const lines = Array.from({ length: 100 }, (_, count) => line(`k${count}`, { count }));
   const onProgress = (done: number, total?: number): void => {

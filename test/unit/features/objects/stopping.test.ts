@@ -33,7 +33,7 @@ test("a stopped node fires no alarms, saves nothing, and notifies its objects", 
   expect(seen).toEqual(["aborted", "not saved"]);
 });
 
-test("a call that ignores its signal delays its shard for 11 s, and changes nothing later", async () => {
+test("a call that ignores its abort signal delays its shard's move for 11 s, and cannot change the state later", async () => {
   const { nodes, shells, store } = await startCluster("ignores", "a", "b");
   const [a, b] = nodes;
   let late: unknown;

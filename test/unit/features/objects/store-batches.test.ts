@@ -53,7 +53,7 @@ test("saves from a failed batch are retried one by one, and batched again after 
   expect(sizes()).toEqual([4, 1, 1, 2, 5]);
 });
 
-test("Redis writes share one wait for the replicas, and each keeps its own result", async () => {
+test("concurrent Redis writes share one wait for the replicas, and each gets its own result", async () => {
   const commands: unknown[] = [];
   const command = async (_request: unknown, name: string) => commands.push(name) && 1;
   const writes = new ReplicatedWrites({ commands: async () => ({ command }) } as unknown as RedisAccess, 1);

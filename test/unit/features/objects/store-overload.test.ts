@@ -196,7 +196,7 @@ test("a call still runs when the throttled call ahead of it times out", async ()
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
   await shells.run(1_000);
-  // The offsets cover the order in which the queue and the admission control notice the timeout.
+  // The time offsets cover each order in which the queue and the admission control can notice the timeout.
   const hurried: Promise<unknown>[] = [];
   for (let key = 400; key < 420; key += 1) {
     hurried.push(resultOf(counter(key, 1_000).add()));

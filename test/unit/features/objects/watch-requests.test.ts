@@ -115,7 +115,7 @@ test.each<[HostReply, string]>([
   [[NO_METHOD, []], 'The type has no read "look".'],
   [[FULL, "mailbox", 1], "The owner has reached its limit mailbox."],
   [[NOT_STARTED, new Error("no start")], "no start"],
-])("a watch is stale after the reply %j, warns, and recovers", async (answer, error) => {
+])("an object watch turns stale after the reply %j, logs a warning, and recovers", async (answer, error) => {
   const { lastWaitMs, reply, shells, watch } = await startLive("failure");
   await reply(answer);
   expect([watch.current.status, lastWaitMs()]).toEqual(["stale", 0]);
@@ -179,7 +179,7 @@ test("watches that differ in key, read or arguments are separate, up to objectWa
   expect(a.stats().objects.byType["scale"]?.mailboxBytes).toBe(0);
 });
 
-test("an object holds at most `mailbox` waiting watches", async () => {
+test("an object accepts at most `mailbox` waiting watch requests", async () => {
   const { a, shells } = await startScale("many", { mailbox: 2 });
   for (const factor of [1, 2, 3]) {
     expect(a.stats().objects.byType["scale"]?.refusals).toEqual({});
@@ -189,7 +189,7 @@ test("an object holds at most `mailbox` waiting watches", async () => {
   expect(a.stats().objects.byType["scale"]?.refusals["mailbox"]).toBeGreaterThan(0);
 });
 
-test("a watch leaves no listener on its signal, and an aborted signal opens none", async () => {
+test("a watch leaves no listener on its abort signal, and does not open if it is already aborted", async () => {
   const { a } = await startScale("signals", {});
   const { signal } = new AbortController();
   await a.watch(Scale, "x", "times", { args: [1], signal }).return?.();

@@ -51,7 +51,7 @@ describe("the dashboard model", () => {
     return { tone, headline, details: toPlainText(details) };
   };
 
-  test("a strict singleton counts once, on the node that runs it", () => {
+  test("the dashboard counts a strict singleton once, on the node that runs it", () => {
     const candidate = (city: string, runs: boolean) => ({
       ...member("singleton:job", city),
       meta: { strict: true, runs },

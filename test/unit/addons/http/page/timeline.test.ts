@@ -64,7 +64,7 @@ describe("the timeline", () => {
     expect(tones()[0]).toBe("moved");
   });
 
-  test("the timeline reports no failover for a name that was released, returned, or re-registered much later", () => {
+  test("the timeline reports no failover if a name was released, returns to its node, or moves a minute later", () => {
     timeline.add(builder.unregistered("a", "delhi", { kind: "released" }));
     timeline.add(builder.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");

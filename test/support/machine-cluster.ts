@@ -58,7 +58,7 @@ export class MachineCluster {
         return { kind: "keep", winner, meta: undefined, losers };
       },
       times,
-      mostEvents: Number.POSITIVE_INFINITY,
+      maxEvents: Number.POSITIVE_INFINITY,
     });
     this.random = this.#world.random;
   }
@@ -129,7 +129,7 @@ export class MachineCluster {
   /** Frames from one node to another take this much longer from now on. They overtake those of others, never each other. */
   slow(from: MachineNode, to: MachineNode, byMs: number): void {
     const link = `${from.id}>${to.id}`;
-    this.#world.network.slow(from.sim.place, to.sim.place, byMs - (this.#slowedMs.get(link) ?? 0));
+    this.#world.network.delayFrames(from.sim.place, to.sim.place, byMs - (this.#slowedMs.get(link) ?? 0));
     this.#slowedMs.set(link, byMs);
   }
 

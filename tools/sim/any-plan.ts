@@ -1,15 +1,15 @@
 import { z } from "zod";
 
-/** Something that is asked for, or goes wrong. */
+/** An operation or a fault in a plan. */
 export interface PlannedAction {
   readonly kind: string;
   readonly atMs: number;
 }
 
-/** What plans of every kind have, whatever it is that they try. */
+/** The fields that the plans of all workloads share. */
 export interface AnyPlan {
   readonly seed: string;
-  /** When the faults are over: from here on nothing is asked for, and everything has to come to rest. */
+  /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
   readonly restAtMs: number;
   readonly operations: readonly PlannedAction[];
   readonly faults: readonly PlannedAction[];
@@ -20,13 +20,13 @@ export const LEASES = "leases";
 export const OBJECTS = "objects";
 export const CHANNELS = "channels";
 export const WORKLOADS = [CLUSTER, LEASES, OBJECTS, CHANNELS] as const;
-/** What plans are about. A plan that does not say so is about the cluster. */
+/** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
 export type Workload = (typeof WORKLOADS)[number];
 
 /**
- * Reads a plan from a file.
+ * Parses and validates the JSON text of a plan.
  *
- * @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no plan, or one for another workload
+ * @throws SyntaxError if the text is not JSON; Error if the plan is invalid or belongs to another workload
  */
 export function parseWorkloadPlan<P extends AnyPlan>(
   text: string,
@@ -35,14 +35,16 @@ export function parseWorkloadPlan<P extends AnyPlan>(
 ): P {
   const value: unknown = JSON.parse(text);
   if (isObject(value)) {
-    const { workload: its = CLUSTER } = value;
-    // What each field lacks would not say that the whole plan is for something else.
-    if (its !== workload && WORKLOADS.some((known) => known === its))
-      throw new Error(`it was written for --workload ${String(its)}, and this is --workload ${workload}`);
+    const { workload: planWorkload = CLUSTER } = value;
+    // Check the workload first: errors about single fields would hide that the whole plan is of the wrong kind.
+    if (planWorkload !== workload && WORKLOADS.some((known) => known === planWorkload))
+      throw new Error(
+        `it was written for --workload ${String(planWorkload)}, and this is --workload ${workload}`,
+      );
   }
-  const read = schema.safeParse(value);
-  if (read.success) return read.data;
-  throw new Error(z.prettifyError(read.error));
+  const parsed = schema.safeParse(value);
+  if (parsed.success) return parsed.data;
+  throw new Error(z.prettifyError(parsed.error));
 }
 
 function isObject(value: unknown): value is { readonly workload?: unknown } {

@@ -2,16 +2,17 @@ import type { DiagramLegend } from "./diagram.ts";
 import { ClusterLanes } from "./diagram-lanes.ts";
 import type { Plan } from "./plan.ts";
 
-const LIFE = ["fault", "ended", "nodeEvent"];
-const LIFE_INPUTS = ["start", "busDisconnected", "busConnected"];
-/** What is said and heard all the time while somebody is away. */
-const PROBES = ["noResponders", "rumour"];
+const LIFECYCLE_KINDS = ["fault", "ended", "nodeEvent"];
+const LIFECYCLE_INPUTS = ["start", "busDisconnected", "busConnected"];
+/** Messages that repeat constantly while a node is unreachable. Diagrams leave them out. */
+const PROBE_MESSAGES = ["noResponders", "rumour"];
 
-/** A lane for each node. */
+/** The diagram layout for cluster plans: one lane per node. */
 export const CLUSTER_LEGEND: DiagramLegend<Plan> = {
   laneTitle: (place) => `n${place}`,
   lanesOf: (lines, plan) => new ClusterLanes(lines, plan),
   isLifecycleEvent: ({ kind, text }) =>
-    LIFE.includes(kind) || (kind === "input" && LIFE_INPUTS.some((input) => text.startsWith(input))),
-  isNoise: ({ text }) => PROBES.some((probe) => text.startsWith(probe)),
+    LIFECYCLE_KINDS.includes(kind) ||
+    (kind === "input" && LIFECYCLE_INPUTS.some((input) => text.startsWith(input))),
+  isNoise: ({ text }) => PROBE_MESSAGES.some((probe) => text.startsWith(probe)),
 };

@@ -1,10 +1,10 @@
 /*
- * What runs together have to come by. A mark that none reaches says that the plans have become too tame for some rule, or that
- * the core has lost a way that it had: either way somebody must look.
+ * Coverage points are situations that a large batch of runs must reach. If no run reaches one, either the generated
+ * plans no longer exercise some invariant, or the core has lost a code path. Both need investigation.
  */
 
-/** In one run of ten, or more. */
-const OFTEN = [
+/** Coverage points that at least 1 run in 10 reaches. */
+const COMMON_POINTS = [
   "a claim waits for another",
   "a clash is told to others than its winner's node",
   "a clash of 2",
@@ -46,8 +46,8 @@ const OFTEN = [
   "updateName for a process of another node",
 ] as const;
 
-/** In one run of a hundred, or more. */
-const SOMETIMES = [
+/** Coverage points that at least 1 run in 100 reaches. */
+const OCCASIONAL_POINTS = [
   "a caller gives up",
   "a clash of 3",
   "a dead node is given up: silent",
@@ -85,8 +85,8 @@ const SOMETIMES = [
   "updateName fails: NO_SUCH_NAME",
 ] as const;
 
-/** Once in some hundreds of runs: the rarest in one of 750. */
-const RARELY = [
+/** Coverage points that 1 run in several hundred reaches. The rarest occurs in 1 of 750. */
+const RARE_POINTS = [
   "a clash judged again, with cause",
   "a node crashes while all else is well",
   "a promise is asked for: gone",
@@ -97,4 +97,8 @@ const RARELY = [
   "who was away gives way to its successor",
 ] as const;
 
-export const EXPECTED_COVERAGE_POINTS: readonly string[] = [...OFTEN, ...SOMETIMES, ...RARELY];
+export const EXPECTED_COVERAGE_POINTS: readonly string[] = [
+  ...COMMON_POINTS,
+  ...OCCASIONAL_POINTS,
+  ...RARE_POINTS,
+];

@@ -7,11 +7,14 @@ import type { Invariant } from "./invariant.ts";
 import type { SimNode } from "./machine/node.ts";
 import type { World } from "./machine/world.ts";
 
-/** Asks for nothing, and marks what a run came by. The list of what all runs together have to come by is in `marks.ts`. */
+/** Records which coverage points a run reaches, and checks nothing. `coverage-points.ts` lists the expected ones. */
 export class CoverageRecorder implements Invariant {
   readonly #world: World;
-  /** The claims that each node has sent, to whom first: another asked is one passed over. */
-  readonly #firstAsked = new Map<string, string>();
+  /**
+   * The first arbiter that each node asked for each name. Asking a different one later means that the first was
+   * skipped.
+   */
+  readonly #firstArbiters = new Map<string, string>();
 
   constructor(world: World) {
     this.#world = world;
@@ -21,127 +24,130 @@ export class CoverageRecorder implements Invariant {
     const world: World = this.#world;
     switch (input.kind) {
       case "frame":
-        for (const message of input.messages) this.#heard(message);
+        for (const message of input.messages) this.#onReceived(message);
         break;
       case "start":
-        if (this.#isAnyAsking()) world.mark("a node comes while names are asked for");
+        if (this.#hasPendingRequest()) world.cover("a node comes while names are asked for");
         break;
       case "abandon":
-        world.mark("a caller gives up");
+        world.cover("a caller gives up");
         break;
       case "retire":
-        if (this.#isAnyAsking()) world.mark("a node leaves while names are asked for");
+        if (this.#hasPendingRequest()) world.cover("a node leaves while names are asked for");
         break;
       case "busDisconnected":
-        if (this.#isAnyAsking(node)) world.mark("the bus goes while an answer is awaited");
+        if (this.#hasPendingRequest(node)) world.cover("the bus goes while an answer is awaited");
         break;
       case "noResponders":
-        if (world.nodeOf(input.node)?.isAlive === true) world.mark("no responders, and it lives");
+        if (world.nodeOf(input.node)?.isAlive === true) world.cover("no responders, and it lives");
         break;
     }
-    for (const effect of effects) this.#effect(node, effect);
+    for (const effect of effects) this.#onEffect(node, effect);
   }
 
-  #effect(node: SimNode, effect: NodeEffect): void {
+  #onEffect(node: SimNode, effect: NodeEffect): void {
     switch (effect.kind) {
       case "answer":
-        this.#answer(node, effect);
+        this.#onAnswer(node, effect);
         return;
       case "nameEvent":
-        this.#nameEvent(effect.event);
+        this.#onNameEvent(effect.event);
         return;
       case "send":
-        this.#said(node, effect.message, effect.to);
+        this.#onSent(node, effect.message, effect.to);
         return;
       case "exit":
-        this.#world.mark("a loser is ended");
+        this.#world.cover("a loser is ended");
         return;
       case "notify":
-        this.#world.mark(`a process is told: ${effect.notice.kind}`);
+        this.#world.cover(`a process is told: ${effect.notice.kind}`);
         return;
     }
   }
 
-  #answer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+  #onAnswer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
     const world: World = this.#world;
-    const asked = node.asked.get(request);
-    if (asked === undefined || asked.answer !== undefined) return;
-    const { what } = asked;
-    if (answer.kind === "error") world.mark(`${what.kind} fails: ${codeOf(answer.error)}`);
-    if (answer.kind === "conflict") world.mark("an update meets another");
+    const tracked = node.requests.get(request);
+    if (tracked === undefined || tracked.answer !== undefined) return;
+    const { command } = tracked;
+    if (answer.kind === "error") world.cover(`${command.kind} fails: ${codeOf(answer.error)}`);
+    if (answer.kind === "conflict") world.cover("an update meets another");
     if (answer.kind !== "registration") return;
     const { registration } = answer;
-    if (registration.node !== node.id) world.mark(`${what.kind} for a process of another node`);
-    if (what.kind !== "register") return;
-    if (what.takeover) world.mark("a takeover");
-    if (node.connected) this.#otherHolders(node, registration.name);
-    else world.mark("a node without a bus decides alone");
+    if (registration.node !== node.id) world.cover(`${command.kind} for a process of another node`);
+    if (command.kind !== "register") return;
+    if (command.takeover) world.cover("a takeover");
+    if (node.connected) this.#coverSplitBrain(node, registration.name);
+    else world.cover("a node without a bus decides alone");
   }
 
-  /** Each node knows best what its own processes hold. */
-  #otherHolders(node: SimNode, name: string): void {
+  /**
+   * Looks for a second holder across a partition. Each node is asked only about its own processes, which it knows for
+   * sure.
+   */
+  #coverSplitBrain(node: SimNode, name: string): void {
     for (const other of this.#world.present) {
       if (other === node || other.machine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id) continue;
       if (!this.#world.network.reaches(node, other))
-        this.#world.mark("both sides of a cut register one name");
+        this.#world.cover("both sides of a cut register one name");
     }
   }
 
-  #nameEvent(event: NameEvent): void {
+  #onNameEvent(event: NameEvent): void {
     if (event.kind === "unregistered") {
-      this.#world.mark(`a name ends: ${describeUnregisterReason(event.reason)}`);
+      this.#world.cover(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#world.mark(`a verdict is told: ${describeVerdict(event.verdict)}`);
+      this.#world.cover(`a verdict is told: ${describeVerdict(event.verdict)}`);
     }
   }
 
-  #said(node: SimNode, message: ClusterMessage, to: string): void {
+  #onSent(node: SimNode, message: ClusterMessage, to: string): void {
     if (message.kind !== "claim") return;
     const key = `${node.id} ${message.name}`;
-    const first = this.#firstAsked.get(key);
-    if (first === undefined) this.#firstAsked.set(key, to);
+    const first = this.#firstArbiters.get(key);
+    if (first === undefined) this.#firstArbiters.set(key, to);
     else if (
       first !== to &&
-      this.#isAnyAsking(node) &&
+      this.#hasPendingRequest(node) &&
       this.#world.nodeOf(first as SimNode["id"])?.isPaused === true
     )
-      this.#world.mark("an arbiter that stands still is passed over");
+      this.#world.cover("an arbiter that stands still is passed over");
   }
 
-  #heard(message: ClusterMessage): void {
+  #onReceived(message: ClusterMessage): void {
     const world: World = this.#world;
     switch (message.kind) {
       case "snapshot":
-        if (message.index > 0) world.mark("a snapshot in several parts");
+        if (message.index > 0) world.cover("a snapshot in several parts");
         return;
       case "queued":
-        world.mark("a claim waits for another");
+        world.cover("a claim waits for another");
         return;
       case "refused":
-        world.mark("an arbiter refuses");
+        world.cover("an arbiter refuses");
         return;
       case "confirm":
-        world.mark("a suspected holder is asked");
+        world.cover("a suspected holder is asked");
         return;
       case "promised":
-        world.mark(`a promise is asked for: ${message.status.kind}`);
+        world.cover(`a promise is asked for: ${message.status.kind}`);
         return;
       case "pinned":
-        world.mark(message.done ? "a winner is pinned" : "a winner cannot be pinned");
+        world.cover(message.done ? "a winner is pinned" : "a winner cannot be pinned");
         return;
       case "unpromise":
-        world.mark("a promise is given back");
+        world.cover("a promise is given back");
         return;
       case "requestAbandoned":
-        world.mark("a request to another node is withdrawn");
+        world.cover("a request to another node is withdrawn");
         return;
     }
   }
 
-  #isAnyAsking(node?: SimNode): boolean {
-    return this.#world.asked.some(
-      (asked) =>
-        asked.answer === undefined && asked.node.isAlive && (node === undefined || asked.node === node),
+  #hasPendingRequest(node?: SimNode): boolean {
+    return this.#world.requests.some(
+      (tracked) =>
+        tracked.answer === undefined && tracked.node.isAlive && (node === undefined || tracked.node === node),
     );
   }
 }

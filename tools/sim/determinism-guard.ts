@@ -5,27 +5,27 @@ import {
   replaceProperty,
 } from "../../src/testing/nondeterministic-apis.ts";
 
-/** Machines wait for nothing either, not even for the end of the present turn. */
-const LEAKS: readonly NondeterministicApi[] = [
+/** The APIs that throw during a run. State machines are synchronous, so `nextTick` and microtasks are banned too. */
+const BANNED_APIS: readonly NondeterministicApi[] = [
   ...GLOBAL_APIS,
   ...apisOf(process, "process.", ["nextTick"]),
   ...apisOf(globalThis, "", ["queueMicrotask"]),
 ];
 
-/** A run reached for something that differs from run to run. */
+/** Thrown when a simulated run uses a nondeterministic API, such as `Date.now`. */
 export class NondeterminismError extends Error {}
 
-/** Runs it, synchronously, while every leak throws; and puts all back as it was. */
+/** Calls `run` synchronously while all nondeterministic APIs throw, then restores them. */
 export function withDeterminismGuard<T>(run: () => T): T {
   const undo: (() => void)[] = [];
   try {
-    for (const leak of LEAKS) undo.push(replaceProperty(leak, () => refuse(leak)));
+    for (const api of BANNED_APIS) undo.push(replaceProperty(api, () => throwOnUse(api)));
     return run();
   } finally {
-    for (const putBack of undo) putBack();
+    for (const restore of undo) restore();
   }
 }
 
-function refuse({ displayName: shown }: NondeterministicApi): never {
+function throwOnUse({ displayName: shown }: NondeterministicApi): never {
   throw new NondeterminismError(`${shown} was used in a simulated run, which would not repeat`);
 }

@@ -8,18 +8,18 @@ interface Span {
   readonly untilMs: number;
 }
 
-/** How each place was at each time. */
+/** The state of each diagram lane (up, paused, offline or absent) over time. */
 export interface Lanes {
   stateAt(place: number, atMs: number): LaneState;
 }
 
-/** Of the nodes of a cluster. */
+/** Derives the lane state of each cluster node from the trace and the plan's faults. */
 export class ClusterLanes implements Lanes {
-  readonly #lives: readonly Span[];
+  readonly #lifetimes: readonly Span[];
   readonly #spans: readonly Span[];
 
   constructor(lines: readonly TraceLine[], plan: Plan) {
-    this.#lives = lives(lines);
+    this.#lifetimes = lifetimes(lines);
     this.#spans = plan.faults.flatMap((fault): Span[] => {
       const { atMs } = fault;
       switch (fault.kind) {
@@ -39,32 +39,32 @@ export class ClusterLanes implements Lanes {
   stateAt(place: number, atMs: number): LaneState {
     const isAt = (span: Span): boolean =>
       (span.place === undefined || span.place === place) && span.fromMs <= atMs && atMs < span.untilMs;
-    if (!this.#lives.some(isAt)) return "absent";
+    if (!this.#lifetimes.some(isAt)) return "absent";
     return this.#spans.find(isAt)?.state ?? "up";
   }
 }
 
-/** From its start to its end, of each incarnation. */
-function lives(lines: readonly TraceLine[]): readonly Span[] {
-  const begun = new Map<number, number>();
+/** Returns the time span from start to exit of each node incarnation. */
+function lifetimes(lines: readonly TraceLine[]): readonly Span[] {
+  const startTimes = new Map<number, number>();
   const spans: Span[] = [];
   const end = (place: number, untilMs: number): void => {
-    const fromMs = begun.get(place);
+    const fromMs = startTimes.get(place);
     if (fromMs !== undefined) spans.push({ state: "up", place, fromMs, untilMs });
-    begun.delete(place);
+    startTimes.delete(place);
   };
   for (const { kind, place, text, atMs } of lines) {
-    if (kind === "input" && text.startsWith("start")) begun.set(place, atMs);
+    if (kind === "input" && text.startsWith("start")) startTimes.set(place, atMs);
     if (kind === "ended") end(place, atMs);
   }
-  for (const place of [...begun.keys()]) end(place, Number.POSITIVE_INFINITY);
+  for (const place of [...startTimes.keys()]) end(place, Number.POSITIVE_INFINITY);
   return spans;
 }
 
-/** Puts short names for long ones into a text. */
+/** Replaces long node ids in a text with short labels. */
 export type IdShortener = (text: string) => string;
 
-/** `n1` for the first incarnation that stands in the lines, `n1′` for the next. */
+/** Labels the first incarnation of a node in the trace `n1`, the next one `n1′`, and so on. */
 export function createIdShortener(lines: readonly TraceLine[]): IdShortener {
   const incarnations = new Map<string, string[]>();
   const replace = (text: string): string =>

@@ -4,8 +4,8 @@ const LANE_WIDTH = 90;
 const ROW_HEIGHT = 18;
 const LEFT = 90;
 const TOP = 40;
-/** Room for the words beside the lanes. */
-const WORDS_WIDTH = 620;
+/** The width of the text column beside the lanes. */
+const TEXT_WIDTH = 620;
 
 const LANE_STYLES = {
   up: 'stroke="#555" stroke-width="1.5"',
@@ -14,31 +14,31 @@ const LANE_STYLES = {
   absent: undefined,
 } as const;
 
-/** The diagram as a picture: a whole SVG file. */
-export function diagramToSvg({ places, rows, leftOut, laneTitle, lanes, broken }: Diagram): string {
+/** Renders the diagram as a complete SVG document. */
+export function diagramToSvg({ places, rows, omittedRows, laneTitle, lanes, violation }: Diagram): string {
   const xOf = (place: number): number => LEFT + places.indexOf(place) * LANE_WIDTH;
-  const wordsX = LEFT + places.length * LANE_WIDTH;
+  const textX = LEFT + places.length * LANE_WIDTH;
   const height = TOP + (rows.length + 2) * ROW_HEIGHT;
-  const heads = places.map((place) => text(xOf(place), TOP - 14, laneTitle(place), 'text-anchor="middle"'));
-  const before = leftOut > 0 ? [text(wordsX, TOP - 14, `… ${leftOut} rows before these`)] : [];
+  const titles = places.map((place) => text(xOf(place), TOP - 14, laneTitle(place), 'text-anchor="middle"'));
+  const before = omittedRows > 0 ? [text(textX, TOP - 14, `… ${omittedRows} rows before these`)] : [];
   const body = rows.map((row, index) => {
     const y = TOP + index * ROW_HEIGHT;
-    const pieces = places.map((place) => lanePiece(xOf(place), y, lanes.stateAt(place, row.atMs)));
+    const pieces = places.map((place) => drawLaneSegment(xOf(place), y, lanes.stateAt(place, row.atMs)));
     const times = row.times > 1 ? ` (${row.times} times)` : "";
     return [
       ...pieces,
       text(8, y + 4, row.atMs.toFixed(3)),
-      markOf(row, y, xOf, places),
-      text(wordsX, y + 4, row.text + times),
+      drawMarker(row, y, xOf, places),
+      text(textX, y + 4, row.text + times),
     ].join("");
   });
-  const end = text(8, height - ROW_HEIGHT, `${broken.invariant}: ${broken.seen}`, 'fill="#b00"');
-  const width = wordsX + WORDS_WIDTH;
+  const end = text(8, height - ROW_HEIGHT, `${violation.invariant}: ${violation.seen}`, 'fill="#b00"');
+  const width = textX + TEXT_WIDTH;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" font-family="monospace" font-size="11">`,
     '<defs><marker id="head" markerWidth="8" markerHeight="8" refX="7" refY="4" orient="auto"><path d="M0 0 8 4 0 8z" fill="#06c"/></marker></defs>',
     '<rect width="100%" height="100%" fill="#fff"/>',
-    ...heads,
+    ...titles,
     ...before,
     ...body,
     end,
@@ -46,13 +46,13 @@ export function diagramToSvg({ places, rows, leftOut, laneTitle, lanes, broken }
   ].join("\n");
 }
 
-function lanePiece(x: number, y: number, state: keyof typeof LANE_STYLES): string {
+function drawLaneSegment(x: number, y: number, state: keyof typeof LANE_STYLES): string {
   const style = LANE_STYLES[state];
   if (style === undefined) return "";
   return `<line x1="${x}" y1="${y - ROW_HEIGHT / 2}" x2="${x}" y2="${y + ROW_HEIGHT / 2}" ${style}/>`;
 }
 
-function markOf(
+function drawMarker(
   row: DiagramRow,
   y: number,
   xOf: (place: number) => number,

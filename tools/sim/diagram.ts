@@ -2,79 +2,82 @@ import { createIdShortener, type IdShortener, type Lanes } from "./diagram-lanes
 import type { TraceLine } from "./machine/trace-lines.ts";
 import type { ViolationData } from "./run.ts";
 
-/** What a person reads in one go. */
-const MOST_ROWS = 120;
+/** Keeps a diagram short enough to read. */
+const MAX_ROWS = 120;
 const TIME_WIDTH = 11;
 const LANE_WIDTH = 9;
 
-/** One row: something at one node, or a message from one to another. */
+/** One diagram row: an event on a node, or a message between two nodes. */
 export interface DiagramRow {
   readonly atMs: number;
   readonly place: number;
   readonly from: number | undefined;
   readonly isLost: boolean;
   readonly text: string;
-  /** How often it happened in a row. */
+  /** How many identical consecutive rows were merged into this one. */
   times: number;
 }
 
 export interface Diagram {
   readonly places: readonly number[];
   readonly rows: readonly DiagramRow[];
-  /** Rows before the first, for which there was no room. */
-  readonly leftOut: number;
-  /** What stands above a lane. */
+  /** How many earlier rows were dropped to fit the row limit. */
+  readonly omittedRows: number;
+  /** Returns the heading of a lane. */
   readonly laneTitle: (place: number) => string;
   readonly lanes: Lanes;
-  readonly broken: ViolationData;
+  readonly violation: ViolationData;
 }
 
-/** How runs of a kind of plan are drawn. */
+/** Describes how to draw the runs of one workload as a diagram. */
 export interface DiagramLegend<P> {
   readonly laneTitle: (place: number) => string;
   readonly lanesOf: (lines: readonly TraceLine[], plan: P) => Lanes;
-  /** Whether the line matters to whatever is looked into. */
+  /** True for trace lines that every diagram shows, such as faults and node starts. */
   readonly isLifecycleEvent: (line: TraceLine) => boolean;
-  /** Whether it is one of those that come again and again, and say nothing about names. */
+  /** True for repetitive trace lines that diagrams leave out. */
   readonly isNoise: (line: TraceLine) => boolean;
 }
 
-/** The part of a run that its failure is about, as a space-time diagram: a lane for each place, time downwards. */
+/** Builds a space-time diagram of the events that relate to a violation: one lane per node, with time running down. */
 export function drawDiagram<P>(
   lines: readonly TraceLine[],
   plan: P,
   legend: DiagramLegend<P>,
-  broken: ViolationData,
+  violation: ViolationData,
 ): Diagram {
   const { laneTitle, lanesOf } = legend;
   const short = createIdShortener(lines);
-  const subjects = subjectsOf(lines, broken.seen);
-  const chosen = lines.filter((line) => isOfInterest(line, subjects, legend));
-  const rows = merged(chosen.map((line) => rowOf(line, short, laneTitle)));
-  const shown = rows.slice(-MOST_ROWS);
+  const subjects = subjectsOf(lines, violation.seen);
+  const chosen = lines.filter((line) => isRelevant(line, subjects, legend));
+  const rows = mergeRepeatedRows(chosen.map((line) => rowOf(line, short, laneTitle)));
+  const shown = rows.slice(-MAX_ROWS);
   const places = [...new Set(lines.map(({ place }) => place).filter((place) => place >= 0))].sort(
     (left, right) => left - right,
   );
   return {
     places,
     rows: shown,
-    leftOut: rows.length - shown.length,
+    omittedRows: rows.length - shown.length,
     laneTitle,
     lanes: lanesOf(lines, plan),
-    broken: { ...broken, seen: short(broken.seen) },
+    violation: { ...violation, seen: short(violation.seen) },
   };
 }
 
-/** As text: `●` happens there, `▶` arrives, `✗` is lost on the way. `▒` stands still, `┊` has no bus. */
-export function diagramToText({ places, rows, leftOut, laneTitle, lanes, broken }: Diagram): string {
+/**
+ * Renders the diagram as text: `●` event, `▶` message arrives, `✗` message lost, `▒` node paused, `┊` node
+ * disconnected.
+ */
+export function diagramToText({ places, rows, omittedRows, laneTitle, lanes, violation }: Diagram): string {
   const head = `${"ms".padStart(TIME_WIDTH)}  ${places.map((place) => laneTitle(place).padEnd(LANE_WIDTH)).join("")}`;
   const body = rows.map((row) => {
     const cells = places.map((place) => lanes.stateAt(place, row.atMs));
     const times = row.times > 1 ? ` (${row.times} times)` : "";
     return `${row.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${drawRow(places, cells, row)}${row.text}${times}`;
   });
-  const cut = leftOut > 0 ? [`${" ".repeat(TIME_WIDTH)}  … ${leftOut} rows before these`] : [];
-  const end = `${broken.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${broken.invariant}: ${broken.seen}`;
+  const cut = omittedRows > 0 ? [`${" ".repeat(TIME_WIDTH)}  … ${omittedRows} rows before these`] : [];
+  const end = `${violation.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
   return [head, ...cut, ...body, end].map((line) => line.trimEnd()).join("\n");
 }
 
@@ -101,16 +104,16 @@ function drawRow(
   return signs.join("");
 }
 
-/** Names, groups and processes that the failure speaks of. Empty: it is about nodes. */
+/** Returns the names, groups and processes that the violation mentions. If there are none, the violation is about nodes. */
 function subjectsOf(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
   const known = new Set(lines.flatMap(({ about }) => about));
   const words = new Set(seen.split(/[\s:,;"'{}[\]()]+/));
-  // A node's id alone is in nearly every line.
+  // Ignore bare node ids: they occur in nearly every trace line.
   const subjects = [...known].filter((one) => words.has(one) && (!one.includes("@") || one.includes("/")));
   return new Set(subjects);
 }
 
-function isOfInterest(
+function isRelevant(
   line: TraceLine,
   subjects: ReadonlySet<string>,
   { isLifecycleEvent, isNoise }: Pick<DiagramLegend<never>, "isLifecycleEvent" | "isNoise">,
@@ -139,8 +142,8 @@ function rowOf(
   };
 }
 
-/** What is said again and again is said once. */
-function merged(rows: readonly DiagramRow[]): DiagramRow[] {
+/** Merges identical consecutive rows into one row with a count. */
+function mergeRepeatedRows(rows: readonly DiagramRow[]): DiagramRow[] {
   const kept: DiagramRow[] = [];
   for (const row of rows) {
     const last = kept.at(-1);

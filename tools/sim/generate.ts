@@ -16,13 +16,13 @@ import {
   varyMonitors,
 } from "./scenarios.ts";
 
-/** The others are drawn where plans are about them. */
+/** The fault kinds that any plan may get. Only dedicated scenarios generate the others. */
 type FaultKind = Exclude<Fault["kind"], "narrow" | "successor" | "stall" | "break">;
 
-/** Without these, nothing is lost and nobody is given up: names never clash. */
+/** Faults that lose no messages and get no live node declared down, so they never cause a name clash. */
 export const LOSSLESS_FAULTS: readonly FaultKind[] = ["depart", "restart", "clog", "drift", "step"];
 
-const ROUGH: readonly FaultKind[] = [
+const DISRUPTIVE_FAULTS: readonly FaultKind[] = [
   "cut",
   "deaf",
   "disconnect",
@@ -32,32 +32,97 @@ const ROUGH: readonly FaultKind[] = [
   "crash",
 ];
 
-/** Long enough to be given up for, and a hiccup. */
-const LONG_MS = [9_000, 12_000] as const;
-const SHORT_MS = [50, 3_000] as const;
+/** Fault durations: long enough for a node to be declared down, or too short for that. */
+const LONG_FAULT_MS = [9_000, 12_000] as const;
+const SHORT_FAULT_MS = [50, 3_000] as const;
 
-/** A resolver that is not waited for any more when it answers, however wrong the clocks go. */
-const LATE_MS = [6_000, 9_000] as const;
+/** A resolver delay that exceeds the resolver timeout even with the worst clock drift. */
+const LATE_RESOLVER_MS = [6_000, 9_000] as const;
 
-type DrawFaults = (
-  draw: RandomPicker,
+type FaultGenerator = (
+  picker: RandomPicker,
   shape: Pick<Plan, "nodes" | "processes" | "restAtMs">,
 ) => readonly Fault[] | undefined;
 
 /**
- * Draws a plan. Each part has a stream of its own, so that a new kind of operation leaves the faults as they were.
+ * Generates a plan from a seed. Each part has its own random stream, so adding a kind of operation does not change the
+ * faults.
  *
- * @param drawSuccession faults that few plans have, and those instead of all others
+ * @param generateSuccessorFaults generates, for a few plans, faults that replace all the usual ones
  */
-export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
+export function generate(seed: string, generateSuccessorFaults?: FaultGenerator): Plan {
   const random = new SeededRandom(seed);
-  const shape = new RandomPicker(random.fork("shape"));
+  const { common, kinds, isLossless, slowest } = pickShape(seed, new RandomPicker(random.fork("shape")));
+  const { nodes, restAtMs } = common;
+  const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
+  const timed = { ...common, slowestMs: slowest };
+  const workload = { ...common, isDense: isLossless };
+  const briefLosses = isLossless ? undefined : generateBriefLosses(picker("hiccups"), common);
+  const succession =
+    isLossless || briefLosses !== undefined
+      ? undefined
+      : generateSuccessorFaults?.(picker("succession"), common);
+  const faults =
+    briefLosses?.faults ?? succession ?? generateFaults(picker("faults"), kinds, isLossless, nodes, restAtMs);
+  const operations = varyMonitors(
+    picker("watches"),
+    generateOperations(picker("operations"), workload),
+    faults,
+  );
+  const isDisruptive = !isLossless && briefLosses === undefined && succession === undefined;
+  const gaps = generateSnapshotGaps(picker("gaps"), common);
+  const scenarios = [
+    ...(isDisruptive
+      ? [generateSplitBrain(picker("split"), common, 0.4), generateCrashedWaiter(picker("waiters"), timed)]
+      : []),
+    ...(isDisruptive ? [generateLostReply(picker("unanswered"), common), gaps] : []),
+    ...(isLossless ? [generateSlowLinkRaces(picker("jams"), faults, common)] : []),
+    ...(briefLosses === undefined
+      ? []
+      : [generateLostRegistrations(picker("unread"), briefLosses.faults, timed)]),
+  ];
+  const timeouts = picker("patience");
+  const lateResolver = picker("lateness");
+  const servers = picker("bus servers");
+  return {
+    ...common,
+    ...pickLogSizes(picker("log sizes")),
+    ...(servers.chance(0.4) ? { busServers: servers.between(2, 3) } : {}),
+    // One message per frame. Otherwise all parts of a snapshot would be lost together.
+    ...(isDisruptive && gaps.faults.length > 0 ? { frameMessages: 1 } : {}),
+    ...(timeouts.chance(0.3) ? { patienceMs: timeouts.pick([3, 40, 300, 2_000]) } : {}),
+    delayMs: [0.1, slowest],
+    turnMs: [...common.turnMs],
+    resolverMs: lateResolver.chance(0.1) ? [...LATE_RESOLVER_MS] : [...common.resolverMs],
+    operations: [
+      ...varyGroupOperations(picker("members"), operations, common),
+      ...generateLargeGroup(picker("assembly"), common),
+      ...scenarios.flatMap((scenario) => scenario.operations),
+      ...generateQueuedTakeovers(picker("queue"), common),
+      ...generateManyGroups(picker("crowd"), common),
+      ...generateUnregisterRace(picker("disputes"), nodes, common.processes, restAtMs),
+      ...(briefLosses?.operations ?? []),
+      ...generateRegistrationRaces(picker("bursts"), faults, timed),
+      ...generateMessages(picker("messages"), workload),
+    ].sort(byTime),
+    faults: [
+      ...faults,
+      ...scenarios.flatMap((scenario) => scenario.faults),
+      ...generateDuplicateFrames(picker("repeats"), nodes, restAtMs),
+    ].sort(byTime),
+  };
+}
+
+/** Picks the cluster size, the timing and the kinds of fault that a plan uses. */
+function pickShape(seed: string, shape: RandomPicker) {
   const swarm = shape.fraction();
-  const isCalm = swarm < 0.3;
-  const isAll = swarm > 0.8;
-  const kinds = [...LOSSLESS_FAULTS, ...(isCalm ? [] : ROUGH)].filter(() => isAll || shape.chance(0.5));
+  const isLossless = swarm < 0.3;
+  const hasAllFaults = swarm > 0.8;
+  const kinds = [...LOSSLESS_FAULTS, ...(isLossless ? [] : DISRUPTIVE_FAULTS)].filter(
+    () => hasAllFaults || shape.chance(0.5),
+  );
   const nodes = shape.between(2, 5);
-  const restAtMs = isCalm ? shape.between(1_500, 4_000) : shape.between(12_000, 20_000);
+  const restAtMs = isLossless ? shape.between(1_500, 4_000) : shape.between(12_000, 20_000);
   const slowest = shape.pick([2, 10, 50]);
   const common = {
     format: 1,
@@ -66,101 +131,62 @@ export function generate(seed: string, drawSuccession?: DrawFaults): Plan {
     processes: shape.between(1, 3),
     delayMs: [0.1, slowest],
     turnMs: [0, shape.pick([0, 1, 5])],
-    probeEveryMs: isCalm ? 250 : shape.pick([100, 250, 500]),
+    probeEveryMs: isLossless ? 250 : shape.pick([100, 250, 500]),
     resolver: shape.chance(0.3) ? "oldest" : shape.pick(RESOLVERS),
     resolverMs: [0, shape.pick([1, 100, 2_000])],
     restAtMs,
   } as const;
-  const draw = (part: string): RandomPicker => new RandomPicker(random.fork(part));
-  const timed = { ...common, slowestMs: slowest };
-  const stage = { ...common, isDense: isCalm };
-  const hiccups = isCalm ? undefined : generateBriefLosses(draw("hiccups"), common);
-  const succession =
-    isCalm || hiccups !== undefined ? undefined : drawSuccession?.(draw("succession"), common);
-  const faults = hiccups?.faults ?? succession ?? drawFaults(draw("faults"), kinds, isCalm, nodes, restAtMs);
-  const operations = varyMonitors(draw("watches"), drawOperations(draw("operations"), stage), faults);
-  const isRough = !isCalm && hiccups === undefined && succession === undefined;
-  const gaps = generateSnapshotGaps(draw("gaps"), common);
-  const stories = [
-    ...(isRough
-      ? [generateSplitBrain(draw("split"), common, 0.4), generateCrashedWaiter(draw("waiters"), timed)]
-      : []),
-    ...(isRough ? [generateLostReply(draw("unanswered"), common), gaps] : []),
-    ...(isCalm ? [generateSlowLinkRaces(draw("jams"), faults, common)] : []),
-    ...(hiccups === undefined ? [] : [generateLostRegistrations(draw("unread"), hiccups.faults, timed)]),
-  ];
-  const patience = draw("patience");
-  const lateness = draw("lateness");
-  const servers = draw("bus servers");
-  return {
-    ...common,
-    ...drawLogSizes(draw("log sizes")),
-    ...(servers.chance(0.4) ? { busServers: servers.between(2, 3) } : {}),
-    // Else all parts of a snapshot are lost together.
-    ...(isRough && gaps.faults.length > 0 ? { frameMessages: 1 } : {}),
-    ...(patience.chance(0.3) ? { patienceMs: patience.pick([3, 40, 300, 2_000]) } : {}),
-    delayMs: [0.1, slowest],
-    turnMs: [...common.turnMs],
-    resolverMs: lateness.chance(0.1) ? [...LATE_MS] : [...common.resolverMs],
-    operations: [
-      ...varyGroupOperations(draw("members"), operations, common),
-      ...generateLargeGroup(draw("assembly"), common),
-      ...stories.flatMap((story) => story.operations),
-      ...generateQueuedTakeovers(draw("queue"), common),
-      ...generateManyGroups(draw("crowd"), common),
-      ...drawDisputes(draw("disputes"), nodes, common.processes, restAtMs),
-      ...(hiccups?.operations ?? []),
-      ...drawBursts(draw("bursts"), faults, timed),
-      ...drawMessages(draw("messages"), stage),
-    ].sort(byTime),
-    faults: [
-      ...faults,
-      ...stories.flatMap((story) => story.faults),
-      ...drawRepeats(draw("repeats"), nodes, restAtMs),
-    ].sort(byTime),
-  };
+  return { common, kinds, isLossless, slowest };
 }
 
-function drawLogSizes(draw: RandomPicker): Pick<Plan, "logSizes"> {
-  if (!draw.chance(0.5)) return {};
-  return { logSizes: { tailOperations: draw.pick([1, 4, 20]), operationsPerMessage: draw.pick([1, 3, 10]) } };
+function pickLogSizes(picker: RandomPicker): Pick<Plan, "logSizes"> {
+  if (!picker.chance(0.5)) return {};
+  return {
+    logSizes: { tailOperations: picker.pick([1, 4, 20]), operationsPerMessage: picker.pick([1, 3, 10]) },
+  };
 }
 
 export function byTime(left: { readonly atMs: number }, right: { readonly atMs: number }): number {
   return left.atMs - right.atMs;
 }
 
-function drawFaults(
-  draw: RandomPicker,
+function generateFaults(
+  picker: RandomPicker,
   kinds: readonly FaultKind[],
-  isCalm: boolean,
+  isLossless: boolean,
   nodes: number,
   restAtMs: number,
 ): Fault[] {
   if (kinds.length === 0) return [];
-  const count = draw.between(1, isCalm ? 8 : 6);
+  const count = picker.between(1, isLossless ? 8 : 6);
   return Array.from({ length: count }, () =>
-    drawFault(draw, draw.pick(kinds), isCalm, nodes, restAtMs),
+    generateFault(picker, picker.pick(kinds), isLossless, nodes, restAtMs),
   ).flat();
 }
 
-function drawFault(
-  draw: RandomPicker,
+function generateFault(
+  picker: RandomPicker,
   kind: FaultKind,
-  isCalm: boolean,
+  isLossless: boolean,
   nodes: number,
   restAtMs: number,
 ): Fault[] {
-  const node = draw.between(0, nodes - 1);
-  const other = (node + draw.between(1, nodes - 1)) % nodes;
-  const atMs = draw.between(400, restAtMs - 200);
+  const node = picker.between(0, nodes - 1);
+  const other = (node + picker.between(1, nodes - 1)) % nodes;
+  const atMs = picker.between(400, restAtMs - 200);
   const most = restAtMs - atMs;
-  const lasting = (range: readonly [number, number]): number => Math.min(most, draw.time(range));
-  const longOrShort = (): number => lasting(draw.chance(0.5) ? LONG_MS : SHORT_MS);
+  const lasting = (range: readonly [number, number]): number => Math.min(most, picker.time(range));
+  const longOrShort = (): number => lasting(picker.chance(0.5) ? LONG_FAULT_MS : SHORT_FAULT_MS);
   switch (kind) {
     case "cut":
       return [
-        { kind, atMs, forMs: longOrShort(), sides: drawSides(draw, nodes), blackHole: draw.chance(0.4) },
+        {
+          kind,
+          atMs,
+          forMs: longOrShort(),
+          sides: pickPartitionSides(picker, nodes),
+          blackHole: picker.chance(0.4),
+        },
       ];
     case "deaf":
       return [{ kind, atMs, forMs: longOrShort(), from: node, to: other }];
@@ -172,30 +198,30 @@ function drawFault(
           forMs: lasting([100, 2_000]),
           from: node,
           to: other,
-          byMs: draw.between(5, isCalm ? 200 : 1_000),
+          byMs: picker.between(5, isLossless ? 200 : 1_000),
         },
       ];
     case "disconnect":
       return [
-        { kind, atMs, forMs: longOrShort(), node, noticeMs: draw.chance(0.5) ? 0 : draw.between(1, 2_000) },
+        {
+          kind,
+          atMs,
+          forMs: longOrShort(),
+          node,
+          noticeMs: picker.chance(0.5) ? 0 : picker.between(1, 2_000),
+        },
       ];
     case "busRestart":
-      return [{ kind, atMs, forMs: lasting([50, 6_000]), spreadMs: draw.between(0, 500) }];
+      return [{ kind, atMs, forMs: lasting([50, 6_000]), spreadMs: picker.between(0, 500) }];
     case "slowConsumer":
       return [{ kind, atMs, node, forMs: lasting([10, 400]) }];
     case "pause":
       return [{ kind, atMs, forMs: longOrShort(), node }];
     case "crash":
-    case "depart": {
-      if (draw.chance(0.5)) return [{ kind, atMs, node }];
-      const laterMs = kind === "crash" ? draw.between(0, 3_000) : draw.between(1_200, 2_500);
-      return [
-        { kind, atMs, node },
-        { kind: "restart", atMs: Math.min(restAtMs, atMs + laterMs), node },
-      ];
-    }
+    case "depart":
+      return generateNodeExit(picker, { kind, atMs, node }, restAtMs);
     case "restart":
-      return drawComing(draw, isCalm, nodes, restAtMs, atMs, node);
+      return generateNodeStart(picker, isLossless, nodes, restAtMs, atMs, node);
     case "drift":
       return [
         {
@@ -203,72 +229,90 @@ function drawFault(
           atMs,
           forMs: lasting([200, 8_000]),
           node,
-          rate: 1 + (draw.fraction() - 0.5) * (isCalm ? 0.02 : 0.2),
+          rate: 1 + (picker.fraction() - 0.5) * (isLossless ? 0.02 : 0.2),
         },
       ];
     case "repeat":
       return [{ kind, atMs, forMs: lasting([100, 5_000]), from: node, to: other }];
     case "step":
-      return [{ kind, atMs, node, byMs: draw.between(-30_000, 30_000) }];
+      return [{ kind, atMs, node, byMs: picker.between(-30_000, 30_000) }];
   }
 }
 
-/** A newcomer at a place of its own; or, in rough weather, one that takes the place of a node that still runs. */
-function drawComing(
-  draw: RandomPicker,
-  isCalm: boolean,
+/** A node crashes or shuts down. Half of the time it restarts later. */
+function generateNodeExit(
+  picker: RandomPicker,
+  exit: Extract<Fault, { kind: "crash" | "depart" }>,
+  restAtMs: number,
+): Fault[] {
+  if (picker.chance(0.5)) return [exit];
+  const laterMs = exit.kind === "crash" ? picker.between(0, 3_000) : picker.between(1_200, 2_500);
+  return [exit, { kind: "restart", atMs: Math.min(restAtMs, exit.atMs + laterMs), node: exit.node }];
+}
+
+/** Starts an additional node. In plans with disruptive faults, it may instead replace a node that is still running. */
+function generateNodeStart(
+  picker: RandomPicker,
+  isLossless: boolean,
   nodes: number,
   restAtMs: number,
   atMs: number,
   node: number,
 ): Fault[] {
-  if (!isCalm && draw.chance(0.3)) return [{ kind: "restart", atMs, node }];
-  const place = nodes + draw.between(0, 2);
-  const coming: Fault = { kind: "restart", atMs, node: place };
-  if (draw.chance(0.5)) return [coming];
-  return [coming, { kind: "depart", atMs: Math.min(restAtMs, atMs + draw.between(300, 3_000)), node: place }];
+  if (!isLossless && picker.chance(0.3)) return [{ kind: "restart", atMs, node }];
+  const place = nodes + picker.between(0, 2);
+  const start: Fault = { kind: "restart", atMs, node: place };
+  if (picker.chance(0.5)) return [start];
+  return [
+    start,
+    { kind: "depart", atMs: Math.min(restAtMs, atMs + picker.between(300, 3_000)), node: place },
+  ];
 }
 
-function drawSides(draw: RandomPicker, nodes: number): number[][] {
-  const sides: number[][] = draw.chance(0.75) ? [[], []] : [[], [], []];
+function pickPartitionSides(picker: RandomPicker, nodes: number): number[][] {
+  const sides: number[][] = picker.chance(0.75) ? [[], []] : [[], [], []];
   for (let place = 0; place < nodes + 3; place += 1)
-    (sides[draw.between(0, sides.length - 1)] ?? []).push(place);
+    (sides[picker.between(0, sides.length - 1)] ?? []).push(place);
   return sides.filter((side) => side.length > 0);
 }
 
-interface Stage {
+interface WorkloadShape {
   readonly nodes: number;
   readonly processes: number;
   readonly restAtMs: number;
   readonly isDense: boolean;
 }
 
-function drawOperations(draw: RandomPicker, stage: Stage): Operation[] {
-  const count = draw.between(15, stage.isDense ? 80 : 60);
-  const names = ["x", "y", "z", "w"].slice(0, draw.between(1, 4));
-  const groups = ["g", "h"].slice(0, draw.between(1, 2));
-  return Array.from({ length: count }, () => drawOperation(draw, stage, names, groups));
+function generateOperations(picker: RandomPicker, workload: WorkloadShape): Operation[] {
+  const count = picker.between(15, workload.isDense ? 80 : 60);
+  const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
+  const groups = ["g", "h"].slice(0, picker.between(1, 2));
+  return Array.from({ length: count }, () => generateOperation(picker, workload, names, groups));
 }
 
-/** Several ask for the same names just when something happens: while a node comes or goes, and before an answer is lost. */
-function drawBursts(
-  draw: RandomPicker,
+/**
+ * Generates competing registrations of one name at the time of a fault: while a node joins or leaves, or just before a
+ * reply is lost.
+ */
+function generateRegistrationRaces(
+  picker: RandomPicker,
   faults: readonly Fault[],
-  { nodes, processes, restAtMs, slowestMs }: Omit<Stage, "isDense"> & { readonly slowestMs: number },
+  { nodes, processes, restAtMs, slowestMs }: Omit<WorkloadShape, "isDense"> & { readonly slowestMs: number },
 ): Operation[] {
   const operations: Operation[] = [];
   for (const [index, fault] of faults.entries()) {
-    if (fault.kind === "drift" || fault.kind === "step" || draw.chance(0.4)) continue;
-    // Who comes or goes agrees with the others in a few rounds, on which a claim may fall.
-    const isMove = fault.kind === "restart" || fault.kind === "depart";
-    const names = isMove ? draw.between(3, 8) : 1;
+    if (fault.kind === "drift" || fault.kind === "step" || picker.chance(0.4)) continue;
+    // Joining or leaving takes a few round trips. Spread the registrations over all of them.
+    const isJoinOrLeave = fault.kind === "restart" || fault.kind === "depart";
+    const names = isJoinOrLeave ? picker.between(3, 8) : 1;
     for (let name = 0; name < names; name += 1) {
-      const fromMs = fault.atMs + (isMove ? draw.between(0, 8 * slowestMs) : draw.between(-30, 10));
-      for (let racer = draw.between(2, 3); racer > 0; racer -= 1) {
-        const node = draw.between(0, nodes - 1);
-        const owner = draw.chance(isMove ? 0.9 : 0.5) ? node : draw.between(0, nodes - 1);
-        const process = draw.between(0, processes - 1);
-        const atMs = Math.min(restAtMs, fromMs + draw.between(0, slowestMs));
+      const fromMs =
+        fault.atMs + (isJoinOrLeave ? picker.between(0, 8 * slowestMs) : picker.between(-30, 10));
+      for (let racer = picker.between(2, 3); racer > 0; racer -= 1) {
+        const node = picker.between(0, nodes - 1);
+        const owner = picker.chance(isJoinOrLeave ? 0.9 : 0.5) ? node : picker.between(0, nodes - 1);
+        const process = picker.between(0, processes - 1);
+        const atMs = Math.min(restAtMs, fromMs + picker.between(0, slowestMs));
         operations.push({ kind: "register", atMs, node, name: `b${index}.${name}`, owner, process });
       }
     }
@@ -276,44 +320,49 @@ function drawBursts(
   return operations;
 }
 
-/** Within one node a name passes from one process to the next, while another node unregisters it for the first. */
-function drawDisputes(draw: RandomPicker, nodes: number, processes: number, restAtMs: number): Operation[] {
-  if (processes < 2 || draw.chance(0.7)) return [];
-  const owner = draw.between(0, nodes - 1);
-  const node = (owner + draw.between(1, nodes - 1)) % nodes;
-  const name = draw.pick(["x", "y", "own"]);
-  const atMs = draw.between(350, restAtMs - 600);
+/** A name moves between two processes of one node while another node unregisters it for the first process. */
+function generateUnregisterRace(
+  picker: RandomPicker,
+  nodes: number,
+  processes: number,
+  restAtMs: number,
+): Operation[] {
+  if (processes < 2 || picker.chance(0.7)) return [];
+  const owner = picker.between(0, nodes - 1);
+  const node = (owner + picker.between(1, nodes - 1)) % nodes;
+  const name = picker.pick(["x", "y", "own"]);
+  const atMs = picker.between(350, restAtMs - 600);
   const laterMs = atMs + 500;
   return [
     { kind: "register", atMs, node: owner, name, owner, process: 0 },
-    { kind: "takeover", atMs: laterMs + draw.between(0, 20), node: owner, name, owner, process: 1 },
-    { kind: "unregister", atMs: laterMs + draw.between(0, 20), node, name, of: { owner, process: 0 } },
+    { kind: "takeover", atMs: laterMs + picker.between(0, 20), node: owner, name, owner, process: 1 },
+    { kind: "unregister", atMs: laterMs + picker.between(0, 20), node, name, of: { owner, process: 0 } },
   ];
 }
 
-function drawOperation(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs }: Stage,
+function generateOperation(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: WorkloadShape,
   names: readonly string[],
   groups: readonly string[],
 ): Operation {
-  const atMs = draw.between(350, restAtMs);
-  // Newcomers take part too.
-  const node = draw.between(0, draw.chance(0.2) ? nodes + 2 : nodes - 1);
-  const owner = draw.between(0, draw.chance(0.2) ? nodes + 2 : nodes - 1);
-  const process = draw.between(0, processes - 1);
-  const name = draw.pick(names);
-  const group = draw.pick(groups);
-  const kind = draw.fraction();
+  const atMs = picker.between(350, restAtMs);
+  // Include the nodes that join later.
+  const node = picker.between(0, picker.chance(0.2) ? nodes + 2 : nodes - 1);
+  const owner = picker.between(0, picker.chance(0.2) ? nodes + 2 : nodes - 1);
+  const process = picker.between(0, processes - 1);
+  const name = picker.pick(names);
+  const group = picker.pick(groups);
+  const kind = picker.fraction();
   if (kind < 0.3)
-    return { kind: "register", atMs, node, name, owner: draw.chance(0.7) ? node : owner, process };
+    return { kind: "register", atMs, node, name, owner: picker.chance(0.7) ? node : owner, process };
   if (kind < 0.38) return { kind: "takeover", atMs, node, name, owner, process };
   if (kind < 0.46) return { kind: "transfer", atMs, node, name, owner, process };
   if (kind < 0.52) return { kind: "unregister", atMs, node, name };
   if (kind < 0.56) return { kind: "unregister", atMs, node, name, of: { owner, process } };
-  if (kind < 0.62) return { kind: "update", atMs, node, name, meta: draw.between(0, 9) };
+  if (kind < 0.62) return { kind: "update", atMs, node, name, meta: picker.between(0, 9) };
   if (kind < 0.68) return { kind: "exit", atMs, node, process };
-  if (kind < 0.8) return { kind: "join", atMs, node, group, process, meta: draw.between(0, 3) };
+  if (kind < 0.8) return { kind: "join", atMs, node, group, process, meta: picker.between(0, 3) };
   if (kind < 0.88) return { kind: "leave", atMs, node, group, process };
   if (kind < 0.97) {
     return {
@@ -322,33 +371,33 @@ function drawOperation(
       node,
       owner,
       process,
-      forMs: draw.chance(0.3) ? draw.between(1, 5_000) : 0,
+      forMs: picker.chance(0.3) ? picker.between(1, 5_000) : 0,
     };
   }
   return { kind: "monitorNode", atMs, node, watched: owner };
 }
 
-function drawMessages(draw: RandomPicker, { nodes, processes, restAtMs }: Stage): Operation[] {
-  return Array.from({ length: draw.between(0, 40) }, (): Operation => {
+function generateMessages(picker: RandomPicker, { nodes, processes, restAtMs }: WorkloadShape): Operation[] {
+  return Array.from({ length: picker.between(0, 40) }, (): Operation => {
     const common = {
-      atMs: draw.between(350, restAtMs),
-      node: draw.between(0, nodes - 1),
-      process: draw.between(0, processes - 1),
-      times: draw.between(1, draw.chance(0.2) ? 20 : 3),
+      atMs: picker.between(350, restAtMs),
+      node: picker.between(0, nodes - 1),
+      process: picker.between(0, processes - 1),
+      times: picker.between(1, picker.chance(0.2) ? 20 : 3),
     };
-    const owner = draw.between(0, nodes - 1);
-    const process = draw.between(0, processes - 1);
-    const kind = draw.fraction();
-    const text = draw.fraction();
+    const owner = picker.between(0, nodes - 1);
+    const process = picker.between(0, processes - 1);
+    const kind = picker.fraction();
+    const text = picker.fraction();
     if (kind < 0.4) return { ...common, kind: "publish", group: text < 0.5 ? "g" : "h" };
     const how = kind < 0.75 ? "send" : "call";
     return { ...common, kind: "say", how, to: text < 0.7 ? { owner, process } : { name: "x" } };
   });
 }
 
-function drawRepeats(draw: RandomPicker, nodes: number, restAtMs: number): Fault[] {
-  if (!draw.chance(0.25)) return [];
-  return Array.from({ length: draw.between(1, 3) }, () =>
-    drawFault(draw, "repeat", false, nodes, restAtMs),
+function generateDuplicateFrames(picker: RandomPicker, nodes: number, restAtMs: number): Fault[] {
+  if (!picker.chance(0.25)) return [];
+  return Array.from({ length: picker.between(1, 3) }, () =>
+    generateFault(picker, "repeat", false, nodes, restAtMs),
   ).flat();
 }

@@ -2,19 +2,19 @@ import type { Stamp } from "../../src/kernel/hlc.ts";
 import type { NodeEffect, NodeInput } from "../../src/machine/types.ts";
 import type { SimNode } from "./machine/node.ts";
 
-/** A rule that is looked at while the world runs. It says what it sees by `world.fail`. */
+/** A property that is checked while the simulation runs. It reports a violation by calling `world.fail`. */
 export interface Invariant {
-  /** A machine has made a step. */
+  /** Called after each step of a node's state machine. */
   stepped?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
   /**
-   * It made a step that somebody besides machines could know of: a program asked for it, or it told one something. Most steps
-   * are none, so this costs a tenth of what `stepped` does.
+   * Called only after steps that an application could observe: it made a request, or it received a reply or an event.
+   * Few steps qualify, so this hook costs a tenth of `stepped`.
    */
   steppedVisibly?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
-  /** What the step asked for has been done, inside the node. */
+  /** Called after the node has applied the effects of a step. */
   settled?(node: SimNode, input: NodeInput): void;
-  /** It sends a frame with this stamp. */
+  /** Called when a node sends a frame, with the frame's timestamp. */
   sent?(node: SimNode, stamp: Stamp): void;
-  /** The faults have long been over. */
+  /** Called once at the end of the run, long after the last fault. */
   atQuiescence?(): void;
 }

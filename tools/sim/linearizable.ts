@@ -1,87 +1,89 @@
 /*
- * Could what was done with one name, by many at once, have been done one after another? (Herlihy and Wing, "Linearizability", 1990.)
- * The search is that of Wing and Gong, with Lowe's memory of states that led nowhere.
+ * A linearizability checker for concurrent operations on one name (Herlihy and Wing, "Linearizability", 1990). It uses
+ * the search of Wing and Gong, with Lowe's memoisation of dead-end states.
  */
 
-/** A name that many register, release and look up. Times are those of one clock that all are judged by. */
+/** A registration, release or lookup of a name. All operations are timed with the same clock. */
 export type NameOperation = Span & NameAction;
 
 interface Span {
   readonly beganMs: number;
-  /** Infinity: it never ended, so it may have taken effect at any time since, or not at all. */
+  /** Infinity if the operation never completed. It may then have taken effect at any later time, or never. */
   readonly endedMs: number;
 }
 
 export type NameAction =
-  /** It was registered, with this token. One that failed, and may have taken effect all the same, has `endedMs` Infinity. */
+  /**
+   * The name was registered with this token. A failed registration that may still have taken effect has `endedMs`
+   * Infinity.
+   */
   | { readonly kind: "registered"; readonly token: number }
   /**
-   * It could not be, because the registration with one of these tokens held it. Without any: nobody says who. With 0 among them: it may
-   * have been one that nobody knows of, which came and went just then.
+   * The registration was refused because one of these tokens held the name. Without `tokens`, the holder is unknown. A
+   * 0 among them allows for a short-lived holder that is missing from the history.
    */
   | { readonly kind: "taken"; readonly tokens?: readonly number[] }
-  /** The registration with this token was given up, or has run out. */
+  /** The registration with this token was released or expired. */
   | { readonly kind: "released"; readonly token: number }
-  /** A lookup told of the registration with this token. */
+  /** A lookup returned the registration with this token. */
   | { readonly kind: "found"; readonly token: number }
-  /** A lookup told of nobody. */
+  /** A lookup found no holder. */
   | { readonly kind: "free" };
 
-/** A history that no order explains. */
+/** Describes a history that has no valid sequential order. */
 export interface NonLinearizableHistory {
-  /** As many as could be put in order. */
+  /** The longest valid sequence that the search found. */
   readonly explained: readonly NameOperation[];
-  /** Each of these could have come next by its time, and by no means by what it did. */
+  /** The operations whose timing allows them to come next, but whose results do not. */
   readonly stuckAt: readonly NameOperation[];
 }
 
-/** States that are looked at before the search is given up. */
-const MOST_STATES = 200_000;
+/** The search aborts after visiting this many states. */
+const MAX_STATES = 200_000;
 
-/** The history is too tangled to be judged. */
+/** The history has too many concurrent operations to check within the search limit. */
 export class SearchLimitError extends Error {}
 
 /**
- * Whether some order explains the history of one name: one that keeps what had ended before something else began in front of it,
- * and in which each finds the name as those before have left it.
+ * Searches for a sequential order of one name's history that respects real-time order and matches every result.
  *
- * @returns undefined if there is such an order
- * @throws TooTangledError when the search takes too long to tell
+ * @returns undefined if the history is linearizable
+ * @throws SearchLimitError if the search visits too many states
  */
 export function findLinearizabilityViolation(
   history: readonly NameOperation[],
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
-  const search = new Search(operations);
+  const search = new LinearizationSearch(operations);
   return search.run() ? undefined : search.best;
 }
 
-/** Who holds the name: a token, or 0 for nobody. */
+/** The token of the current holder, or 0 if the name is free. */
 type State = number;
 
-class Search {
+class LinearizationSearch {
   readonly #operations: readonly NameOperation[];
-  readonly #isDone: boolean[];
+  readonly #isOrdered: boolean[];
   readonly #seen = new Set<string>();
   readonly #order: NameOperation[] = [];
-  /** Those that ended: the others need not have happened. */
-  #open: number;
+  /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
+  #remaining: number;
   best: NonLinearizableHistory = { explained: [], stuckAt: [] };
 
   constructor(operations: readonly NameOperation[]) {
     this.#operations = operations;
-    this.#isDone = operations.map(() => false);
-    this.#open = operations.filter(({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY).length;
+    this.#isOrdered = operations.map(() => false);
+    this.#remaining = operations.filter(({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY).length;
   }
 
   run(): boolean {
-    return this.#goOn(0, 0);
+    return this.#extend(0, 0);
   }
 
-  /** @param first none before it is open */
-  #goOn(state: State, first: number): boolean {
-    if (this.#open === 0) return true;
-    const start = this.#firstOpen(first);
+  /** @param first all operations before this index are already ordered */
+  #extend(state: State, first: number): boolean {
+    if (this.#remaining === 0) return true;
+    const start = this.#firstUnordered(first);
     if (!this.#isNew(state, start)) return false;
     const next = this.#candidates(start);
     for (const index of next) {
@@ -89,13 +91,13 @@ class Search {
       const after = operation === undefined ? undefined : apply(state, operation);
       if (operation === undefined || after === undefined) continue;
       const isCertain = operation.endedMs !== Number.POSITIVE_INFINITY;
-      this.#isDone[index] = true;
+      this.#isOrdered[index] = true;
       this.#order.push(operation);
-      if (isCertain) this.#open -= 1;
-      if (this.#goOn(after, start)) return true;
-      if (isCertain) this.#open += 1;
+      if (isCertain) this.#remaining -= 1;
+      if (this.#extend(after, start)) return true;
+      if (isCertain) this.#remaining += 1;
       this.#order.pop();
-      this.#isDone[index] = false;
+      this.#isOrdered[index] = false;
     }
     if (this.#order.length >= this.best.explained.length) {
       const stuckAt = next.flatMap((index) => this.#operations[index] ?? []);
@@ -104,45 +106,45 @@ class Search {
     return false;
   }
 
-  /** Those that may come next: none that is open had ended before they began. */
+  /** Returns the operations that may come next: those that began before any unordered operation ended. */
   #candidates(start: number): readonly number[] {
     let endsMs = Number.POSITIVE_INFINITY;
     const candidates: number[] = [];
     for (let index = start; index < this.#operations.length; index += 1) {
       const operation = this.#operations[index];
       if (operation === undefined || operation.beganMs > endsMs) break;
-      if (this.#isDone[index] === true) continue;
+      if (this.#isOrdered[index] === true) continue;
       candidates.push(index);
       endsMs = Math.min(endsMs, operation.endedMs);
     }
-    // Those that end first are the likeliest to have come first.
+    // Try the earliest to end first, because it most likely took effect first.
     const endOf = (index: number): number => this.#operations[index]?.endedMs ?? 0;
     return candidates
       .filter((index) => (this.#operations[index]?.beganMs ?? 0) <= endsMs)
       .sort((left, right) => endOf(left) - endOf(right) || left - right);
   }
 
-  #firstOpen(first: number): number {
+  #firstUnordered(first: number): number {
     let start = first;
-    while (this.#isDone[start] === true) start += 1;
+    while (this.#isOrdered[start] === true) start += 1;
     return start;
   }
 
-  /** The same operations done and the same state lead nowhere a second time. */
+  /** Memoises visited states: the same ordered operations with the same holder would fail again. */
   #isNew(state: State, start: number): boolean {
     const done: number[] = [];
-    for (let index = start; index < this.#isDone.length; index += 1) {
-      if (this.#isDone[index] === true) done.push(index);
+    for (let index = start; index < this.#isOrdered.length; index += 1) {
+      if (this.#isOrdered[index] === true) done.push(index);
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#seen.has(key)) return false;
-    if (this.#seen.size >= MOST_STATES) throw new SearchLimitError(`more than ${MOST_STATES} states`);
+    if (this.#seen.size >= MAX_STATES) throw new SearchLimitError(`more than ${MAX_STATES} states`);
     this.#seen.add(key);
     return true;
   }
 }
 
-/** Undefined: it cannot come now. */
+/** Returns the state after the operation, or undefined if its result is impossible in this state. */
 function apply(state: State, operation: NameOperation): State | undefined {
   switch (operation.kind) {
     case "registered":

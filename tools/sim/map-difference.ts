@@ -1,4 +1,4 @@
-/** The first thing that two tables do not have alike. */
+/** The first key whose value differs between two maps. */
 export interface MapDifference {
   readonly key: string;
   readonly left: string | undefined;

@@ -1,7 +1,7 @@
 import { DEFAULT_TIMES } from "../../src/monitor/settings.ts";
 import type { Fault, Operation, Plan } from "./plan.ts";
 
-/** The properties of a plan's network, from which rules derive their allowances. All are 0 for a plan without one. */
+/** Time bounds that invariants derive from a plan's network. All are 0 for a plan without a network. */
 
 export type LinkFault = Extract<Fault, { kind: "stall" | "break" }>;
 
@@ -21,7 +21,10 @@ export function linkDelayMs({ network }: Plan): number {
   return Math.max(0, ...(network?.links ?? []).map(({ delayMs }) => delayMs));
 }
 
-/** The most that the network adds to a frame's way: the longest link, and queues that hold all data of the plan at once. */
+/**
+ * The maximum delay that the network adds to a frame: the longest link, plus queues that hold all data of the plan at
+ * once.
+ */
 export function networkDelayMs(plan: Plan): number {
   const { network, operations } = plan;
   if (network === undefined) return 0;

@@ -1,6 +1,9 @@
 import type { Plan } from "./plan.ts";
 
-/** Under these an operation or a fault names a node that it needs. In a cut anybody may stand, needed or not. */
+/**
+ * The fields in which an operation or a fault refers to a node that it needs. The sides of a partition may list unused
+ * nodes too.
+ */
 export const NODE_INDEX_FIELDS: ReadonlySet<string> = new Set([
   "node",
   "owner",
@@ -10,30 +13,32 @@ export const NODE_INDEX_FIELDS: ReadonlySet<string> = new Set([
   "of",
 ]);
 
-/** The places that a plan does something with. */
+/** Returns the indexes of the nodes that a plan's operations and faults use. */
 export function nodeIndexesUsedBy({ operations, faults }: Plan): ReadonlySet<number> {
-  const named = new Set<number>();
+  const used = new Set<number>();
   JSON.stringify([operations, faults], (key, value) => {
-    if (NODE_INDEX_FIELDS.has(key) && typeof value === "number") named.add(value);
+    if (NODE_INDEX_FIELDS.has(key) && typeof value === "number") used.add(value);
     return value;
   });
-  return named;
+  return used;
 }
 
 /**
- * Plans in which the last node that is needed, of those that are there from the beginning, has changed places with one before it
- * that is not. Which of them is another matter: who judges what goes by the places too.
+ * Returns plans in which the last used initial node has swapped indexes with an earlier, unused one. Every such swap is
+ * offered, because indexes also affect which node arbitrates which name.
  */
 export function withLowerNodeIndexes(plan: Plan): readonly Plan[] {
-  const named = nodeIndexesUsedBy(plan);
+  const used = nodeIndexesUsedBy(plan);
   const places = Array.from({ length: plan.nodes }, (_, place) => place);
-  const last = places.findLast((place) => named.has(place)) ?? 0;
+  const last = places.findLast((place) => used.has(place)) ?? 0;
   return places
-    .filter((place) => place < last && !named.has(place))
-    .map((free) => withPlaces(plan, (place) => (place === last ? free : place === free ? last : place)));
+    .filter((place) => place < last && !used.has(place))
+    .map((free) =>
+      remapNodeIndexes(plan, (place) => (place === last ? free : place === free ? last : place)),
+    );
 }
 
-function withPlaces(plan: Plan, move: (place: number) => number): Plan {
+function remapNodeIndexes(plan: Plan, move: (place: number) => number): Plan {
   const { operations, faults } = plan;
   const moved = JSON.stringify({ operations, faults }, (key, value) => {
     if (NODE_INDEX_FIELDS.has(key) && typeof value === "number") return move(value);
@@ -42,17 +47,17 @@ function withPlaces(plan: Plan, move: (place: number) => number): Plan {
   return { ...plan, ...(JSON.parse(moved) as Pick<Plan, "operations" | "faults">) };
 }
 
-/** Cuts do not name who is never there. */
+/** Removes nodes that never start from the sides of partitions. */
 export function withoutAbsentNodes(plan: Plan): Plan | undefined {
-  const named = nodeIndexesUsedBy(plan);
-  const isThere = (place: number): boolean => place < plan.nodes || named.has(place);
+  const used = nodeIndexesUsedBy(plan);
+  const exists = (place: number): boolean => place < plan.nodes || used.has(place);
   const all = plan.faults.flatMap((fault) => (fault.kind === "cut" ? fault.sides.flat() : []));
-  if (all.every(isThere)) return undefined;
+  if (all.every(exists)) return undefined;
   return {
     ...plan,
     faults: plan.faults.map((fault) => {
       if (fault.kind !== "cut") return fault;
-      const sides = fault.sides.map((side) => side.filter(isThere));
+      const sides = fault.sides.map((side) => side.filter(exists));
       return { ...fault, sides: sides.filter((side) => side.length > 0) };
     }),
   };

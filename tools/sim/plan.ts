@@ -2,9 +2,9 @@ import { z } from "zod";
 import { CLUSTER, parseWorkloadPlan } from "./any-plan.ts";
 
 /**
- * Everything that a simulated run does, as plain JSON: who is there, how time and the network behave, what is asked for and
- * what goes wrong, and when. Only what is left to chance while it runs (how long each frame takes, mostly) comes from the seed,
- * in a stream of its own for each purpose: so one action can be taken out, and the others happen as before.
+ * A plan describes a simulated run as plain JSON: the nodes, the network timing, and timed lists of operations and
+ * faults. Only details such as the delay of each frame come from the seed, with a separate random stream for each
+ * purpose. So one action can be removed without changing the others.
  */
 
 const place = z.number().int().min(0).max(63);
@@ -12,14 +12,17 @@ const ms = z.number().min(0).max(600_000);
 const range = z.tuple([ms, ms]);
 const at = { atMs: ms };
 
-/** What user code does with a clash. */
+/** The behaviours that a simulated clash resolver can have. */
 export const RESOLVERS = ["oldest", "newest", "notify", "none", "moody", "throws", "never", "junk"] as const;
 export type ResolverBehaviour = (typeof RESOLVERS)[number];
 
-/** What subscribes to a topic. */
+/** The kinds of subscriber that a topic can have. */
 export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
 
-/** Something a program does. Nodes are named by their place, processes by the place of their node and their number there. */
+/**
+ * An application's action. A node is identified by its index, and a process by its node's index and its own index on
+ * that node.
+ */
 const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("register"),
@@ -45,7 +48,7 @@ const operation = z.discriminatedUnion("kind", [
     owner: place,
     process: place,
   }),
-  /** Of one process only, where one is named. */
+  /** With `of`, the name is unregistered only if that process holds it. */
   z.object({
     kind: z.literal("unregister"),
     ...at,
@@ -55,7 +58,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({ kind: z.literal("update"), ...at, node: place, name: z.string(), meta: z.number() }),
   z.object({ kind: z.literal("exit"), ...at, node: place, process: place }),
-  /** `with`: further processes in the same call, the same one more than once, too. Without metadata a member keeps what it has. */
+  /** `with` lists more processes for the same call, and may repeat one. Without `meta`, a member keeps its metadata. */
   z.object({
     kind: z.literal("join"),
     ...at,
@@ -81,7 +84,7 @@ const operation = z.discriminatedUnion("kind", [
     process: place,
     meta: z.number(),
   }),
-  /** One process joins so many groups in one turn: more than one message can carry. */
+  /** One process joins many groups in one event loop turn, more than fit in one message. */
   z.object({
     kind: z.literal("crowd"),
     ...at,
@@ -89,7 +92,10 @@ const operation = z.discriminatedUnion("kind", [
     process: place,
     groups: z.number().int().min(1).max(5_000),
   }),
-  /** `former`: of the one that had this place before, if one did, and has ended. Shells watch the one that has it now. */
+  /**
+   * With `former`, monitors the process that last exited at this index, if any. The shell tier always monitors the
+   * running one.
+   */
   z.object({
     kind: z.literal("monitor"),
     ...at,
@@ -100,7 +106,7 @@ const operation = z.discriminatedUnion("kind", [
     forMs: ms,
   }),
   z.object({ kind: z.literal("monitorNode"), ...at, node: place, watched: place, forMs: ms.optional() }),
-  /** A process sends or calls, so many times in one turn. Machines know nothing of messages: this is for shells. */
+  /** A process sends or calls `times` times in one event loop turn. Shell tier only. */
   z.object({
     kind: z.literal("say"),
     ...at,
@@ -111,8 +117,8 @@ const operation = z.discriminatedUnion("kind", [
     times: z.number().int().min(1).max(1_000),
   }),
   /**
-   * A process calls another, and waits no longer than this: by the call's time limit, or by a signal. The handler takes its time,
-   * and gives an answer of so many bytes. For shells.
+   * A process calls another, with a timeout or an abort signal after `withinMs`. The handler takes `holdMs` and replies
+   * with `answerBytes` bytes. Shell tier only.
    */
   z.object({
     kind: z.literal("ask"),
@@ -127,8 +133,8 @@ const operation = z.discriminatedUnion("kind", [
     times: z.number().int().min(1).max(100),
   }),
   /**
-   * A process is spawned at the place of `owner` whose mailbox has room for so many, and another one has it do things, after this
-   * time each, and so many at once. For shells.
+   * Spawns a worker process with a limited mailbox on node `owner`. Another process sends it each task `times` times
+   * after `afterMs`. Shell tier only.
    */
   z.object({
     kind: z.literal("work"),
@@ -138,7 +144,7 @@ const operation = z.discriminatedUnion("kind", [
     owner: place,
     mailbox: z.number().int().min(1).max(1_000),
     onError: z.enum(["continue", "exit"]),
-    /** How many it may do at once; by default one. */
+    /** How many tasks the worker runs at once. Default: 1. */
     concurrency: z.number().int().min(1).max(16).optional(),
     tasks: z.array(
       z.object({
@@ -150,8 +156,8 @@ const operation = z.discriminatedUnion("kind", [
     ),
   }),
   /**
-   * A program has a process hold a name, alone, for so long. `waits`: until it is free, but no longer than this, by the time limit of
-   * the request or by a signal. For shells.
+   * A process acquires a name and holds it for `keepsMs`. With `waits`, it waits for the name to become free, with a
+   * timeout or an abort signal after `withinMs`. Shell tier only.
    */
   z.object({
     kind: z.literal("claim"),
@@ -165,7 +171,10 @@ const operation = z.discriminatedUnion("kind", [
     by: z.enum(["time", "signal"]),
     keepsMs: ms,
   }),
-  /** A process calls several at once, each by its pid; `former`: the one that ended last in that place, if one did. For shells. */
+  /**
+   * A process calls several pids at once. `former` selects the process that last exited at that index, if any. Shell
+   * tier only.
+   */
   z.object({
     kind: z.literal("askThese"),
     ...at,
@@ -173,15 +182,15 @@ const operation = z.discriminatedUnion("kind", [
     process: place,
     to: z.array(z.object({ owner: place, process: place, former: z.boolean() })).max(16),
   }),
-  /** Somebody starts a node of the same name, while this one runs. For shells. */
+  /** Starts a second node with the name of a running node. Shell tier only. */
   z.object({ kind: z.literal("namesake"), ...at, node: place }),
-  /** A program makes as many of everything as its node may have, and gives them back. For shells. */
+  /** Allocates each resource up to the node's limit, then releases it all. Shell tier only. */
   z.object({ kind: z.literal("useUp"), ...at, node: place }),
-  /** A process calls all members of a group. For shells. */
+  /** A process calls all members of a group. Shell tier only. */
   z.object({ kind: z.literal("askAll"), ...at, node: place, process: place, group: z.string() }),
   /**
-   * A program waits until all others have what it wrote, or until the bus has what it sent. `thenDies`: its OS process is killed in
-   * the moment in which it is told so. For shells.
+   * Waits until all peers have the node's writes (`settled`), or the bus has its messages (`flushed`). With `thenDies`,
+   * the node is killed as soon as the wait ends. Shell tier only.
    */
   z.object({
     kind: z.literal("await"),
@@ -191,8 +200,8 @@ const operation = z.discriminatedUnion("kind", [
     thenDies: z.boolean().optional(),
   }),
   /**
-   * A process registers a name, or joins a group, in a scope of its own, which only some nodes open; or it speaks to those who did,
-   * or watches one. For shells; machines do what a `member` does.
+   * A process uses an extra scope that only some nodes open: it registers a name, joins a group, or sends to, calls or
+   * monitors a process there. The machine tier supports only `member`.
    */
   z.object({
     kind: z.literal("aside"),
@@ -202,15 +211,15 @@ const operation = z.discriminatedUnion("kind", [
     as: z.enum(["name", "member", "speaker", "caller", "watcher"]),
     of: z.string(),
   }),
-  /** A program waits until somebody holds a name. For shells. */
+  /** Waits until a name has a holder. Shell tier only. */
   z.object({ kind: z.literal("waitFor"), ...at, node: place, name: z.string(), withinMs: ms.min(1) }),
-  /** A program picks members of a group, in every way there is. For shells. */
+  /** Picks members of a group with every available strategy. Shell tier only. */
   z.object({ kind: z.literal("pick"), ...at, node: place, group: z.string() }),
-  /** Somebody watches who holds a name just now. For shells. */
+  /** Monitors the current holder of a name. Shell tier only. */
   z.object({ kind: z.literal("monitorHolder"), ...at, node: place, name: z.string() }),
   /**
-   * Somebody watches names, groups, nodes and presences besides, for so long (0: for good), and takes so long for each event. `one`:
-   * a single name and a single group. For shells.
+   * Adds a watcher of names, groups, nodes and presences for `forMs` (0 means forever), which takes `paceMs` per event.
+   * With `one`, it watches a single name and a single group. Shell tier only.
    */
   z.object({
     kind: z.literal("look"),
@@ -221,7 +230,7 @@ const operation = z.discriminatedUnion("kind", [
     paceMs: ms,
     by: z.enum(["hand", "signal"]),
   }),
-  /** A process says so many bytes of itself, under a name or in a group. For shells: machines know no frames. */
+  /** A process registers a name or joins a group with `bytes` bytes of metadata. Shell tier only. */
   z.object({
     kind: z.literal("bulk"),
     ...at,
@@ -231,7 +240,7 @@ const operation = z.discriminatedUnion("kind", [
     of: z.string(),
     bytes: z.number().int().min(0).max(1_000_000),
   }),
-  /** A process is present in a topic under a key, says something else of itself, or goes: from there, or from all keys. For shells, as what processes say. */
+  /** A process tracks, updates or untracks its presence in a topic. Shell tier only. */
   z.object({
     kind: z.literal("present"),
     ...at,
@@ -242,7 +251,10 @@ const operation = z.discriminatedUnion("kind", [
     how: z.enum(["track", "update", "untrack", "untrackTopic", "untrackAll"]),
     meta: z.number(),
   }),
-  /** A process subscribes to a topic, or a listener does, which may be slow: they are told apart by that and the number. */
+  /**
+   * Subscribes a process, a listener or a slow listener to a topic. `as` and `process` together identify the
+   * subscriber.
+   */
   z.object({
     kind: z.literal("subscribe"),
     ...at,
@@ -260,7 +272,10 @@ const operation = z.discriminatedUnion("kind", [
     as: z.enum(SUBSCRIBER_KINDS),
     by: z.enum(["hand", "signal"]),
   }),
-  /** A process says something in a topic, so many times in one turn; `to`: the node that alone is to hear what is `direct`. */
+  /**
+   * A process broadcasts to a topic `times` times in one event loop turn. `to` is the target node of a `direct`
+   * broadcast.
+   */
   z.object({
     kind: z.literal("broadcast"),
     ...at,
@@ -268,7 +283,7 @@ const operation = z.discriminatedUnion("kind", [
     process: place,
     topic: z.string(),
     how: z.enum(["all", "others", "local", "direct"]),
-    /** To all but one of its own listeners there, if it has one; else to all but itself. */
+    /** Excludes one of the sender's listeners on the topic, if it has one, instead of the sender itself. */
     spares: z.literal("listener").optional(),
     to: place.optional(),
     times: z.number().int().min(1).max(1_000),
@@ -284,9 +299,12 @@ const operation = z.discriminatedUnion("kind", [
 ]);
 export type Operation = z.infer<typeof operation>;
 
-/** Something that goes wrong, or a node that comes or goes. */
+/** An injected fault, or a node that joins or leaves. */
 const fault = z.discriminatedUnion("kind", [
-  /** The network between the sides is cut. `blackHole`: probes across it vanish too, in place of "no responders". */
+  /**
+   * Partitions the network into sides. With `blackHole`, probes across the partition are lost instead of getting "no
+   * responders".
+   */
   z.object({
     kind: z.literal("cut"),
     ...at,
@@ -294,7 +312,10 @@ const fault = z.discriminatedUnion("kind", [
     sides: z.array(z.array(place)),
     blackHole: z.boolean(),
   }),
-  /** Frames one way vanish. `share`: only so many of them, left to chance, so that the middle of a burst may be lost. */
+  /**
+   * Drops frames in one direction. With `share`, only that random fraction is dropped, so the middle of a burst may be
+   * lost.
+   */
   z.object({
     kind: z.literal("deaf"),
     ...at,
@@ -303,44 +324,47 @@ const fault = z.discriminatedUnion("kind", [
     to: place,
     share: z.number().gt(0).max(1).optional(),
   }),
-  /** Frames one way take this much longer. */
+  /** Delays frames in one direction by `byMs`. */
   z.object({ kind: z.literal("clog"), ...at, forMs: ms, from: place, to: place, byMs: ms }),
-  /** Frames one way come twice. The gate of the shell drops the copies; machines are never given any. */
+  /**
+   * Duplicates frames in one direction. Nodes drop duplicates before their state machine, so the machine tier ignores
+   * this fault.
+   */
   z.object({ kind: z.literal("repeat"), ...at, forMs: ms, from: place, to: place }),
-  /** The connection to the bus drops; the node is told this much later. What it sends meanwhile is lost without a word. */
+  /** Disconnects a node from the bus. It notices after `noticeMs`, and what it sends until then is silently lost. */
   z.object({ kind: z.literal("disconnect"), ...at, forMs: ms, node: place, noticeMs: ms }),
-  /** The bus is away for everybody; each comes back in its own time after it. */
+  /** Disconnects all nodes from the bus. Each reconnects at a random time within `spreadMs` after the outage. */
   z.object({ kind: z.literal("busRestart"), ...at, forMs: ms, spreadMs: ms }),
-  /** The server cuts off a node that reads too slowly: what was under way to it is gone. */
+  /** The server disconnects a node that reads too slowly. Frames in flight to it are lost. */
   z.object({ kind: z.literal("slowConsumer"), ...at, node: place, forMs: ms }),
-  /** The OS process stands still. */
+  /** Pauses the node's OS process. */
   z.object({ kind: z.literal("pause"), ...at, forMs: ms, node: place }),
   z.object({ kind: z.literal("crash"), ...at, node: place }),
-  /** Comes with a new incarnation, whether the old one is gone or not: then it is killed in the same moment. */
+  /** Starts a new incarnation of the node. If the old one is still running, it is killed at the same moment. */
   z.object({ kind: z.literal("restart"), ...at, node: place }),
-  /**
-   * Comes at a place of its own, under the name of another node that nobody reaches: whoever starts makes sure of that first. For
-   * machines.
-   */
+  /** Starts a node at a new index with the name of node `of`, provided that this node is unreachable. Machine tier only. */
   z.object({ kind: z.literal("successor"), ...at, node: place, of: place }),
-  /** Hands over, says goodbye, and is gone. `drains`: it lets its processes finish first. */
+  /** Shuts a node down gracefully. With `drains`, its processes finish their work first. */
   z.object({ kind: z.literal("depart"), ...at, node: place, drains: z.boolean().optional() }),
-  /** Its clock runs faster or slower by this factor. */
+  /** The node's clock runs faster or slower by the factor `rate`. */
   z.object({ kind: z.literal("drift"), ...at, forMs: ms, node: place, rate: z.number().min(0.5).max(2) }),
-  /** Its calendar steps. */
+  /** The node's wall clock jumps by `byMs`. */
   z.object({ kind: z.literal("step"), ...at, node: place, byMs: z.number() }),
-  /** The servers are told to carry no more than this in one frame, for good. Felt on the shell tier: machines know no frames. */
+  /** Permanently lowers the bus servers' maximum frame size. Shell tier only. */
   z.object({ kind: z.literal("narrow"), ...at, bytes: z.number().int().min(1_024) }),
-  /** A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. For shells. */
+  /**
+   * A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. Shell tier
+   * only.
+   */
   z.object({ kind: z.literal("stall"), ...at, forMs: ms, link: place }),
-  /** A link between bus servers loses all frames, and probes across it get "no responders". For shells. */
+  /** A link between bus servers loses all frames, and probes across it get "no responders". Shell tier only. */
   z.object({ kind: z.literal("break"), ...at, forMs: ms, link: place }),
 ]);
 export type Fault = z.infer<typeof fault>;
 
 const bandwidth = z.number().int().min(1).optional();
 
-/** Bus servers, to which nodes connect in turn, and the links between them. Without a bandwidth there is no limit. */
+/** The bus servers, to which nodes connect round-robin, and the links between them. Bandwidth is unlimited by default. */
 const network = z.object({
   servers: z.number().int().min(1).max(16),
   links: z.array(z.object({ between: z.tuple([place, place]), delayMs: ms, bytesPerSecond: bandwidth })),
@@ -351,44 +375,44 @@ const network = z.object({
 export const planSchema = z.object({
   format: z.literal(1),
   seed: z.string(),
-  /** Nodes that are there from the beginning, at places 0, 1, … Later places come by `restart`. */
+  /** How many nodes run from the start, at indexes 0, 1, and so on. A `restart` fault adds nodes at higher indexes. */
   nodes: z.number().int().min(1).max(16),
-  /** Processes that each node spawns when it is ready. */
+  /** How many processes each node spawns when it is ready. */
   processes: z.number().int().min(1).max(16),
   delayMs: range,
-  /** How long a turn of an event loop lasts: what is sent in one leaves together. */
+  /** The duration of an event loop turn. Messages sent in one turn are batched. */
   turnMs: range,
-  /** How much of a log nodes keep, and send at once; by default as much as in production. For machines. */
+  /** How many log operations nodes keep, and send per message. Default: as in production. Machine tier only. */
   logSizes: z
     .object({
       tailOperations: z.number().int().min(1),
       operationsPerMessage: z.number().int().min(1).max(1_000),
     })
     .optional(),
-  /** How many servers the bus has: nodes are connected to them in turn. By default one. For machines. */
+  /** The number of bus servers, to which nodes connect round-robin. Default: 1. Machine tier only. */
   busServers: z.number().int().min(1).max(16).optional(),
-  /** By default one server, without limits. For shells. */
+  /** Default: one bus server without limits. Shell tier only. */
   network: network.optional(),
-  /** How many messages leave in one frame; by default all that are said to somebody in one turn. For machines. */
+  /** The maximum number of messages per frame. Default: all that go to one destination in one turn. Machine tier only. */
   frameMessages: z.number().int().min(1).optional(),
-  /** How long every third caller waits for the answer about a name; the others, and by default all, as in production. For machines. */
+  /** The timeout of every third request about a name. Default: the production timeout. Machine tier only. */
   patienceMs: ms.min(1).optional(),
-  /** What the bus carries in one frame; by default as much as NATS does. */
+  /** The maximum frame size of the bus. Default: as in NATS. */
   frameBytes: z.number().int().min(1_024).optional(),
-  /** Nodes that watch a single name, and a single group; all others watch everything. For shells. */
+  /** Nodes that watch a single name and a single group. All other nodes watch everything. Shell tier only. */
   watchingOne: z.array(place).optional(),
-  /** How often a node looks whether its successor is there. */
+  /** How often each node probes whether the next node in the ring is alive. */
   probeEveryMs: ms,
   resolver: z.enum(RESOLVERS),
   resolverMs: range,
-  /** When the faults are over: from here on nothing is asked for, and everything has to come to rest. */
+  /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
   restAtMs: ms,
   operations: z.array(operation),
   faults: z.array(fault),
 });
 export type Plan = z.infer<typeof planSchema>;
 
-/** @throws SyntaxError when it is no JSON; Error saying what is wrong where when it is no such plan */
+/** @throws SyntaxError if the text is not JSON; Error naming the invalid fields if it is not a cluster plan */
 export function parsePlan(text: string): Plan {
   return parseWorkloadPlan(text, planSchema, CLUSTER);
 }

@@ -1,6 +1,6 @@
 import { fraction, type Random } from "../../src/kernel/random.ts";
 
-/** A stream of choices. */
+/** Picks random values from a seeded random stream. */
 export class RandomPicker {
   readonly #random: Random;
 
@@ -12,21 +12,21 @@ export class RandomPicker {
     return fraction(this.#random);
   }
 
-  chance(likely: number): boolean {
-    return this.fraction() < likely;
+  chance(probability: number): boolean {
+    return this.fraction() < probability;
   }
 
-  /** Whole numbers, both ends included. */
-  between(least: number, most: number): number {
-    return least + Math.floor(this.fraction() * (most - least + 1));
+  /** Returns a random integer in the range, including both ends. */
+  between(min: number, max: number): number {
+    return min + Math.floor(this.fraction() * (max - min + 1));
   }
 
   pick<T>(list: readonly T[]): T {
     return list[Math.floor(this.fraction() * list.length)] as T;
   }
 
-  /** Times are whole milliseconds: a plan is for people too. */
-  time([least, most]: readonly [number, number]): number {
-    return this.between(least, most);
+  /** Returns a random time in whole milliseconds, which keeps plans readable. */
+  time([min, max]: readonly [number, number]): number {
+    return this.between(min, max);
   }
 }

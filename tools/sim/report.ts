@@ -4,22 +4,22 @@ import type { TraceLine } from "./machine/trace-lines.ts";
 import { shrink } from "./shrink.ts";
 import type { Tier, TierInfo } from "./tier.ts";
 
-/** Everything that a person needs in order to look into a failing seed. */
+/** The information needed to debug a failing seed. */
 export interface FailureReport<P extends AnyPlan> {
-  /** On which it fails. */
+  /** The tier on which the seed fails. */
   readonly tier: TierInfo;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
   readonly atMs: number;
-  /** The smallest plan that breaks the same rule. */
+  /** The smallest plan found that violates the same invariant. */
   readonly plan: P;
   readonly diagram: Diagram;
-  /** Runs that it took to shrink the plan. */
+  /** How many runs it took to shrink the plan. */
   readonly runs: number;
 }
 
-/** Shrinks a failing plan and tells its run. Undefined: it does not fail. */
+/** Shrinks a failing plan, then traces it to draw a diagram. Returns undefined if the plan does not fail. */
 export async function buildFailureReport<P extends AnyPlan>(
   failing: P,
   tier: Tier<P>,
@@ -39,13 +39,13 @@ export async function buildFailureReport<P extends AnyPlan>(
   };
 }
 
-/** @param file where the plan has been written to, if it has */
+/** @param file the path of the plan, if it came from a file */
 export function formatReport(report: FailureReport<AnyPlan>, file?: string): string {
   const replay =
-    file === undefined ? replayCommand(report.tier, report.seed) : commandOf(report.tier, "--plan", file);
+    file === undefined ? replayCommand(report.tier, report.seed) : simCommand(report.tier, "--plan", file);
   return [
     `Seed ${report.seed} breaks a rule: ${report.invariant}`,
-    `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.broken.seen}`,
+    `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.violation.seen}`,
     `Again: ${replay}`,
     "",
     `The smallest plan found (${report.runs} runs):`,
@@ -55,21 +55,25 @@ export function formatReport(report: FailureReport<AnyPlan>, file?: string): str
   ].join("\n");
 }
 
-/** The command that runs a seed again, and tells everything about it. */
+/** Returns the command that reruns a seed and prints its full report. */
 export function replayCommand(tier: Pick<TierInfo, "options">, seed: string): string {
-  return commandOf(tier, "--seed", seed);
+  return simCommand(tier, "--seed", seed);
 }
 
-function commandOf({ options }: Pick<TierInfo, "options">, which: "--seed" | "--plan", what: string): string {
-  return ["npm run sim --", ...options, which, quoted(what)].join(" ");
+function simCommand(
+  { options }: Pick<TierInfo, "options">,
+  which: "--seed" | "--plan",
+  what: string,
+): string {
+  return ["npm run sim --", ...options, which, shellQuote(what)].join(" ");
 }
 
-/** A word as a shell reads it. */
-function quoted(word: string): string {
+/** Quotes an argument for a POSIX shell. */
+function shellQuote(word: string): string {
   return /^[\w./:@-]+$/.test(word) ? word : `'${word.replaceAll("'", "'\\''")}'`;
 }
 
-/** JSON with a line for each operation and each fault. */
+/** Formats a plan as JSON, with one line per operation and fault. */
 export function formatPlan(plan: AnyPlan): string {
   const { operations, faults, ...rest } = plan;
   const list = (each: readonly object[]): string =>

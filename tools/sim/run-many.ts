@@ -3,42 +3,42 @@ import type { AnyPlan } from "./any-plan.ts";
 import { type Summary, SummaryBuilder } from "./summary.ts";
 import type { Tier } from "./tier.ts";
 
-/** How often progress is told, and the event loop let in: for Ctrl-C, and for word from other OS processes. */
-const BREATH_MS = 250;
+/** How often to report progress and yield to the event loop, so that Ctrl-C and IPC messages are handled. */
+const YIELD_INTERVAL_MS = 250;
 
 export interface RunManyOptions<P extends AnyPlan> {
   /** The number of the first seed. */
   readonly from: number;
   readonly seeds: number;
-  /** Every so many-th seed only: the others are another process's share. */
+  /** Runs only every nth seed, because other worker processes run the rest. */
   readonly stride?: number | undefined;
   readonly tier: Tier<P>;
-  /** The real one, of whoever calls. */
+  /** The real clock, used to measure elapsed time. */
   readonly clock: Clock;
   readonly onProgress?: ((summary: Summary) => void) | undefined;
-  /** Ends it early: the summary is of what has been run. */
+  /** Stops early. The summary then covers the seeds that have run. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** What the seed of this number is called. */
+/** Returns the name of the seed with this number, such as `s42`. */
 export function seedName(number: number): string {
   return `s${number}`;
 }
 
-/** Runs plan after plan. */
+/** Runs the plans of consecutive seeds and summarises the results. */
 export async function runMany<P extends AnyPlan>(options: RunManyOptions<P>): Promise<Summary> {
   const { from, seeds, stride = 1, tier, clock, onProgress, signal } = options;
   const { run, generate, expectedCoveragePoints } = tier;
-  const tally = new SummaryBuilder(expectedCoveragePoints);
-  const begunMs = clock.now().monotonicMs;
-  let breathMs = begunMs;
+  const builder = new SummaryBuilder(expectedCoveragePoints);
+  const startedMs = clock.now().monotonicMs;
+  let lastYieldMs = startedMs;
   for (let index = 0; index < seeds && signal?.aborted !== true; index += stride) {
-    tally.add(await run(generate(seedName(from + index))));
+    builder.add(await run(generate(seedName(from + index))));
     const nowMs = clock.now().monotonicMs;
-    if (nowMs - breathMs < BREATH_MS) continue;
-    breathMs = nowMs;
-    onProgress?.(tally.summary(nowMs - begunMs));
+    if (nowMs - lastYieldMs < YIELD_INTERVAL_MS) continue;
+    lastYieldMs = nowMs;
+    onProgress?.(builder.summary(nowMs - startedMs));
     await new Promise<void>((resolve) => clock.endOfTurn(resolve));
   }
-  return tally.summary(clock.now().monotonicMs - begunMs);
+  return builder.summary(clock.now().monotonicMs - startedMs);
 }

@@ -10,56 +10,59 @@ import { generateForMachines } from "./machine-scenarios.ts";
 import type { Plan } from "./plan.ts";
 import { Violation } from "./violation.ts";
 
-/** What is given to come to rest: detection by silence, a bus that was away, and a caller's patience, one after another. */
+/** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
 export const QUIESCENCE_MS = 25_000;
 
-/** The rule that is broken by what no rule foresaw. */
+/** The invariant name under which unexpected exceptions are reported. */
 export const NO_THROW_RULE = "no machine throws";
 
-/** Places told of what was thrown. */
-const STACK_LINES = 10;
+/** How many stack frames to capture for an unexpected exception. */
+const STACK_FRAMES = 10;
 
-/** A rule that was broken, as data. */
+/** An invariant violation as plain data. */
 export interface ViolationData {
   readonly invariant: string;
   readonly seen: string;
   readonly atMs: number;
 }
 
-/** What became of one plan. */
+/** The result of running one plan. */
 export interface RunResult {
   readonly seed: string;
   readonly events: number;
-  /** Equal for equal runs. */
+  /** The run's fingerprint. Identical runs have the same hash. */
   readonly hash: string;
   readonly marks: readonly string[];
   /** How often each kind of fault was injected. */
   readonly injected: ReadonlyMap<string, number>;
-  /** The kinds of fault that somebody felt. */
+  /** The kinds of fault that had an observable effect. */
   readonly effective: ReadonlySet<string>;
   readonly violation: ViolationData | undefined;
 }
 
 export interface RunOptions {
-  /** In place of those that hold of the core. */
+  /** The invariants to check instead of the default ones. */
   readonly invariants?: readonly ((world: World) => Invariant)[] | undefined;
-  /** For a reader: a line for each thing that happens. */
-  readonly tell?: ((line: TraceLine) => void) | undefined;
+  /** Receives a human-readable trace line for each event. */
+  readonly tracer?: ((line: TraceLine) => void) | undefined;
 }
 
-/** @param seed of a plan to draw, or a plan */
+/** @param seed a plan, or the seed to generate one from */
 export function runSeed(seed: string | Plan, options: RunOptions = {}): RunResult {
   const plan = typeof seed === "string" ? generateForMachines(seed) : seed;
-  // A reader is told once, whatever becomes of it.
-  if (options.tell === undefined) {
-    const result = withDeterminismGuard(() => withStacks(0, () => runMachines(plan, options)));
+  // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
+  if (options.tracer === undefined) {
+    const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runMachines(plan, options)));
     if (result.violation?.invariant !== NO_THROW_RULE) return result;
   }
-  return withDeterminismGuard(() => withStacks(STACK_LINES, () => runMachines(plan, options)));
+  return withDeterminismGuard(() => withStackTraceLimit(STACK_FRAMES, () => runMachines(plan, options)));
 }
 
-/** Refusals are errors, and many: to note where each came from would cost more than all invariants. */
-function withStacks<T>(lines: number, run: () => T): T {
+/**
+ * Sets the stack trace limit during `run`. Refused requests create many errors, and their stacks would cost more than
+ * all invariants.
+ */
+function withStackTraceLimit<T>(lines: number, run: () => T): T {
   const before = Error.stackTraceLimit;
   Error.stackTraceLimit = lines;
   try {
@@ -71,21 +74,21 @@ function withStacks<T>(lines: number, run: () => T): T {
 
 function runMachines(plan: Plan, options: RunOptions): RunResult {
   const invariants = [...(options.invariants ?? INVARIANTS), (each: World) => new CoverageRecorder(each)];
-  const world = new World(plan, { invariants, tell: options.tell });
-  const violation = attempt(world);
+  const world = new World(plan, { invariants, tracer: options.tracer });
+  const violation = runAndCatchViolation(world);
   return {
     seed: plan.seed,
     events: world.events,
     hash: world.trace.value,
-    marks: [...world.marks],
+    marks: [...world.coveragePoints],
     injected: world.injected,
     effective: world.effective,
     violation,
   };
 }
 
-/** The whole plan, and then what is left of it, until everything has come to rest. */
-function carryOut(world: World): void {
+/** Executes the plan's operations and faults, then runs on until quiescence. */
+function execute(world: World): void {
   const { clock, plan } = world;
   const operations = new OperationRunner(world);
   const faults = new FaultInjector(world);
@@ -93,10 +96,10 @@ function carryOut(world: World): void {
     clock.after(Math.max(0, atMs - world.nowMs), run);
   };
   for (let place = 0; place < plan.nodes; place += 1) world.start(place);
-  for (const operation of plan.operations) at(operation.atMs, () => operations.carryOut(operation));
+  for (const operation of plan.operations) at(operation.atMs, () => operations.execute(operation));
   for (const fault of plan.faults)
     at(fault.atMs, () => {
-      world.tell("node" in fault ? fault.node : -1, "fault", describeFault(fault));
+      world.traceEvent("node" in fault ? fault.node : -1, "fault", describeFault(fault));
       faults.inject(fault);
     });
   clock.runUntil(plan.restAtMs);
@@ -105,22 +108,22 @@ function carryOut(world: World): void {
   world.atQuiescence();
 }
 
-function attempt(world: World): ViolationData | undefined {
+function runAndCatchViolation(world: World): ViolationData | undefined {
   try {
-    carryOut(world);
+    execute(world);
     return undefined;
   } catch (error) {
     if (error instanceof Violation) {
       const { invariant, seen, atMs } = error;
       return { invariant, seen, atMs };
     }
-    return { invariant: NO_THROW_RULE, seen: told(error), atMs: world.nowMs };
+    return { invariant: NO_THROW_RULE, seen: describeError(error), atMs: world.nowMs };
   }
 }
 
-/** The message, and the places nearest to it. */
-function told(error: unknown): string {
+/** Formats an error as its message and its top stack frames. */
+function describeError(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
-  const places = (error.stack ?? "").split("\n").filter((line) => line.trimStart().startsWith("at "));
-  return [`${error.name}: ${error.message}`, ...places.slice(0, 4)].join("\n");
+  const frames = (error.stack ?? "").split("\n").filter((line) => line.trimStart().startsWith("at "));
+  return [`${error.name}: ${error.message}`, ...frames.slice(0, 4)].join("\n");
 }

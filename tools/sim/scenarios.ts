@@ -1,73 +1,81 @@
 import type { Fault, Operation, Plan } from "./plan.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
-type Shape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
+type PlanShape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
 
-/** More, and a newcomer may hear nobody for so long that it begins alone. */
-const MOST_JAMMED_MS = 90;
+/** With a longer delay, a new node might find no peer in time and start alone. */
+const MAX_LINK_DELAY_MS = 90;
 
-/** How long after a heal clashes are still being decided. */
-const DECIDING_MS = 800;
+/** How long clashes are still being resolved after a partition heals. */
+const CLASH_RESOLUTION_MS = 800;
 
 /**
- * A long cut in which each side registers the same names. Left to chance alone that is rare, and most rules about clashes are
- * about what goes wrong while one is decided: so half of these are disturbed again just after the heal.
+ * Generates a long partition in which each side registers the same names, which random operations rarely do. Half of
+ * these get more faults just after the partition heals, to disturb the resolution of the clashes.
  */
 export function generateSplitBrain(
-  draw: RandomPicker,
-  shape: Shape,
-  likely = 1,
+  picker: RandomPicker,
+  shape: PlanShape,
+  probability = 1,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (likely < 1 && !draw.chance(likely)) return { operations: [], faults: [] };
+  if (probability < 1 && !picker.chance(probability)) return { operations: [], faults: [] };
   const { nodes, restAtMs } = shape;
-  const count = draw.chance(0.6) || nodes < 3 ? 2 : 3;
+  const count = picker.chance(0.6) || nodes < 3 ? 2 : 3;
   const sides: number[][] = Array.from({ length: count }, () => []);
-  const turn = draw.between(0, nodes - 1);
+  const turn = picker.between(0, nodes - 1);
   for (let index = 0; index < nodes + 3; index += 1) {
-    // Nobody is left alone with an empty side; newcomers go where they fall.
-    const side = index < count ? index : draw.between(0, count - 1);
+    // The first nodes go to one side each, so that no side is empty. The others are assigned at random.
+    const side = index < count ? index : picker.between(0, count - 1);
     (sides[side] ?? []).push(index < nodes ? (index + turn) % nodes : index);
   }
-  const atMs = draw.between(600, 2_500);
-  const healedAtMs = Math.min(restAtMs - 2_500, atMs + draw.between(5_500, 12_000));
-  // No time for both sides to claim anything.
+  const atMs = picker.between(600, 2_500);
+  const healedAtMs = Math.min(restAtMs - 2_500, atMs + picker.between(5_500, 12_000));
+  // The partition would be too short for both sides to register a name.
   if (healedAtMs < atMs + 200) return { operations: [], faults: [] };
-  const cut: Fault = { kind: "cut", atMs, forMs: healedAtMs - atMs, sides, blackHole: draw.chance(0.4) };
-  const names = ["x", "y", "z", "w"].slice(0, draw.between(1, 4));
+  const cut: Fault = { kind: "cut", atMs, forMs: healedAtMs - atMs, sides, blackHole: picker.chance(0.4) };
+  const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
   const operations = names.flatMap((name) => {
-    const claims = sides.map((side) => drawClaim(draw, shape, name, side, [atMs + 50, healedAtMs - 50]));
-    // Equally old, as far as clocks can tell.
-    return draw.chance(0.3) ? claims.map((claim) => ({ ...claim, atMs: claims[0]?.atMs ?? atMs })) : claims;
+    const claims = sides.map((side) =>
+      generateRegistration(picker, shape, name, side, [atMs + 50, healedAtMs - 50]),
+    );
+    // Sometimes all sides register at the same time, so that the timestamps tie.
+    return picker.chance(0.3) ? claims.map((claim) => ({ ...claim, atMs: claims[0]?.atMs ?? atMs })) : claims;
   });
-  const faults = draw.chance(0.5) ? [cut, ...drawTrouble(draw, shape, healedAtMs)] : [cut];
+  const faults = picker.chance(0.5) ? [cut, ...generateFaultsAfterHeal(picker, shape, healedAtMs)] : [cut];
   return { operations, faults };
 }
 
-function drawClaim(
-  draw: RandomPicker,
-  { nodes, processes }: Shape,
+function generateRegistration(
+  picker: RandomPicker,
+  { nodes, processes }: PlanShape,
   name: string,
   side: readonly number[],
   within: readonly [number, number],
 ): Operation {
   const there = side.filter((place) => place < nodes);
-  const node = draw.pick(there);
-  const owner = draw.chance(0.7) ? node : draw.pick(there);
-  const process = draw.between(0, processes - 1);
-  return { kind: "register", atMs: draw.between(...within), node, name, owner, process };
+  const node = picker.pick(there);
+  const owner = picker.chance(0.7) ? node : picker.pick(there);
+  const process = picker.between(0, processes - 1);
+  return { kind: "register", atMs: picker.between(...within), node, name, owner, process };
 }
 
-/** Whoever decides, or is asked to promise, goes away or is cut off at that. */
-function drawTrouble(draw: RandomPicker, shape: Shape, healedAtMs: number): Fault[] {
-  return Array.from({ length: draw.between(1, 3) }, () => drawOneTrouble(draw, shape, healedAtMs));
+/** Generates faults that hit nodes while they resolve clashes after a partition. */
+function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanShape, healedAtMs: number): Fault[] {
+  return Array.from({ length: picker.between(1, 3) }, () =>
+    generateFaultAfterHeal(picker, shape, healedAtMs),
+  );
 }
 
-function drawOneTrouble(draw: RandomPicker, { nodes, restAtMs }: Shape, healedAtMs: number): Fault {
-  const atMs = healedAtMs + draw.between(0, DECIDING_MS);
-  const node = draw.between(0, nodes - 1);
-  const forMs = Math.min(restAtMs - atMs, draw.between(200, 4_000));
+function generateFaultAfterHeal(
+  picker: RandomPicker,
+  { nodes, restAtMs }: PlanShape,
+  healedAtMs: number,
+): Fault {
+  const atMs = healedAtMs + picker.between(0, CLASH_RESOLUTION_MS);
+  const node = picker.between(0, nodes - 1);
+  const forMs = Math.min(restAtMs - atMs, picker.between(200, 4_000));
   const link = { from: node, to: (node + 1) % nodes };
-  switch (draw.pick(["crash", "pause", "deaf", "disconnect", "clog"] as const)) {
+  switch (picker.pick(["crash", "pause", "deaf", "disconnect", "clog"] as const)) {
     case "crash":
       return { kind: "crash", atMs, node };
     case "pause":
@@ -75,35 +83,48 @@ function drawOneTrouble(draw: RandomPicker, { nodes, restAtMs }: Shape, healedAt
     case "deaf":
       return { kind: "deaf", atMs, forMs, ...link };
     case "clog":
-      return { kind: "clog", atMs, forMs, ...link, byMs: draw.between(50, 1_000) };
+      return { kind: "clog", atMs, forMs, ...link, byMs: picker.between(50, 1_000) };
     case "disconnect":
-      return { kind: "disconnect", atMs, forMs, node, noticeMs: draw.chance(0.5) ? 0 : draw.between(1, 500) };
+      return {
+        kind: "disconnect",
+        atMs,
+        forMs,
+        node,
+        noticeMs: picker.chance(0.5) ? 0 : picker.between(1, 500),
+      };
   }
 }
 
 /**
- * A node comes or goes while what one says to another takes long, and while that one and a third ask for the same names: so that
- * what the first asked of the former arbiter, or wrote, is under way still when the next arbiter is asked.
+ * A node joins or leaves while one link is slow, and two nodes race for the same names. The first node's claim or write
+ * is then still in flight when the new arbiter gets the second claim.
  */
 export function generateSlowLinkRaces(
-  draw: RandomPicker,
+  picker: RandomPicker,
   moves: readonly Fault[],
-  { nodes, processes, restAtMs }: Shape,
+  { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const operations: Operation[] = [];
   const faults: Fault[] = [];
   for (const [index, move] of moves.entries()) {
-    if ((move.kind !== "restart" && move.kind !== "depart") || draw.chance(0.3)) continue;
-    const from = draw.between(0, nodes - 1);
-    const to = (from + draw.between(1, nodes - 1)) % nodes;
-    const jamAtMs = Math.max(0, move.atMs - draw.between(30, 60));
-    const forMs = Math.min(restAtMs - jamAtMs, draw.between(150, 500));
-    faults.push({ kind: "clog", atMs: jamAtMs, forMs, from, to, byMs: draw.between(30, MOST_JAMMED_MS) });
-    for (let name = draw.between(4, 10); name > 0; name -= 1) {
-      const other = (from + draw.between(1, nodes - 1)) % nodes;
-      const atMs = Math.min(restAtMs, move.atMs + draw.between(-25, 40));
-      const laterMs = Math.min(restAtMs, atMs + draw.between(0, 80));
-      const process = draw.between(0, processes - 1);
+    if ((move.kind !== "restart" && move.kind !== "depart") || picker.chance(0.3)) continue;
+    const from = picker.between(0, nodes - 1);
+    const to = (from + picker.between(1, nodes - 1)) % nodes;
+    const slowAtMs = Math.max(0, move.atMs - picker.between(30, 60));
+    const forMs = Math.min(restAtMs - slowAtMs, picker.between(150, 500));
+    faults.push({
+      kind: "clog",
+      atMs: slowAtMs,
+      forMs,
+      from,
+      to,
+      byMs: picker.between(30, MAX_LINK_DELAY_MS),
+    });
+    for (let name = picker.between(4, 10); name > 0; name -= 1) {
+      const other = (from + picker.between(1, nodes - 1)) % nodes;
+      const atMs = Math.min(restAtMs, move.atMs + picker.between(-25, 40));
+      const laterMs = Math.min(restAtMs, atMs + picker.between(0, 80));
+      const process = picker.between(0, processes - 1);
       const common = { kind: "register", name: `j${index}.${name}`, process } as const;
       operations.push({ ...common, atMs, node: from, owner: from });
       operations.push({ ...common, atMs: laterMs, node: other, owner: other });
@@ -113,123 +134,123 @@ export function generateSlowLinkRaces(
 }
 
 /**
- * One asks for names and stands still before it can write them; another, which wants to have them from it, waits, and crashes.
- * Whoever gives the names out must not keep them for that one.
+ * One node claims names and pauses before it can register them. A second node queues takeovers of them and crashes. The
+ * arbiter must not keep the names reserved for the crashed node.
  */
 export function generateCrashedWaiter(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs, slowestMs }: Shape & { readonly slowestMs: number },
+  picker: RandomPicker,
+  { nodes, processes, restAtMs, slowestMs }: PlanShape & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (nodes < 3 || !draw.chance(0.1)) return { operations: [], faults: [] };
-  const first = draw.between(0, nodes - 1);
-  const second = (first + draw.between(1, nodes - 1)) % nodes;
-  const atMs = draw.between(600, restAtMs - 6_000);
-  const operations = Array.from({ length: draw.between(3, 8) }, (_, index): Operation[] => {
-    const common = { name: `w${index}`, process: draw.between(0, processes - 1) } as const;
-    const laterMs = atMs + draw.between(slowestMs, slowestMs + 300);
+  if (nodes < 3 || !picker.chance(0.1)) return { operations: [], faults: [] };
+  const first = picker.between(0, nodes - 1);
+  const second = (first + picker.between(1, nodes - 1)) % nodes;
+  const atMs = picker.between(600, restAtMs - 6_000);
+  const operations = Array.from({ length: picker.between(3, 8) }, (_, index): Operation[] => {
+    const common = { name: `w${index}`, process: picker.between(0, processes - 1) } as const;
+    const laterMs = atMs + picker.between(slowestMs, slowestMs + 300);
     return [
       { kind: "register", atMs, node: first, owner: first, ...common },
       { kind: "takeover", atMs: laterMs, node: second, owner: second, ...common },
     ];
   }).flat();
-  const pausedAtMs = atMs + draw.fraction() * slowestMs;
+  const pausedAtMs = atMs + picker.fraction() * slowestMs;
   return {
     operations,
     faults: [
-      { kind: "pause", atMs: pausedAtMs, forMs: draw.between(3_000, 6_000), node: first },
-      { kind: "crash", atMs: atMs + slowestMs + draw.between(300, 900), node: second },
+      { kind: "pause", atMs: pausedAtMs, forMs: picker.between(3_000, 6_000), node: first },
+      { kind: "crash", atMs: atMs + slowestMs + picker.between(300, 900), node: second },
     ],
   };
 }
 
 /**
- * One has another node register a name, and never hears that it did: when the two have met again it takes that back. But somebody
- * else has asked for the same meanwhile, and counts on it.
+ * A node registers a name on another node, loses the reply, and rolls the registration back after reconnecting.
+ * Meanwhile a second caller has made the same registration and relies on it.
  */
 export function generateLostReply(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs }: Shape,
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (!draw.chance(0.1)) return { operations: [], faults: [] };
-  const owner = draw.between(0, nodes - 1);
-  const node = (owner + draw.between(1, nodes - 1)) % nodes;
-  const atMs = draw.between(600, restAtMs - 11_000);
-  const operations = Array.from({ length: draw.between(1, 3) }, (_, index): Operation[] => {
+  if (!picker.chance(0.1)) return { operations: [], faults: [] };
+  const owner = picker.between(0, nodes - 1);
+  const node = (owner + picker.between(1, nodes - 1)) % nodes;
+  const atMs = picker.between(600, restAtMs - 11_000);
+  const operations = Array.from({ length: picker.between(1, 3) }, (_, index): Operation[] => {
     const common = {
       kind: "register",
       name: `u${index}`,
       owner,
-      process: draw.between(0, processes - 1),
+      process: picker.between(0, processes - 1),
     } as const;
     return [
       { ...common, atMs: atMs + 20, node },
-      { ...common, atMs: atMs + draw.between(500, 5_000), node: owner },
+      { ...common, atMs: atMs + picker.between(500, 5_000), node: owner },
     ];
   }).flat();
   return {
     operations,
-    faults: [{ kind: "deaf", atMs, forMs: draw.between(8_500, 10_500), from: owner, to: node }],
+    faults: [{ kind: "deaf", atMs, forMs: picker.between(8_500, 10_500), from: owner, to: node }],
   };
 }
 
 /**
- * A link loses what is sent on it for a moment, just when somebody there registers a name, and whoever has not heard of that asks
- * for the same name: no clash may come of it. In a few plans, in which nothing else goes wrong.
+ * A link briefly drops messages just as its sender registers a name, and the receiver then registers the same name.
+ * This must not cause a clash. These plans have no other disruptive faults.
  */
 export function generateBriefLosses(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs }: Shape,
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
-  if (!draw.chance(0.15)) return undefined;
-  const hiccups = Array.from({ length: draw.between(1, 2) }, (_, index) => {
-    const from = draw.between(0, nodes - 1);
-    const to = (from + draw.between(1, nodes - 1)) % nodes;
-    const atMs = draw.between(1_000, restAtMs - 3_000);
-    const forMs = draw.between(50, 1_000);
-    const operations = Array.from({ length: draw.between(1, 4) }, (_, name): Operation[] => {
+  if (!picker.chance(0.15)) return undefined;
+  const briefLosses = Array.from({ length: picker.between(1, 2) }, (_, index) => {
+    const from = picker.between(0, nodes - 1);
+    const to = (from + picker.between(1, nodes - 1)) % nodes;
+    const atMs = picker.between(1_000, restAtMs - 3_000);
+    const forMs = picker.between(50, 1_000);
+    const operations = Array.from({ length: picker.between(1, 4) }, (_, name): Operation[] => {
       const claim = (owner: number, laterMs: number): Operation => ({
         kind: "register",
         atMs: atMs + laterMs,
         node: owner,
         name: `h${index}.${name}`,
         owner,
-        process: draw.between(0, processes - 1),
+        process: picker.between(0, processes - 1),
       });
-      return [claim(from, draw.between(0, 30)), claim(to, draw.between(30, forMs))];
+      return [claim(from, picker.between(0, 30)), claim(to, picker.between(30, forMs))];
     });
     return { operations: operations.flat(), fault: { kind: "deaf", atMs, forMs, from, to } as const };
   });
   return {
-    operations: hiccups.flatMap(({ operations }) => operations),
-    faults: hiccups.map(({ fault }) => fault),
+    operations: briefLosses.flatMap(({ operations }) => operations),
+    faults: briefLosses.map(({ fault }) => fault),
   };
 }
 
-/** All that single links may lose in a plan in which nobody is taken for gone, and no arbiter is passed over. */
+/** The longest total message loss that neither gets a node declared down nor makes an arbiter time out. */
 export const MAX_BRIEF_LOSS_MS = 2_000;
 
 /**
- * Somebody is given names, and what it writes then is lost for everybody. Neither whoever gives names out has read of that when
- * others ask for the same, nor have they.
+ * A node is granted names, but its broadcast of the registrations is lost. Other nodes then request the same names,
+ * while neither they nor the arbiter know of the holder.
  */
 export function generateLostRegistrations(
-  draw: RandomPicker,
-  hiccups: readonly Fault[],
-  { nodes, processes, restAtMs, slowestMs }: Shape & { readonly slowestMs: number },
+  picker: RandomPicker,
+  briefLosses: readonly Fault[],
+  { nodes, processes, restAtMs, slowestMs }: PlanShape & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  const lostMs = hiccups.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
+  const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
   const forMs = Math.min(200, Math.floor((MAX_BRIEF_LOSS_MS - lostMs) / (nodes - 1)));
-  if (hiccups.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
-  const from = draw.between(0, nodes - 1);
+  if (briefLosses.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
+  const from = picker.between(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);
-  const atMs = draw.between(1_000, restAtMs - 3_000);
-  const operations = Array.from({ length: draw.between(4, 8) }, (_, name): Operation[] => {
+  const atMs = picker.between(1_000, restAtMs - 3_000);
+  const operations = Array.from({ length: picker.between(4, 8) }, (_, name): Operation[] => {
     const claim = (owner: number, claimedAtMs: number): Operation => ({
       ...{ kind: "register", atMs: claimedAtMs, node: owner, name: `n${name}`, owner },
-      process: draw.between(0, processes - 1),
+      process: picker.between(0, processes - 1),
     });
-    const asked = claim(from, atMs - draw.between(0, slowestMs));
-    return [asked, claim(draw.pick(others), atMs + forMs + draw.between(0, 100))];
+    const asked = claim(from, atMs - picker.between(0, slowestMs));
+    return [asked, claim(picker.pick(others), atMs + forMs + picker.between(0, 100))];
   });
   return {
     operations: operations.flat(),
@@ -237,23 +258,20 @@ export function generateLostRegistrations(
   };
 }
 
-/**
- * A node with long tables and a newcomer to which it sends them in many frames, of which single ones are lost: those before and
- * after arrive.
- */
+/** A node sends a large snapshot to a new node in many frames, and some frames in the middle are lost. */
 export function generateSnapshotGaps(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs }: Shape,
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (restAtMs < 6_000 || !draw.chance(0.2)) return { operations: [], faults: [] };
-  const from = draw.between(0, nodes - 1);
-  const newcomer = nodes + draw.between(0, 2);
-  const atMs = draw.between(1_000, restAtMs - 3_000);
-  const forMs = draw.between(300, 2_500);
-  const share = draw.pick([0.1, 0.3, 0.5]);
-  const process = draw.between(0, processes - 1);
+  if (restAtMs < 6_000 || !picker.chance(0.2)) return { operations: [], faults: [] };
+  const from = picker.between(0, nodes - 1);
+  const newcomer = nodes + picker.between(0, 2);
+  const atMs = picker.between(1_000, restAtMs - 3_000);
+  const forMs = picker.between(300, 2_500);
+  const share = picker.pick([0.1, 0.3, 0.5]);
+  const process = picker.between(0, processes - 1);
   return {
-    operations: [{ kind: "crowd", atMs: atMs - 400, node: from, process, groups: draw.between(5, 30) }],
+    operations: [{ kind: "crowd", atMs: atMs - 400, node: from, process, groups: picker.between(5, 30) }],
     faults: [
       { kind: "restart", atMs, node: newcomer },
       { kind: "deaf", atMs, forMs, from, to: newcomer, share },
@@ -262,103 +280,120 @@ export function generateSnapshotGaps(
 }
 
 /**
- * The processes of one node take a name from each other, all at once. Each waits for those before it, and the last may be given up
- * meanwhile: one of three is, after `patienceMs`.
+ * All processes of one node take over the same name at once. The requests queue up, and every third may time out after
+ * `patienceMs`.
  */
 export function generateQueuedTakeovers(
-  draw: RandomPicker,
-  { nodes, processes, restAtMs }: Shape,
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: PlanShape,
 ): Operation[] {
-  if (processes < 2 || draw.chance(0.4)) return [];
-  const atMs = draw.between(600, restAtMs - 200);
-  const node = draw.between(0, nodes - 1);
+  if (processes < 2 || picker.chance(0.4)) return [];
+  const atMs = picker.between(600, restAtMs - 200);
+  const node = picker.between(0, nodes - 1);
   return Array.from({ length: processes }, (_, process) => {
     return { kind: "takeover", atMs, node, name: "queue", owner: node, process };
   });
 }
 
-/** So many groups that a snapshot needs several messages, for whoever comes later. Rarely: they cost as much as ten runs. */
-export function generateManyGroups(draw: RandomPicker, { nodes, restAtMs }: Shape): Operation[] {
-  if (!draw.chance(0.01)) return [];
-  const atMs = draw.between(400, Math.floor(restAtMs / 2));
+/**
+ * Creates so many groups that a snapshot needs several messages. Used rarely, because such a plan costs as much as ten
+ * others.
+ */
+export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: PlanShape): Operation[] {
+  if (!picker.chance(0.01)) return [];
+  const atMs = picker.between(400, Math.floor(restAtMs / 2));
   return [
-    { kind: "crowd", atMs, node: draw.between(0, nodes - 1), process: 0, groups: draw.between(1_050, 2_100) },
+    {
+      kind: "crowd",
+      atMs,
+      node: picker.between(0, nodes - 1),
+      process: 0,
+      groups: picker.between(1_050, 2_100),
+    },
   ];
 }
 
 /**
- * What is particular about groups: several processes join in one call, one of them more than once; a member joins again without
- * saying anything of itself; and its metadata changes.
+ * Adds variants to group operations: several processes or duplicates in one call, a rejoin without metadata, and
+ * metadata updates.
  */
 export function varyGroupOperations(
-  draw: RandomPicker,
+  picker: RandomPicker,
   operations: readonly Operation[],
-  { processes, restAtMs }: Shape,
+  { processes, restAtMs }: PlanShape,
 ): Operation[] {
   return operations.flatMap((operation): Operation[] => {
     if (operation.kind !== "join" && operation.kind !== "leave") return [operation];
-    const several = draw.chance(0.35)
-      ? Array.from({ length: draw.between(1, 2) }, () => draw.between(0, processes - 1))
+    const several = picker.chance(0.35)
+      ? Array.from({ length: picker.between(1, 2) }, () => picker.between(0, processes - 1))
       : undefined;
-    const isSilent = draw.chance(0.3);
-    const isUpdated = draw.chance(0.4);
-    const laterMs = operation.atMs + draw.between(1, 2_000);
-    const meta = draw.between(4, 9);
-    const told: Operation =
-      operation.kind === "leave" || !isSilent
+    const omitsMeta = picker.chance(0.3);
+    const isUpdated = picker.chance(0.4);
+    const laterMs = operation.atMs + picker.between(1, 2_000);
+    const meta = picker.between(4, 9);
+    const varied: Operation =
+      operation.kind === "leave" || !omitsMeta
         ? { ...operation, with: several }
         : { ...operation, with: several, meta: undefined };
-    if (operation.kind === "leave" || !isUpdated || laterMs > restAtMs) return [told];
+    if (operation.kind === "leave" || !isUpdated || laterMs > restAtMs) return [varied];
     const { node, group, process } = operation;
-    return [told, { kind: "updateMember", atMs: laterMs, node, group, process, meta }];
+    return [varied, { kind: "updateMember", atMs: laterMs, node, group, process, meta }];
   });
 }
 
-/** Some monitors are of who has ended already, some of nodes are cancelled, and some are while nobody hears of it. */
+/**
+ * Adds variants to monitors: targets that have already exited, cancelled node monitors, and cancellations that get
+ * lost.
+ */
 export function varyMonitors(
-  draw: RandomPicker,
+  picker: RandomPicker,
   operations: readonly Operation[],
   faults: readonly Fault[],
 ): Operation[] {
   const lost = faults.filter((fault) => fault.kind === "deaf" || fault.kind === "disconnect");
   return operations.map((operation): Operation => {
     if (operation.kind === "monitor") {
-      const told = { ...operation, former: draw.chance(0.25) };
+      const varied = { ...operation, former: picker.chance(0.25) };
       const fault = lost.find(({ atMs }) => atMs > operation.atMs);
-      return fault === undefined || draw.chance(0.3) ? told : { ...told, ...duringLoss(draw, told, fault) };
+      return fault === undefined || picker.chance(0.3)
+        ? varied
+        : { ...varied, ...cancelDuringLoss(picker, varied, fault) };
     }
-    if (operation.kind !== "monitorNode" || draw.chance(0.5)) return operation;
-    return { ...operation, forMs: draw.between(1, 5_000) };
+    if (operation.kind !== "monitorNode" || picker.chance(0.5)) return operation;
+    return { ...operation, forMs: picker.between(1, 5_000) };
   });
 }
 
-/** It is cancelled while that is lost on its way. */
-function duringLoss(
-  draw: RandomPicker,
+/** Times a monitor's cancellation so that the fault drops its message. */
+function cancelDuringLoss(
+  picker: RandomPicker,
   { atMs, owner }: { readonly atMs: number; readonly owner: number },
   fault: Extract<Fault, { kind: "deaf" | "disconnect" }>,
 ) {
-  const forMs = fault.atMs - atMs + draw.between(1, Math.max(1, fault.forMs - 1));
+  const forMs = fault.atMs - atMs + picker.between(1, Math.max(1, fault.forMs - 1));
   return fault.kind === "deaf"
     ? { forMs, node: fault.from, owner: fault.to }
     : { forMs, node: fault.node, owner };
 }
 
-/** A group of more members than are kept in a list, from all nodes; some leave it again, one by one. */
-export function generateLargeGroup(draw: RandomPicker, { nodes, processes, restAtMs }: Shape): Operation[] {
+/** All nodes join one group that is too large to be stored as a plain list. Some members then leave one by one. */
+export function generateLargeGroup(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: PlanShape,
+): Operation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;
-  if (!isLarge || !draw.chance(0.35)) return [];
-  const fromMs = draw.between(350, restAtMs - 1_000);
-  const everybody = Array.from({ length: processes }, (_, process) => process);
+  if (!isLarge || !picker.chance(0.35)) return [];
+  const fromMs = picker.between(350, restAtMs - 1_000);
+  const allProcesses = Array.from({ length: processes }, (_, process) => process);
   const joins = Array.from({ length: nodes }, (_, node): Operation => {
-    const atMs = fromMs + draw.between(0, 400);
-    return { kind: "join", atMs, node, group, process: draw.between(0, processes - 1), with: everybody };
+    const atMs = fromMs + picker.between(0, 400);
+    return { kind: "join", atMs, node, group, process: picker.between(0, processes - 1), with: allProcesses };
   });
-  const leaves = Array.from({ length: draw.between(2, 2 * nodes) }, (): Operation => {
-    const atMs = fromMs + draw.between(400, 1_000);
-    const node = draw.between(0, nodes - 1);
-    return { kind: "leave", atMs, node, group, process: draw.between(0, processes - 1) };
+  const leaves = Array.from({ length: picker.between(2, 2 * nodes) }, (): Operation => {
+    const atMs = fromMs + picker.between(400, 1_000);
+    const node = picker.between(0, nodes - 1);
+    return { kind: "leave", atMs, node, group, process: picker.between(0, processes - 1) };
   });
   return [...joins, ...leaves];
 }

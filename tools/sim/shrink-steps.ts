@@ -8,10 +8,10 @@ import {
   withShorterDurations,
 } from "./shrink.ts";
 
-/** Nodes are taken from the end: the places of the others stay what they are. */
-const CHANGES: readonly ShrinkStep<Plan>[] = [
-  (plan) => (plan.nodes > 1 ? withNodes(plan, Math.ceil(plan.nodes / 2)) : undefined),
-  (plan) => (plan.nodes > 1 ? withNodes(plan, plan.nodes - 1) : undefined),
+/** Simplifications of a whole plan. Nodes are removed from the end, so the others keep their indexes. */
+const PLAN_STEPS: readonly ShrinkStep<Plan>[] = [
+  (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
+  (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
   withoutAbsentNodes,
   (plan) => (plan.processes > 1 ? { ...plan, processes: 1 } : undefined),
   (plan) => (plan.processes > 1 ? { ...plan, processes: plan.processes - 1 } : undefined),
@@ -29,7 +29,7 @@ const CHANGES: readonly ShrinkStep<Plan>[] = [
   (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
 ];
 
-function withNodes(plan: Plan, nodes: number): Plan {
+function withNodeCount(plan: Plan, nodes: number): Plan {
   const isThere = (each: object): boolean =>
     [...NODE_INDEX_FIELDS].every((role) => {
       const place: unknown = (each as Readonly<Record<string, unknown>>)[role];
@@ -47,33 +47,33 @@ function withNodes(plan: Plan, nodes: number): Plan {
   };
 }
 
-function simplerFault(fault: Fault): Fault[] {
-  const simpler = [...withShorterDurations(fault)];
-  if (fault.kind === "disconnect" && fault.noticeMs > 0) simpler.push({ ...fault, noticeMs: 0 });
-  if (fault.kind === "busRestart" && fault.spreadMs > 0) simpler.push({ ...fault, spreadMs: 0 });
-  if (fault.kind === "cut" && fault.blackHole) simpler.push({ ...fault, blackHole: false });
-  return simpler;
+function shrinkFault(fault: Fault): Fault[] {
+  const variants = [...withShorterDurations(fault)];
+  if (fault.kind === "disconnect" && fault.noticeMs > 0) variants.push({ ...fault, noticeMs: 0 });
+  if (fault.kind === "busRestart" && fault.spreadMs > 0) variants.push({ ...fault, spreadMs: 0 });
+  if (fault.kind === "cut" && fault.blackHole) variants.push({ ...fault, blackHole: false });
+  return variants;
 }
 
-function simplerOperation(operation: Operation): Operation[] {
-  const simpler: Operation[] = [];
-  if ("process" in operation && operation.process > 0) simpler.push({ ...operation, process: 0 });
-  if (operation.kind === "monitor" && operation.forMs > 0) simpler.push({ ...operation, forMs: 0 });
+function shrinkOperation(operation: Operation): Operation[] {
+  const variants: Operation[] = [];
+  if ("process" in operation && operation.process > 0) variants.push({ ...operation, process: 0 });
+  if (operation.kind === "monitor" && operation.forMs > 0) variants.push({ ...operation, forMs: 0 });
   if ("times" in operation && operation.times > 1) {
-    simpler.push({ ...operation, times: 1 });
-    simpler.push({ ...operation, times: Math.ceil(operation.times / 2) });
+    variants.push({ ...operation, times: 1 });
+    variants.push({ ...operation, times: Math.ceil(operation.times / 2) });
   }
   if (operation.kind === "crowd" && operation.groups > 1)
-    simpler.push({ ...operation, groups: Math.floor(operation.groups / 2) });
+    variants.push({ ...operation, groups: Math.floor(operation.groups / 2) });
   if (operation.kind === "register" && operation.owner !== operation.node)
-    simpler.push({ ...operation, owner: operation.node });
-  return simpler;
+    variants.push({ ...operation, owner: operation.node });
+  return variants;
 }
 
-/** What may be tried on a plan for the cluster, on either tier. */
+/** The shrink steps for cluster plans, on any tier. */
 export const CLUSTER_SHRINK_STEPS: ShrinkSteps<Plan> = {
-  changes: CHANGES,
+  changes: PLAN_STEPS,
   withLowerNodeIndexes,
-  faults: simplerFault,
-  operations: simplerOperation,
+  faults: shrinkFault,
+  operations: shrinkOperation,
 };

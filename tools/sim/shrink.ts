@@ -2,26 +2,26 @@ import type { AnyPlan } from "./any-plan.ts";
 import type { RunResult } from "./run.ts";
 import type { PlanRunner } from "./tier.ts";
 
-/** Runs that a shrinking may take. A run of a failing plan is cut short by its failure: this is half a minute at most. */
-const MOST_RUNS = 1_500;
+/** The maximum number of runs for shrinking one plan. Failing runs end early, so this takes at most half a minute. */
+const MAX_RUNS = 1_500;
 
-/** A plan that fails by the same rule, and from which nothing more could be taken. */
+/** The smallest plan found that violates the same invariant as the original. */
 export interface ShrinkResult<P extends AnyPlan> {
   readonly plan: P;
   readonly result: RunResult;
   readonly runs: number;
 }
 
-/** A plan to try in place of another. Undefined: it is as simple already. */
+/** Returns a simpler variant of a plan, or undefined if this step cannot simplify it. */
 export type ShrinkStep<P extends AnyPlan> = (plan: P) => P | undefined;
 
-/** What may be tried on plans of a kind, besides leaving out faults and operations. */
+/** The ways to simplify a workload's plans, besides removing faults and operations. */
 export interface ShrinkSteps<P extends AnyPlan> {
-  /** One after the other, as they stand. */
+  /** Simplifications of the whole plan, tried in order. */
   readonly changes: readonly ShrinkStep<P>[];
-  /** Plans in which who is needed has moved to a lower place, so that others can be left out. */
+  /** Returns plans in which a used node has moved to a lower index, so that unused nodes can be removed. */
   readonly withLowerNodeIndexes: (plan: P) => readonly P[];
-  /** In place of this fault: the first that fails alike is taken. */
+  /** Returns simpler variants of a fault. The first that still causes the same violation is kept. */
   readonly faults: (fault: P["faults"][number]) => readonly P["faults"][number][];
   readonly operations: (operation: P["operations"][number]) => readonly P["operations"][number][];
 }
@@ -29,60 +29,60 @@ export interface ShrinkSteps<P extends AnyPlan> {
 export interface ShrinkOptions<P extends AnyPlan> {
   readonly run: PlanRunner<P>;
   readonly shrinkSteps: ShrinkSteps<P>;
-  readonly mostRuns?: number | undefined;
+  readonly maxRuns?: number | undefined;
 }
 
 /**
- * Takes away whatever the failure does not need: faults and operations by halves first, then one by one; nodes, processes,
- * durations, delays. As long as anything goes, it begins again. Undefined: the plan does not fail.
+ * Removes whatever the failure does not need: first faults and operations, then nodes, processes, durations and delays.
+ * Repeats until nothing more can be removed. Returns undefined if the plan does not fail.
  */
 export async function shrink<P extends AnyPlan>(
   failing: P,
-  { run, shrinkSteps, mostRuns = MOST_RUNS }: ShrinkOptions<P>,
+  { run, shrinkSteps, maxRuns = MAX_RUNS }: ShrinkOptions<P>,
 ): Promise<ShrinkResult<P> | undefined> {
   const first = await run(failing);
   if (first.violation === undefined) return undefined;
-  const attempt = new Attempt(failing, first, run, mostRuns);
+  const shrinker = new Shrinker(failing, first, run, maxRuns);
   let before: P;
   do {
-    before = attempt.plan;
-    await attempt.endEarly();
-    await attempt.thin("faults");
-    await attempt.thin("operations");
-    for (const change of shrinkSteps.changes) await attempt.try(change);
-    await attempt.closeUp(shrinkSteps.withLowerNodeIndexes);
-    await attempt.simplifyEach("faults", shrinkSteps.faults);
-    await attempt.simplifyEach("operations", shrinkSteps.operations);
-  } while (attempt.plan !== before && attempt.mayGoOn);
-  return { plan: attempt.plan, result: attempt.result, runs: attempt.runs };
+    before = shrinker.plan;
+    await shrinker.dropAfterViolation();
+    await shrinker.removeChunks("faults");
+    await shrinker.removeChunks("operations");
+    for (const change of shrinkSteps.changes) await shrinker.try(change);
+    await shrinker.compactNodeIndexes(shrinkSteps.withLowerNodeIndexes);
+    await shrinker.simplifyEach("faults", shrinkSteps.faults);
+    await shrinker.simplifyEach("operations", shrinkSteps.operations);
+  } while (shrinker.plan !== before && shrinker.hasRunsLeft);
+  return { plan: shrinker.plan, result: shrinker.result, runs: shrinker.runs };
 }
 
-/** The smallest plan so far. */
-class Attempt<P extends AnyPlan> {
+/** Holds the smallest failing plan found so far, and tries to shrink it further. */
+class Shrinker<P extends AnyPlan> {
   runs = 1;
   readonly #invariant: string;
   readonly #run: PlanRunner<P>;
-  readonly #mostRuns: number;
+  readonly #maxRuns: number;
 
   constructor(
     public plan: P,
     public result: RunResult,
     run: PlanRunner<P>,
-    mostRuns: number,
+    maxRuns: number,
   ) {
     this.#invariant = result.violation?.invariant ?? "";
     this.#run = run;
-    this.#mostRuns = mostRuns;
+    this.#maxRuns = maxRuns;
   }
 
-  get mayGoOn(): boolean {
-    return this.runs < this.#mostRuns;
+  get hasRunsLeft(): boolean {
+    return this.runs < this.#maxRuns;
   }
 
-  /** Another failure than the one that is looked into does not count. */
+  /** Keeps the changed plan only if it violates the same invariant. */
   async try(change: ShrinkStep<P>): Promise<boolean> {
     const smaller = change(this.plan);
-    if (smaller === undefined || !this.mayGoOn) return false;
+    if (smaller === undefined || !this.hasRunsLeft) return false;
     this.runs += 1;
     const result = await this.#run(smaller);
     if (result.violation?.invariant !== this.#invariant) return false;
@@ -91,8 +91,8 @@ class Attempt<P extends AnyPlan> {
     return true;
   }
 
-  /** Most of what comes after the failure has nothing to do with it. */
-  async endEarly(): Promise<void> {
+  /** Tries to drop all operations and faults after the time of the violation, which are rarely relevant. */
+  async dropAfterViolation(): Promise<void> {
     const atMs = this.result.violation?.atMs ?? this.plan.restAtMs;
     const before = <T extends { readonly atMs: number }>(list: readonly T[]) =>
       list.filter((each) => each.atMs <= atMs);
@@ -104,58 +104,63 @@ class Attempt<P extends AnyPlan> {
     });
   }
 
-  /** Delta debugging: without one half, one quarter, … and in the end without each one. */
-  async thin(what: "faults" | "operations"): Promise<void> {
-    for (let size = this.plan[what].length; size >= 1; size = Math.floor(size / 2)) {
-      for (let start = 0; start < this.plan[what].length && this.mayGoOn; ) {
+  /** Delta debugging: tries to remove the whole list, then each half, each quarter, and finally each single item. */
+  async removeChunks(field: "faults" | "operations"): Promise<void> {
+    for (let size = this.plan[field].length; size >= 1; size = Math.floor(size / 2)) {
+      for (let start = 0; start < this.plan[field].length && this.hasRunsLeft; ) {
         const from = start;
-        const isOut = await this.try((plan) => without(plan, what, from, size));
-        if (!isOut) start += size;
+        const wasRemoved = await this.try((plan) => withoutRange(plan, field, from, size));
+        if (!wasRemoved) start += size;
       }
     }
   }
 
-  /** Nodes can only be taken from the end: who is needed there moves down. */
-  async closeUp(withLowerNodeIndexes: ShrinkSteps<P>["withLowerNodeIndexes"]): Promise<void> {
+  /** Moves a used node to a lower index, because nodes can only be removed from the end. */
+  async compactNodeIndexes(withLowerNodeIndexes: ShrinkSteps<P>["withLowerNodeIndexes"]): Promise<void> {
     for (const moved of withLowerNodeIndexes(this.plan)) if (await this.try(() => moved)) return;
   }
 
   async simplifyEach<K extends "faults" | "operations">(
-    what: K,
+    field: K,
     shrinkSteps: (each: P[K][number]) => readonly P[K][number][],
   ): Promise<void> {
-    for (let index = 0; index < this.plan[what].length; index += 1) {
-      for (const other of shrinkSteps(this.plan[what][index] as P[K][number])) {
-        const list = this.plan[what].map((one, at) => (at === index ? other : one));
-        if (await this.try((plan) => ({ ...plan, [what]: list }))) break;
+    for (let index = 0; index < this.plan[field].length; index += 1) {
+      for (const other of shrinkSteps(this.plan[field][index] as P[K][number])) {
+        const list = this.plan[field].map((one, at) => (at === index ? other : one));
+        if (await this.try((plan) => ({ ...plan, [field]: list }))) break;
       }
     }
   }
 }
 
-function without<P extends AnyPlan>(plan: P, what: "faults" | "operations", start: number, size: number): P {
+function withoutRange<P extends AnyPlan>(
+  plan: P,
+  field: "faults" | "operations",
+  start: number,
+  size: number,
+): P {
   const keep = (_: unknown, index: number): boolean => index < start || index >= start + size;
-  return { ...plan, [what]: plan[what].filter(keep) };
+  return { ...plan, [field]: plan[field].filter(keep) };
 }
 
-/** Everything comes to rest this early. */
+/** Returns the plan with an earlier `restAtMs`, or undefined if the given time is not earlier. */
 export function withEarlierQuiescence<P extends AnyPlan>(plan: P, restAtMs: number): P | undefined {
   return restAtMs < plan.restAtMs ? { ...plan, restAtMs } : undefined;
 }
 
-/** When the last thing that was planned is over. */
+/** Returns a time just after the plan's last operation or fault has ended. */
 export function lastActionEndMs({ operations, faults }: AnyPlan): number {
-  const ends = faults.map((fault) => fault.atMs + forOf(fault));
+  const ends = faults.map((fault) => fault.atMs + durationOf(fault));
   return Math.max(0, ...operations.map(({ atMs }) => atMs), ...ends) + 1;
 }
 
-/** The same for less long. Nothing that is over at once is shorter. */
+/** Returns shorter versions of a fault, or none if it has no duration. */
 export function withShorterDurations<T extends object>(fault: T): readonly T[] {
-  const forMs = forOf(fault);
+  const forMs = durationOf(fault);
   if (forMs <= 1) return [];
   return [Math.floor(forMs / 4), Math.floor((forMs * 3) / 4)].map((less) => ({ ...fault, forMs: less }));
 }
 
-function forOf(fault: object): number {
+function durationOf(fault: object): number {
   return "forMs" in fault && typeof fault.forMs === "number" ? fault.forMs : 0;
 }

@@ -1,27 +1,27 @@
 import type { RunResult, ViolationData } from "./run.ts";
 
-/** Failing seeds that are told of one by one; the rest are counted. */
-const VIOLATIONS_KEPT = 100;
+/** How many failing seeds a summary lists individually. The rest are only counted. */
+const MAX_VIOLATIONS_KEPT = 100;
 
 export interface FailedSeed extends ViolationData {
   readonly seed: string;
 }
 
-/** What many runs came to. Plain JSON, so that it passes between OS processes. */
+/** The combined results of many runs. It is plain JSON, so that worker processes can send it. */
 export interface Summary {
   readonly seeds: number;
   readonly events: number;
   readonly elapsedMs: number;
   readonly seedsPerSecond: number;
-  /** For each kind of fault: how often it was injected, in how many runs, and in how many of these somebody felt it. */
+  /** For each kind of fault: how often it was injected, in how many runs, and in how many runs it had an effect. */
   readonly faults: Readonly<Record<string, FaultCount>>;
-  /** In how many runs each mark was reached. */
+  /** For each coverage point, the number of runs that reached it. */
   readonly marks: Readonly<Record<string, number>>;
-  /** Marks that are expected of enough runs, and that none of these reached. */
+  /** The expected coverage points that no run reached. */
   readonly unreached: readonly string[];
   /** How many seeds failed, by invariant. */
   readonly failures: Readonly<Record<string, number>>;
-  /** The first of them. */
+  /** The first failing seeds. */
   readonly violations: readonly FailedSeed[];
 }
 
@@ -31,7 +31,7 @@ export interface FaultCount {
   effective: number;
 }
 
-/** Adds results up. */
+/** Accumulates run results into a summary. */
 export class SummaryBuilder {
   #seeds = 0;
   #events = 0;
@@ -51,7 +51,7 @@ export class SummaryBuilder {
     return failed;
   }
 
-  /** @param expected marks that have to be reached */
+  /** @param expected the coverage points that the runs must reach */
   constructor(expected: readonly string[]) {
     this.#expected = expected;
   }
@@ -61,18 +61,18 @@ export class SummaryBuilder {
     this.#events += events;
     for (const [kind, count] of injected)
       this.#addFault(kind, { injected: count, runs: 1, effective: effective.has(kind) ? 1 : 0 });
-    // A fault may do what another kind stands for: a node that departs while it stands still crashes.
-    for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, NONE);
-    for (const mark of marks) increase(this.#marks, mark, 1);
+    // A fault can act as another kind: a graceful shutdown of a paused node is a crash.
+    for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, ZERO_COUNT);
+    for (const point of marks) increase(this.#marks, point, 1);
     if (violation !== undefined) this.#addViolation({ seed, ...violation });
   }
 
-  /** What another OS process came to. */
+  /** Merges in the summary from a worker process. */
   addSummary(summary: Summary): void {
     this.#seeds += summary.seeds;
     this.#events += summary.events;
     for (const [kind, count] of Object.entries(summary.faults)) this.#addFault(kind, count);
-    for (const [mark, count] of Object.entries(summary.marks)) increase(this.#marks, mark, count);
+    for (const [point, count] of Object.entries(summary.marks)) increase(this.#marks, point, count);
     for (const [invariant, count] of Object.entries(summary.failures))
       increase(this.#failures, invariant, count);
     for (const violation of summary.violations) this.#keep(violation);
@@ -86,7 +86,7 @@ export class SummaryBuilder {
       seedsPerSecond: elapsedMs > 0 ? Math.round((this.#seeds * 10_000) / elapsedMs) / 10 : 0,
       faults: Object.fromEntries([...this.#faults].sort(byKey)),
       marks: Object.fromEntries([...this.#marks].sort(byKey)),
-      unreached: this.#expected.filter((mark) => !this.#marks.has(mark)),
+      unreached: this.#expected.filter((point) => !this.#marks.has(point)),
       failures: Object.fromEntries([...this.#failures].sort(byKey)),
       violations: [...this.#violations],
     };
@@ -109,11 +109,11 @@ export class SummaryBuilder {
   }
 
   #keep(violation: FailedSeed): void {
-    if (this.#violations.length < VIOLATIONS_KEPT) this.#violations.push(violation);
+    if (this.#violations.length < MAX_VIOLATIONS_KEPT) this.#violations.push(violation);
   }
 }
 
-const NONE: FaultCount = { injected: 0, runs: 0, effective: 0 };
+const ZERO_COUNT: FaultCount = { injected: 0, runs: 0, effective: 0 };
 
 function increase(counts: Map<string, number>, key: string, by: number): void {
   counts.set(key, (counts.get(key) ?? 0) + by);

@@ -5,32 +5,32 @@ import type { RunResult } from "./run.ts";
 import type { ShrinkSteps } from "./shrink.ts";
 
 /**
- * Carries a plan out.
+ * Runs one plan.
  *
- * @param tell for a reader: a line for each thing that happens
+ * @param tracer receives a human-readable trace line for each event
  */
-export type PlanRunner<P extends AnyPlan> = (plan: P, tell?: Tracer) => RunResult | Promise<RunResult>;
+export type PlanRunner<P extends AnyPlan> = (plan: P, tracer?: Tracer) => RunResult | Promise<RunResult>;
 
-/** What a tier is called, and what is asked of many runs on it. */
+/** A tier's name, command-line options and coverage requirements. */
 export interface TierInfo {
   readonly name: string;
-  /** What `npm run sim` is told so that it runs plans there. */
+  /** The arguments that select this tier in `npm run sim`. */
   readonly options: readonly string[];
-  /** What every large enough number of runs has to come by. */
+  /** The coverage points that a large enough batch of runs must reach. */
   readonly expectedCoveragePoints: readonly string[];
-  /** How many are enough: the rarest mark is expected ten times. */
+  /** From this many seeds on, a missed coverage point is a failure. The rarest is expected ten times in such a batch. */
   readonly seedsForFullCoverage: number;
 }
 
-/** One depth of the product, or one part of it, with plans of a kind that suits it. */
+/** One layer or feature of the product under simulation, with the functions that generate, run and shrink its plans. */
 export interface Tier<P extends AnyPlan> extends TierInfo {
   readonly run: PlanRunner<P>;
-  /** Draws a plan that is worth carrying out here. */
+  /** Generates a plan for this tier from a seed. */
   readonly generate: (seed: string) => P;
-  /** @throws Error saying what is wrong where when it is no such plan */
+  /** @throws Error naming the invalid fields if the text is not a plan for this tier */
   readonly parse: (text: string) => P;
-  /** How a failing plan may be made smaller, besides by leaving things out. */
+  /** The ways to simplify a failing plan, besides removing faults and operations. */
   readonly shrinkSteps: ShrinkSteps<P>;
-  /** How a run is drawn. */
+  /** How to draw a run as a diagram. */
   readonly legend: DiagramLegend<P>;
 }

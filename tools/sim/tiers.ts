@@ -32,18 +32,18 @@ import { runShellSeed } from "./shell/run.ts";
 import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
 import type { Tier } from "./tier.ts";
 
-/** How deep into the product a plan for the cluster goes. */
+/** The tiers that can run a cluster plan, from bare state machines to whole nodes on several servers. */
 export const CLUSTER_TIERS = ["machine", "shell", "network"] as const;
 export type TierName = (typeof CLUSTER_TIERS)[number] | "leases" | "objects" | "channels";
 
 interface Tiers extends Readonly<Record<TierName, unknown>> {
-  /** The rules alone, without a promise. */
+  /** The synchronous state machines alone, without I/O or promises. */
   readonly machine: Tier<Plan>;
-  /** Whole nodes, by their public interface. */
+  /** Whole nodes, tested through their public API. */
   readonly shell: Tier<Plan>;
-  /** Whole nodes on several bus servers, with long or narrow links. */
+  /** Whole nodes on several bus servers, with slow or low-bandwidth links. */
   readonly network: Tier<Plan>;
-  /** What strict names stand on. */
+  /** The lease protocol that strict names are built on. */
   readonly leases: Tier<LeasePlan>;
   /** Objects with one owner per key, on whole nodes. */
   readonly objects: Tier<ObjectPlan>;
@@ -51,32 +51,36 @@ interface Tiers extends Readonly<Record<TierName, unknown>> {
   readonly channels: Tier<ChannelPlan>;
 }
 
-const OF_CLUSTER = { parse: parsePlan, shrinkSteps: CLUSTER_SHRINK_STEPS, legend: CLUSTER_LEGEND } as const;
+const CLUSTER_TIER_DEFAULTS = {
+  parse: parsePlan,
+  shrinkSteps: CLUSTER_SHRINK_STEPS,
+  legend: CLUSTER_LEGEND,
+} as const;
 
 export const TIERS: Tiers = {
   machine: {
-    ...OF_CLUSTER,
+    ...CLUSTER_TIER_DEFAULTS,
     name: "machine",
     options: ["--tier", "machine"],
-    run: (plan, tell) => runSeed(plan, { tell }),
+    run: (plan, tracer) => runSeed(plan, { tracer }),
     generate: generateForMachines,
     expectedCoveragePoints: EXPECTED_COVERAGE_POINTS,
     seedsForFullCoverage: 10_000,
   },
   shell: {
-    ...OF_CLUSTER,
+    ...CLUSTER_TIER_DEFAULTS,
     name: "shell",
     options: ["--tier", "shell"],
-    run: runShells,
+    run: runWholeNodes,
     generate: generateForShells,
     expectedCoveragePoints: EXPECTED_SHELL_MARKS,
     seedsForFullCoverage: 1_000,
   },
   network: {
-    ...OF_CLUSTER,
+    ...CLUSTER_TIER_DEFAULTS,
     name: "network",
     options: ["--tier", "network"],
-    run: runShells,
+    run: runWholeNodes,
     generate: generateForNetworks,
     expectedCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
     seedsForFullCoverage: 100,
@@ -116,15 +120,18 @@ export const TIERS: Tiers = {
   },
 };
 
-/** Does something with a tier, whatever kind of plan it runs. */
+/** Calls `use` with the named tier, keeping the tier's plan type. */
 export function withTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>) => T): T {
   if (name === "channels") return use(TIERS.channels);
   if (name === "objects") return use(TIERS.objects);
   return name === "leases" ? use(TIERS.leases) : use(TIERS[name]);
 }
 
-/** By which of the network's counts a fault is known to have been felt. The others cannot but be felt, where they find anybody. */
-const FELT_AS: Partial<Record<Fault["kind"], string>> = {
+/**
+ * The network counter that shows whether each kind of fault had an effect. Kinds that are not listed always count as
+ * effective.
+ */
+const EFFECT_COUNTERS: Partial<Record<Fault["kind"], string>> = {
   cut: "lostToCut",
   break: "lostToCut",
   deaf: "lostOneWay",
@@ -132,10 +139,10 @@ const FELT_AS: Partial<Record<Fault["kind"], string>> = {
   repeat: "repeated",
 };
 
-async function runShells(plan: Plan, tell?: Tracer): Promise<RunResult> {
-  const { events, hash, marks, injected, effects, violation } = await runShellSeed(plan, { tell });
-  const felt = [...injected.keys()].filter((kind) => {
-    const effect = FELT_AS[kind];
+async function runWholeNodes(plan: Plan, tracer?: Tracer): Promise<RunResult> {
+  const { events, hash, marks, injected, effects, violation } = await runShellSeed(plan, { tell: tracer });
+  const effectiveKinds = [...injected.keys()].filter((kind) => {
+    const effect = EFFECT_COUNTERS[kind];
     return effect === undefined || (effects[effect] ?? 0) > 0;
   });
   return {
@@ -144,7 +151,7 @@ async function runShells(plan: Plan, tell?: Tracer): Promise<RunResult> {
     hash,
     marks: [...marks],
     injected,
-    effective: new Set(felt),
+    effective: new Set(effectiveKinds),
     violation:
       violation === undefined
         ? undefined

@@ -1,14 +1,17 @@
 import { CHALLENGE_DELAY_MS } from "../../src/monitor/limits.ts";
 import type { Plan } from "./plan.ts";
 
-/** Longer than anything takes to be given up for, from when it began. */
+/** An upper bound for the time from the start of a fault until it gets a node declared down. */
 export const FAULT_EFFECT_MS = 25_000;
 
-/** How many frames, one after another, it takes two nodes to know each other again from the end of a namesake on. */
-const ROUNDS = 4;
+/** How many sequential frames two nodes need to reconnect after a node with a duplicate name has shut down. */
+const HANDSHAKE_FRAMES = 4;
 
-/** How long after the end of its namesake a node is known again: who hears it greets it at once, and no heartbeat needs to come first. */
+/**
+ * How soon peers must see a node as up again after its duplicate shuts down. They greet it at once, without waiting for
+ * a heartbeat.
+ */
 export function rediscoveryDeadlineMs({ delayMs, turnMs }: Pick<Plan, "delayMs" | "turnMs">): number {
-  // Clocks may run slowly.
-  return 1.5 * CHALLENGE_DELAY_MS + ROUNDS * (delayMs[1] + turnMs[1]);
+  // The factor 1.5 allows for slow clocks.
+  return 1.5 * CHALLENGE_DELAY_MS + HANDSHAKE_FRAMES * (delayMs[1] + turnMs[1]);
 }

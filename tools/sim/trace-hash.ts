@@ -1,6 +1,6 @@
 /**
- * The fingerprint of a run: two runs that did the same, in the same order, at the same times, have the same. It costs a few
- * nanoseconds for each event, so that every run has one.
+ * The fingerprint of a run: runs with the same events, in the same order and at the same times, have the same hash. It
+ * costs only a few nanoseconds per event, so it is always computed.
  */
 export class TraceHash {
   #high = 0x9e3779b9;

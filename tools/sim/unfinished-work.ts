@@ -1,5 +1,5 @@
-/** Work of a machine that a node at rest has none of, by its counters. */
-const NOTHING_LEFT = [
+/** Counters of pending work. All must be 0 on a quiescent node. */
+const PENDING_WORK_COUNTERS = [
   "tables.claims",
   "tables.dockets",
   "tables.decisions",
@@ -7,17 +7,18 @@ const NOTHING_LEFT = [
   "tables.requests",
   "tables.commands",
   "tables.endedAhead",
-  // The tables did not mend by themselves what should never have come to differ.
+  // A digest mismatch means that replicas diverged, which is a bug even if they repaired it.
   "tables.digestMismatches",
 ] as const;
 
-/** What is left half done, where nothing should be. */
+/** Describes each counter that shows unfinished work on a node that should be quiescent. */
 export function listUnfinishedWork(counters: Readonly<Record<string, number>>): readonly string[] {
-  const left = NOTHING_LEFT.flatMap((counter) => {
+  const left = PENDING_WORK_COUNTERS.flatMap((counter) => {
     const count = counters[counter] ?? 0;
     return count === 0 ? [] : [`${counter} is ${count}`];
   });
-  // A message that was broken off may wait for the next of its sender; without one there is nothing to count.
+  // A partly received message may stay buffered until its sender's next one. Without such a message, no bytes may be
+  // buffered.
   const bytes = counters["pieces.bytes"] ?? 0;
   return bytes === 0 || counters["pieces.unfinished"] !== 0 ? left : [...left, `pieces.bytes is ${bytes}`];
 }

@@ -1,11 +1,11 @@
-/** Something that must never be, and was. */
+/** Thrown when an invariant is violated. */
 export class Violation extends Error {
   constructor(
-    /** Which rule was broken. */
+    /** The name of the violated invariant. */
     readonly invariant: string,
-    /** What was seen. */
+    /** A description of the observed state. */
     readonly seen: string,
-    /** When, on the clock of the simulation. */
+    /** The virtual time of the violation. */
     readonly atMs: number,
   ) {
     super(`${invariant}: ${seen}, at ${atMs.toFixed(3)} ms`);

@@ -60,7 +60,7 @@ describe("one stream of chance for each purpose", () => {
 
   function linesOf(plan: Plan): readonly TraceLine[] {
     const lines: TraceLine[] = [];
-    runSeed(plan, { invariants: [], tell: (line) => lines.push(line) });
+    runSeed(plan, { invariants: [], tracer: (line) => lines.push(line) });
     return lines;
   }
 

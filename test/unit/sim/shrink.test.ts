@@ -40,7 +40,7 @@ function throwing(): never {
 }
 
 function ruledBy(options: RunOptions): Tier<Plan> {
-  return { ...TIERS.machine, run: (plan, tell) => runSeed(plan, { ...options, tell }) };
+  return { ...TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
 }
 
 /** A plan with much in it, of which two things matter. */
@@ -138,7 +138,7 @@ describe("a failing plan shrinks", () => {
   });
 
   test("within the runs that it may take", async () => {
-    expect((await shrink(crowded(), { ...ruledBy(PICKY), mostRuns: 10 }))?.runs).toBeLessThanOrEqual(10);
+    expect((await shrink(crowded(), { ...ruledBy(PICKY), maxRuns: 10 }))?.runs).toBeLessThanOrEqual(10);
   });
 
   test("only by the rule that it broke first", async () => {

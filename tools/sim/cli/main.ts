@@ -17,12 +17,13 @@ import { isFailure, progressLine, summaryText } from "./summary-text.ts";
 import { runInWorkers, serveAsWorker } from "./workers.ts";
 
 /*
- * `npm run sim`: carries out plan after plan of what programs do and what goes wrong, on the core alone, on whole
- * nodes or on lease servers, and looks after each event whether every rule holds. Exit code 1: a rule was broken, or a mark that so many seeds must reach was not.
+ * Entry point of `npm run sim`. It runs generated plans of operations and faults, and checks every invariant after each
+ * event. It exits with code 1 if an invariant is violated, or if enough seeds ran and an expected coverage point was
+ * missed.
  */
 
-/** How often progress is told where lines cannot be written over. */
-const LINE_EVERY_MS = 5_000;
+/** The interval between progress lines when stderr is not a terminal. */
+const PROGRESS_INTERVAL_MS = 5_000;
 
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
@@ -30,11 +31,11 @@ async function main(): Promise<number> {
     process.stdout.write(`${USAGE}\n`);
     return 0;
   }
-  return withTier(options.tier, (tier) => carryOut(tier, options));
+  return withTier(options.tier, (tier) => runCommand(tier, options));
 }
 
-async function carryOut<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Promise<number> {
-  if (options.isShare) {
+async function runCommand<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Promise<number> {
+  if (options.isWorker) {
     await serveAsWorker(tier, realClock);
     return 0;
   }
@@ -47,16 +48,22 @@ async function runAll<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Pr
   const interrupted = new AbortController();
   process.once("SIGINT", () => interrupted.abort());
   const { signal } = interrupted;
-  const many = { ...options, tier, clock: realClock, onProgress: progressTeller(options.seeds), signal };
-  const summary = await (options.jobs > 1 ? runInWorkers(many) : runMany(many));
+  const runOptions = {
+    ...options,
+    tier,
+    clock: realClock,
+    onProgress: createProgressReporter(options.seeds),
+    signal,
+  };
+  const summary = await (options.jobs > 1 ? runInWorkers(runOptions) : runMany(runOptions));
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
   process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : summaryText(summary, tier)}\n`);
   if (signal.aborted) return exitCodeOfSignal("SIGINT");
   return isFailure(summary, tier) ? 1 : 0;
 }
 
-function progressTeller(seeds: number): (summary: Summary) => void {
-  let toldMs = realClock.now().monotonicMs;
+function createProgressReporter(seeds: number): (summary: Summary) => void {
+  let lastPrintedMs = realClock.now().monotonicMs;
   return (summary) => {
     const line = progressLine(summary, seeds);
     if (process.stderr.isTTY) {
@@ -64,13 +71,13 @@ function progressTeller(seeds: number): (summary: Summary) => void {
       return;
     }
     const nowMs = realClock.now().monotonicMs;
-    if (nowMs - toldMs < LINE_EVERY_MS) return;
-    toldMs = nowMs;
+    if (nowMs - lastPrintedMs < PROGRESS_INTERVAL_MS) return;
+    lastPrintedMs = nowMs;
     process.stderr.write(`${line}\n`);
   };
 }
 
-/** One plan: what became of it, and, if it fails, everything about it. */
+/** Runs a single plan and prints the result. If it fails, shrinks it and prints a full report. */
 async function runOne<P extends AnyPlan>(
   plan: P,
   tier: Tier<P>,
@@ -92,7 +99,7 @@ async function runOne<P extends AnyPlan>(
     process.stdout.write(`${violation.invariant}: ${violation.seen}\n`);
     return 1;
   }
-  if (svg !== undefined) writePicture(svg, report.diagram);
+  if (svg !== undefined) writeSvg(svg, report.diagram);
   const { seed, invariant, seen, atMs } = report;
   const found = { tier: tier.name, seed, invariant, seen, atMs, plan: report.plan };
   process.stdout.write(`${json ? JSON.stringify(found, null, 2) : formatReport(report, file)}\n`);
@@ -113,11 +120,11 @@ function readPlan<P extends AnyPlan>(file: string, { parse }: Tier<P>): P {
   }
 }
 
-function writePicture(file: string, diagram: Diagram): void {
+function writeSvg(file: string, diagram: Diagram): void {
   try {
     writeFileSync(file, diagramToSvg(diagram));
   } catch (error) {
-    // The failure itself is still to be told.
+    // Do not throw: the report of the failed run must still be printed.
     process.stderr.write(`Cannot write the file of --svg: ${messageOf(error)}\n`);
   }
 }

@@ -26,22 +26,22 @@ export interface SimOptions {
   readonly svg: string | undefined;
   readonly jobs: number;
   readonly json: boolean;
-  /** For a process with a share: it speaks to the one that started it. */
-  readonly isShare: boolean;
+  /** True in a worker process, which gets its seeds from its parent process. */
+  readonly isWorker: boolean;
 }
 
 const DEFAULT_SEEDS = 1_000;
-const MOST_SEEDS = 1_000_000_000;
-const MOST_JOBS = 256;
+const MAX_SEEDS = 1_000_000_000;
+const MAX_JOBS = 256;
 
-/** Options that say nothing of one run. */
-const MANY = ["seeds", "from", "jobs"] as const;
+/** Options that apply only when many seeds are run. */
+const BATCH_OPTIONS = ["seeds", "from", "jobs"] as const;
 
-/** What was asked for cannot be done. The message says why: no stack is needed. */
+/** Invalid command-line arguments. Printed without a stack trace. */
 export class UsageError extends Error {}
 
 /**
- * Undefined: help was asked for.
+ * Parses the command-line arguments. Returns undefined for `--help`.
  *
  * @throws UsageError
  */
@@ -50,25 +50,25 @@ export function readOptions(argv: readonly string[]): SimOptions | undefined {
   if (values.help) return undefined;
   const { seed, plan, svg, json, share } = values;
   const tier = readTier(values.workload, values.tier);
-  if (seed === "") throw usage("--seed must be the name of a seed, such as s8399.");
+  if (seed === "") throw usageError("--seed must be the name of a seed, such as s8399.");
   if (svg !== undefined && seed === undefined && plan === undefined)
-    throw usage("--svg draws a single run. Choose it with --seed or --plan.");
-  if (seed !== undefined && plan !== undefined) throw usage("Use either --seed or --plan, not both.");
-  const forMany = MANY.find((option) => values[option] !== undefined);
-  if (forMany !== undefined && (seed !== undefined || plan !== undefined))
-    throw usage(
-      `--${forMany} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
+    throw usageError("--svg draws a single run. Choose it with --seed or --plan.");
+  if (seed !== undefined && plan !== undefined) throw usageError("Use either --seed or --plan, not both.");
+  const batchOption = BATCH_OPTIONS.find((option) => values[option] !== undefined);
+  if (batchOption !== undefined && (seed !== undefined || plan !== undefined))
+    throw usageError(
+      `--${batchOption} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
     );
   return {
-    seeds: readNumber("seeds", values.seeds, DEFAULT_SEEDS, 1, MOST_SEEDS),
-    from: readNumber("from", values.from, 0, 0, MOST_SEEDS),
-    jobs: readNumber("jobs", values.jobs, 1, 1, MOST_JOBS),
+    seeds: readNumber("seeds", values.seeds, DEFAULT_SEEDS, 1, MAX_SEEDS),
+    from: readNumber("from", values.from, 0, 0, MAX_SEEDS),
+    jobs: readNumber("jobs", values.jobs, 1, 1, MAX_JOBS),
     tier,
     seed,
     plan,
     svg,
     json,
-    isShare: share,
+    isWorker: share,
   };
 }
 
@@ -92,20 +92,22 @@ function parse(argv: readonly string[]) {
   try {
     return parseArgs(config).values;
   } catch (error) {
-    throw usage(messageOf(error));
+    throw usageError(messageOf(error));
   }
 }
 
-function readTier(given: string, depth: string | undefined): TierName {
+function readTier(given: string, tierName: string | undefined): TierName {
   const workload = WORKLOADS.find((known) => known === given);
   if (workload === undefined)
-    throw usage(`--workload is ${JSON.stringify(given)}. It must be cluster, leases, objects or channels.`);
-  if (workload !== CLUSTER && depth !== undefined)
-    throw usage(`--tier cannot be used with --workload ${workload}.`);
+    throw usageError(
+      `--workload is ${JSON.stringify(given)}. It must be cluster, leases, objects or channels.`,
+    );
+  if (workload !== CLUSTER && tierName !== undefined)
+    throw usageError(`--tier cannot be used with --workload ${workload}.`);
   if (workload !== CLUSTER) return workload;
-  const tier = CLUSTER_TIERS.find((known) => known === (depth ?? CLUSTER_TIERS[0]));
+  const tier = CLUSTER_TIERS.find((known) => known === (tierName ?? CLUSTER_TIERS[0]));
   if (tier === undefined)
-    throw usage(`--tier is ${JSON.stringify(depth)}. It must be machine, shell or network.`);
+    throw usageError(`--tier is ${JSON.stringify(tierName)}. It must be machine, shell or network.`);
   return tier;
 }
 
@@ -113,15 +115,17 @@ function readNumber(
   option: string,
   given: string | undefined,
   byDefault: number,
-  least: number,
-  most: number,
+  min: number,
+  max: number,
 ): number {
   if (given === undefined) return byDefault;
   const number = given.trim() === "" ? Number.NaN : Number(given);
-  if (Number.isInteger(number) && number >= least && number <= most) return number;
-  throw usage(`--${option} is ${JSON.stringify(given)}. It must be a whole number from ${least} to ${most}.`);
+  if (Number.isInteger(number) && number >= min && number <= max) return number;
+  throw usageError(
+    `--${option} is ${JSON.stringify(given)}. It must be a whole number from ${min} to ${max}.`,
+  );
 }
 
-function usage(message: string): UsageError {
+function usageError(message: string): UsageError {
   return new UsageError(`${message}\n\n${USAGE}`);
 }

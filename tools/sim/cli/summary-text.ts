@@ -2,32 +2,34 @@ import { replayCommand } from "../report.ts";
 import type { Summary } from "../summary.ts";
 import type { TierInfo } from "../tier.ts";
 
-/** Failing seeds that are printed; all that were kept stand in the JSON. */
-const SHOWN = 10;
-const SEEN_LENGTH = 160;
+/** How many failing seeds the text summary prints. The JSON summary lists more. */
+const MAX_SEEDS_SHOWN = 10;
+const MAX_DETAIL_LENGTH = 160;
 
-/** One line, while it runs. */
+/** Formats the progress line that is shown while seeds run. */
 export function progressLine(summary: Summary, seeds: number): string {
-  const failed = failedOf(summary);
+  const failed = countFailures(summary);
   return `${summary.seeds} of ${seeds} seeds, ${summary.seedsPerSecond} a second, ${failed} failed`;
 }
 
-function failedOf({ failures }: Summary): number {
+function countFailures({ failures }: Summary): number {
   return Object.values(failures).reduce((sum, count) => sum + count, 0);
 }
 
-/** Whether the run shows that something is wrong: a rule broken, or so tame a weather that rules went untried. */
+/** True if an invariant was violated, or if enough seeds ran and an expected coverage point was still missed. */
 export function isFailure(summary: Summary, { seedsForFullCoverage }: TierInfo): boolean {
-  return failedOf(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0);
+  return (
+    countFailures(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0)
+  );
 }
 
-/** The whole summary, for a person. */
+/** Formats the summary of many runs for the terminal. */
 export function summaryText(summary: Summary, tier: TierInfo): string {
   const { seedsForFullCoverage } = tier;
   const { seeds, events, elapsedMs, seedsPerSecond, faults, marks, unreached } = summary;
-  const each = seeds > 0 ? Math.round(events / seeds) : 0;
+  const eventsPerSeed = seeds > 0 ? Math.round(events / seeds) : 0;
   const lines = [
-    `${seeds} seeds in ${(elapsedMs / 1_000).toFixed(1)} s: ${seedsPerSecond} seeds a second, ${each} events a seed`,
+    `${seeds} seeds in ${(elapsedMs / 1_000).toFixed(1)} s: ${seedsPerSecond} seeds a second, ${eventsPerSeed} events a seed`,
     "",
     `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"felt in".padStart(10)}`,
     ...Object.entries(faults).map(
@@ -38,7 +40,7 @@ export function summaryText(summary: Summary, tier: TierInfo): string {
     "marks reached, and in how many runs",
     ...Object.entries(marks)
       .sort(([, left], [, right]) => left - right)
-      .map(([mark, count]) => `${column(count)}  ${mark}`),
+      .map(([point, count]) => `${column(count)}  ${point}`),
     "",
     unreached.length === 0 ? "every mark was reached" : `marks not reached: ${unreached.join("; ")}`,
     seeds < seedsForFullCoverage && unreached.length > 0
@@ -50,15 +52,15 @@ export function summaryText(summary: Summary, tier: TierInfo): string {
 }
 
 function violations(summary: Summary, tier: TierInfo): readonly string[] {
-  const failed = failedOf(summary);
+  const failed = countFailures(summary);
   if (failed === 0) return ["no rule was broken"];
   return [
     `${failed} seeds broke a rule:`,
     ...Object.entries(summary.failures).map(([invariant, count]) => `${column(count)}  ${invariant}`),
     ...summary.violations
-      .slice(0, SHOWN)
+      .slice(0, MAX_SEEDS_SHOWN)
       .flatMap(({ seed, invariant, seen }) => [
-        `  ${invariant}: ${seen.slice(0, SEEN_LENGTH)}`,
+        `  ${invariant}: ${seen.slice(0, MAX_DETAIL_LENGTH)}`,
         `    ${replayCommand(tier, seed)}`,
       ]),
   ];

@@ -5,20 +5,20 @@ import { runMany } from "../run-many.ts";
 import { type Summary, SummaryBuilder } from "../summary.ts";
 import type { Tier, TierInfo } from "../tier.ts";
 
-/** What a process with a share is told. */
-interface Share {
+/** The range of seeds that the parent process assigns to a worker. */
+interface SeedRange {
   readonly from: number;
   readonly seeds: number;
   readonly stride: number;
 }
 
-/** What it tells. */
-interface Word {
+/** A message from a worker to the parent process. */
+interface WorkerMessage {
   readonly kind: "progress" | "done";
   readonly summary: Summary;
 }
 
-interface SharesOptions {
+interface WorkerPoolOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
@@ -28,74 +28,76 @@ interface SharesOptions {
   readonly signal: AbortSignal;
 }
 
-/** Runs the seeds in OS processes of their own: one after another in turn goes to each, for some plans take longer. */
-export async function runInWorkers(options: SharesOptions): Promise<Summary> {
+/** Runs the seeds in worker processes. Seeds are assigned round-robin, because some plans take longer than others. */
+export async function runInWorkers(options: WorkerPoolOptions): Promise<Summary> {
   const { jobs, from, seeds, tier, clock, onProgress, signal } = options;
-  const begunMs = clock.now().monotonicMs;
+  const startedMs = clock.now().monotonicMs;
   const latest = new Map<number, Summary>();
-  const together = (): Summary => {
-    const tally = new SummaryBuilder(tier.expectedCoveragePoints);
-    for (const summary of latest.values()) tally.addSummary(summary);
-    return tally.summary(clock.now().monotonicMs - begunMs);
+  const mergedSummary = (): Summary => {
+    const builder = new SummaryBuilder(tier.expectedCoveragePoints);
+    for (const summary of latest.values()) builder.addSummary(summary);
+    return builder.summary(clock.now().monotonicMs - startedMs);
   };
-  const shares = Array.from({ length: Math.min(jobs, seeds) }, (_, index) => {
-    const share: Share = { from: from + index, seeds: seeds - index, stride: Math.min(jobs, seeds) };
-    return runShare(share, tier, signal, (summary) => {
+  const workers = Array.from({ length: Math.min(jobs, seeds) }, (_, index) => {
+    const range: SeedRange = { from: from + index, seeds: seeds - index, stride: Math.min(jobs, seeds) };
+    return runWorker(range, tier, signal, (summary) => {
       latest.set(index, summary);
-      onProgress(together());
+      onProgress(mergedSummary());
     });
   });
-  await Promise.all(shares);
-  return together();
+  await Promise.all(workers);
+  return mergedSummary();
 }
 
-function runShare(
-  share: Share,
+function runWorker(
+  range: SeedRange,
   { options }: TierInfo,
   signal: AbortSignal,
-  hear: (summary: Summary) => void,
+  onSummary: (summary: Summary) => void,
 ): Promise<void> {
   const program = process.argv[1] ?? "";
-  // Of its own group: Ctrl-C reaches it through the process that adds the shares up, which wants to hear its last word.
+  // Detached, so that Ctrl-C reaches only the parent, which then stops the worker and collects its final summary.
   const child = fork(program, ["--share", ...options], { detached: true });
   const stop = (): void => {
     if (child.connected) child.send("stop");
   };
   signal.addEventListener("abort", stop);
-  child.send(share);
+  child.send(range);
   return new Promise<void>((resolve, reject) => {
-    child.on("message", (word: Word) => {
-      hear(word.summary);
-      if (word.kind === "done") resolve();
+    child.on("message", (message: WorkerMessage) => {
+      onSummary(message.summary);
+      if (message.kind === "done") resolve();
     });
     child.on("exit", (code) =>
       reject(new Error(`A process that ran a part of the seeds ended with code ${code}.`)),
     );
-  }).finally(() => end(child, () => signal.removeEventListener("abort", stop)));
+  }).finally(() => disconnectWorker(child, () => signal.removeEventListener("abort", stop)));
 }
 
-function end(child: ChildProcess, forget: () => void): void {
-  forget();
+function disconnectWorker(child: ChildProcess, removeListener: () => void): void {
+  removeListener();
   if (child.connected) child.disconnect();
 }
 
-/** The other end: runs the share that it is told, until it is done, or told to stop, or alone. */
+/** The worker's side: runs its assigned seeds until they are done, or the parent stops it or disconnects. */
 export async function serveAsWorker<P extends AnyPlan>(tier: Tier<P>, clock: Clock): Promise<void> {
   const ended = new AbortController();
-  const share = await new Promise<Share>((resolve) => {
-    process.on("message", (word: Share | "stop") => (word === "stop" ? ended.abort() : resolve(word)));
+  const range = await new Promise<SeedRange>((resolve) => {
+    process.on("message", (message: SeedRange | "stop") =>
+      message === "stop" ? ended.abort() : resolve(message),
+    );
     process.on("disconnect", () => ended.abort());
   });
-  const tell = (kind: Word["kind"], summary: Summary): void => {
-    if (process.connected) process.send?.({ kind, summary } satisfies Word);
+  const report = (kind: WorkerMessage["kind"], summary: Summary): void => {
+    if (process.connected) process.send?.({ kind, summary } satisfies WorkerMessage);
   };
-  const onProgress = (summary: Summary): void => tell("progress", summary);
-  const summary = await runMany({ ...share, tier, clock, onProgress, signal: ended.signal }).catch(
+  const onProgress = (summary: Summary): void => report("progress", summary);
+  const summary = await runMany({ ...range, tier, clock, onProgress, signal: ended.signal }).catch(
     (error) => {
-      // Else it would go on listening, and be waited for.
+      // An open IPC channel would keep the worker alive, and the parent would wait forever.
       process.disconnect();
       throw error;
     },
   );
-  tell("done", summary);
+  report("done", summary);
 }

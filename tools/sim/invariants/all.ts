@@ -31,7 +31,7 @@ import { TimestampsAreCausal } from "./timestamps.ts";
 import { VerdictsAreApplied } from "./verdicts.ts";
 import { WatchEventsMatchTables } from "./watch-events.ts";
 
-/** Everything that holds of the core. */
+/** All invariants that are checked on the machine tier. */
 export const INVARIANTS: readonly ((world: World) => Invariant)[] = [
   (world) => new NodeEventsAreValid(world),
   (world) => new NodeNamesAreUnique(world),

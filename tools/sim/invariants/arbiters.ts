@@ -5,23 +5,23 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import { ARBITER_TIMEOUT_MS, type World } from "../machine/world.ts";
 
-/** Clocks drift: on the fastest a time is over this much sooner. */
-const FASTEST = 0.9;
+/** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
+const FASTEST_CLOCK_FACTOR = 0.9;
 
 type Claim = Extract<ClusterMessage, { kind: "claim" }>;
 
-/** A claim that was taken back from the arbiters that were asked. */
-interface TakenBack {
+/** A claim for a name that was withdrawn from its arbiters. */
+interface WithdrawnClaim {
   readonly from: NodeId;
-  /** When that one was first asked. */
+  /** When the claim was first sent to the arbiter `from`. */
   readonly askedAtMs: number;
   arbiters: number;
 }
 
-/** Whoever wants a name asks nodes that are up, and passes none of them over before its time. */
+/** A node sends claims only to arbiters that are up, and does not skip an arbiter before its timeout. */
 export class ArbitersGetFullTimeout implements Invariant {
   readonly #world: World;
-  /** When each claim first went to an arbiter, by its number and that node. */
+  /** When each claim was first sent to each arbiter, keyed by claim number and arbiter. */
   readonly #askedAtMs = new Map<SimNode, Map<string, number>>();
 
   constructor(world: World) {
@@ -29,42 +29,42 @@ export class ArbitersGetFullTimeout implements Invariant {
   }
 
   stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    /** By name. */
-    let takenBack: Map<string, TakenBack> | undefined;
+    /** The claims withdrawn in this step, keyed by name. */
+    let withdrawn: Map<string, WithdrawnClaim> | undefined;
     for (const effect of effects) {
       if (effect.kind !== "send") continue;
       const { message, to } = effect;
       if (message.kind === "claim") {
-        this.#note(node, to, message.claim);
-        // With a node that goes, the claims that it was asked about begin anew.
-        if (!effects.some(isDown)) this.#check(node, to, message, takenBack?.get(message.name));
+        this.#recordClaim(node, to, message.claim);
+        // When an arbiter goes down, the claims sent to it restart without waiting for a timeout.
+        if (!effects.some(isDown)) this.#check(node, to, message, withdrawn?.get(message.name));
       } else if (message.kind === "claimReleased" && input.kind === "tick") {
-        takenBack ??= new Map();
-        const known = takenBack.get(message.name);
+        withdrawn ??= new Map();
+        const known = withdrawn.get(message.name);
         const askedAtMs = this.#askedAtMs.get(node)?.get(`${message.claim} ${to}`);
         if (known !== undefined) known.arbiters += 1;
         else if (askedAtMs !== undefined && !effects.some(isRefusal))
-          takenBack.set(message.name, { from: to, askedAtMs, arbiters: 1 });
+          withdrawn.set(message.name, { from: to, askedAtMs, arbiters: 1 });
       }
     }
   }
 
-  #note(node: SimNode, to: NodeId, claim: number): void {
-    const asked = this.#askedAtMs.get(node) ?? new Map<string, number>();
-    this.#askedAtMs.set(node, asked);
+  #recordClaim(node: SimNode, to: NodeId, claim: number): void {
+    const sentAt = this.#askedAtMs.get(node) ?? new Map<string, number>();
+    this.#askedAtMs.set(node, sentAt);
     const key = `${claim} ${to}`;
-    if (!asked.has(key)) asked.set(key, this.#world.nowMs);
+    if (!sentAt.has(key)) sentAt.set(key, this.#world.nowMs);
   }
 
-  #check(node: SimNode, to: NodeId, { name }: Claim, takenBack: TakenBack | undefined): void {
+  #check(node: SimNode, to: NodeId, { name }: Claim, withdrawn: WithdrawnClaim | undefined): void {
     if (!node.machine.isUp(to)) this.#world.fail("a claim asks who is up", `${name}: ${to}, by ${node.id}`);
-    // Several are asked while one of them joins or leaves, and given up together when one refuses.
-    if (takenBack === undefined || takenBack.arbiters > 1 || takenBack.from === to) return;
-    const waitedMs = this.#world.nowMs - takenBack.askedAtMs;
-    if (waitedMs < ARBITER_TIMEOUT_MS * FASTEST)
+    // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
+    if (withdrawn === undefined || withdrawn.arbiters > 1 || withdrawn.from === to) return;
+    const waitedMs = this.#world.nowMs - withdrawn.askedAtMs;
+    if (waitedMs < ARBITER_TIMEOUT_MS * FASTEST_CLOCK_FACTOR)
       this.#world.fail(
         "no arbiter is passed over before its time",
-        `${name}: ${takenBack.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,
+        `${name}: ${withdrawn.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,
       );
   }
 }

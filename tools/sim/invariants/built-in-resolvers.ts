@@ -18,8 +18,8 @@ import type { World } from "../machine/world.ts";
 const RULE = "a resolver keeps whom it says";
 
 /**
- * What the product ships to decide clashes does as its manual says, whichever of it a plan uses: it is shown every clash that there
- * is, and one with more contenders, and compared with what a reader would expect.
+ * The built-in clash resolvers behave as documented. Whichever resolver the plan uses, all of them are run on every
+ * clash, and on a copy with more contenders.
  */
 export class BuiltInResolversMatchDocs implements Invariant {
   readonly #world: World;
@@ -31,38 +31,38 @@ export class BuiltInResolversMatchDocs implements Invariant {
   steppedVisibly(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
-      this.#look(effect.details);
-      this.#look(largerThan(effect.details));
+      this.#checkResolvers(effect.details);
+      this.#checkResolvers(withDoubledContenders(effect.details));
     }
   }
 
-  #look(clash: Clash): void {
-    const byAge = inOrder(clash.contenders);
+  #checkResolvers(clash: Clash): void {
+    const byAge = sortByAge(clash.contenders);
     const pids = byAge.map(({ pid }) => pid);
     const [oldest, second] = pids;
     const newest = pids.at(-1);
     if (oldest === undefined || second === undefined || newest === undefined) return;
     if (clash.contenders.some(({ pid }, index) => pid !== pids[index]))
       this.#world.fail("a clash is shown oldest first", `${clash.name}: ${pids.join()}`);
-    this.#keeps("keepOldest", keepOldest, clash, oldest);
-    this.#keeps("keepNewest", keepNewest, clash, newest);
+    this.#expectWinner("keepOldest", keepOldest, clash, oldest);
+    this.#expectWinner("keepNewest", keepNewest, clash, newest);
     for (const best of pids) {
       const score = ({ pid }: Contender): number => (pid === best ? -1 : -2);
-      this.#keeps(`keepBy, for ${best}`, keepBy(score), clash, best);
+      this.#expectWinner(`keepBy, for ${best}`, keepBy(score), clash, best);
     }
-    // Of equals the oldest.
-    this.#keeps(
+    // Among equal scores, the oldest contender wins.
+    this.#expectWinner(
       "keepBy, with equals",
       keepBy(({ pid }) => (pid === oldest ? 0 : 1)),
       clash,
       second,
     );
-    this.#gives("notifyAll", notifyAll, clash, { keep: "none", notify: true });
-    this.#random(clash, pids);
+    this.#expectVerdict("notifyAll", notifyAll, clash, { keep: "none", notify: true });
+    this.#checkRandomResolvers(clash, pids);
   }
 
-  /** Whoever decides the same again decides the same, in whatever order it sees them, and whoever of the losers has gone. */
-  #random(clash: Clash, pids: readonly Pid[]): void {
+  /** The random resolvers always pick the same winner, even if the contenders are reordered or a loser is removed. */
+  #checkRandomResolvers(clash: Clash, pids: readonly Pid[]): void {
     const { keep } = randomExit(clash);
     if (keep === "none" || !pids.includes(keep)) this.#world.fail(RULE, `randomExit: ${keep}`);
     const { contenders } = clash;
@@ -71,25 +71,30 @@ export class BuiltInResolversMatchDocs implements Invariant {
       .map(({ pid }) => contenders.filter((one) => one.pid !== pid));
     for (const shown of [contenders, contenders.toReversed(), ...others]) {
       if (shown.length < 2) continue;
-      this.#keeps("randomExit", randomExit, { ...clash, contenders: shown }, keep);
-      this.#gives("randomNotify", randomNotify, { ...clash, contenders: shown }, { keep, losers: "notify" });
+      this.#expectWinner("randomExit", randomExit, { ...clash, contenders: shown }, keep);
+      this.#expectVerdict(
+        "randomNotify",
+        randomNotify,
+        { ...clash, contenders: shown },
+        { keep, losers: "notify" },
+      );
     }
   }
 
-  #keeps(name: string, resolver: ImmediateResolver, clash: Clash, keep: Pid): void {
-    this.#gives(name, resolver, clash, { keep, losers: "exit" });
+  #expectWinner(name: string, resolver: ImmediateResolver, clash: Clash, keep: Pid): void {
+    this.#expectVerdict(name, resolver, clash, { keep, losers: "exit" });
   }
 
-  /** Twice: it remembers nothing. */
-  #gives(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
+  /** Calls the resolver twice, to check that it is stateless. */
+  #expectVerdict(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
     for (const verdict of [resolver(clash), checkVerdict(resolver(clash), clash)]) {
-      if (textOf(verdict) !== textOf(expected))
-        this.#world.fail(RULE, `${name}: ${textOf(verdict)}, not ${textOf(expected)}`);
+      if (formatVerdict(verdict) !== formatVerdict(expected))
+        this.#world.fail(RULE, `${name}: ${formatVerdict(verdict)}, not ${formatVerdict(expected)}`);
     }
   }
 }
 
-function inOrder(contenders: readonly Contender[]): readonly Contender[] {
+function sortByAge(contenders: readonly Contender[]): readonly Contender[] {
   return [...contenders].sort(
     (left, right) =>
       compareText(left.registeredAt, right.registeredAt) ||
@@ -97,17 +102,17 @@ function inOrder(contenders: readonly Contender[]): readonly Contender[] {
   );
 }
 
-/** Each contender has another process, which came a little later. */
-function largerThan({ contenders, ...clash }: Clash): Clash {
+/** Doubles the contenders of a clash by adding a slightly younger process for each. */
+function withDoubledContenders({ contenders, ...clash }: Clash): Clash {
   const later = contenders.map((contender) => ({
     ...contender,
     pid: makePid(contender.node, serialOfPid(contender.pid) + 1_000),
     registeredAt: `${contender.registeredAt}~`,
   }));
-  return { ...clash, contenders: inOrder([...contenders, ...later]) };
+  return { ...clash, contenders: sortByAge([...contenders, ...later]) };
 }
 
-function textOf(verdict: Verdict | undefined): string {
+function formatVerdict(verdict: Verdict | undefined): string {
   if (verdict === undefined) return "no verdict";
   return "losers" in verdict ? `${verdict.keep}, ${verdict.losers}` : `none, ${verdict.notify}`;
 }

@@ -9,10 +9,10 @@ interface Loser {
   readonly pid: string;
 }
 
-/** Whose name goes to another contender is ended, or told so; unless the verdict was to tell nobody. */
+/** A process that loses its name in a clash is terminated or notified, unless the verdict says not to notify. */
 export class ClashLosersAreNotified implements Invariant {
   readonly #world: World;
-  readonly #untold = new Map<string, Loser>();
+  readonly #unnotified = new Map<string, Loser>();
 
   constructor(world: World) {
     this.#world = world;
@@ -20,11 +20,11 @@ export class ClashLosersAreNotified implements Invariant {
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "nameEvent") this.#event(node, effect.event);
+      if (effect.kind === "nameEvent") this.#onEvent(node, effect.event);
     }
     for (const effect of effects) {
       if (effect.kind === "notify" && "name" in effect.notice)
-        this.#untold.delete(`${effect.notice.name} ${effect.pid}`);
+        this.#unnotified.delete(`${effect.notice.name} ${effect.pid}`);
       else if (effect.kind === "exit") this.#forget(effect.pid);
     }
   }
@@ -32,34 +32,35 @@ export class ClashLosersAreNotified implements Invariant {
   atQuiescence(): void {
     const { resolver } = this.#world.plan;
     if (resolver === "none" || resolver === "moody") return;
-    for (const { node, name, pid } of this.#untold.values()) {
+    for (const { node, name, pid } of this.#unnotified.values()) {
       const runs = [...node.processes].some(([one, end]) => one === pid && end === undefined);
-      // Its registration may have been given back before anything was decided about it.
-      const wasGivenUp = this.#world.asked.some(
-        ({ what, answer }) =>
-          what.kind === "register" &&
-          what.name === name &&
-          what.pid === pid &&
+      // The registration may have been rolled back before the clash was resolved.
+      const wasCancelled = this.#world.requests.some(
+        ({ command, answer }) =>
+          command.kind === "register" &&
+          command.name === name &&
+          command.pid === pid &&
           (answer === "gave up" || answer?.kind !== "registration"),
       );
-      // Or it was released, or taken over by one that has ended since.
-      const mayBeReleased = this.#world.asked.some(
-        ({ what }) => "name" in what && what.name === name && (what.kind !== "register" || what.takeover),
+      // The name may also have been released, or taken over by a process that has since exited.
+      const mayBeReleased = this.#world.requests.some(
+        ({ command }) =>
+          "name" in command && command.name === name && (command.kind !== "register" || command.takeover),
       );
-      if (node.isAlive && runs && !wasGivenUp && !mayBeReleased)
+      if (node.isAlive && runs && !wasCancelled && !mayBeReleased)
         this.#world.fail("who loses a clash is told", `${pid} has lost ${name}`);
     }
   }
 
-  #event(node: SimNode, event: Extract<NodeEffect, { kind: "nameEvent" }>["event"]): void {
+  #onEvent(node: SimNode, event: Extract<NodeEffect, { kind: "nameEvent" }>["event"]): void {
     if (event.kind !== "registered" && event.kind !== "updated" && event.kind !== "unregistered") return;
     const { name, pid } = event.registration;
     if (event.registration.node !== node.id) return;
-    if (event.kind !== "unregistered") this.#untold.delete(`${name} ${pid}`);
-    else if (event.reason.kind === "nameClash") this.#untold.set(`${name} ${pid}`, { node, name, pid });
+    if (event.kind !== "unregistered") this.#unnotified.delete(`${name} ${pid}`);
+    else if (event.reason.kind === "nameClash") this.#unnotified.set(`${name} ${pid}`, { node, name, pid });
   }
 
   #forget(pid: string): void {
-    for (const [key, loser] of this.#untold) if (loser.pid === pid) this.#untold.delete(key);
+    for (const [key, loser] of this.#unnotified) if (loser.pid === pid) this.#unnotified.delete(key);
   }
 }

@@ -3,22 +3,25 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-/** A resolver that says nothing for so long is not waited for. */
-const RESOLVER_MS = 4_000;
+/** After this long, a resolver that has not answered may have timed out. */
+const MIN_RESOLVER_TIMEOUT_MS = 4_000;
 
-/** And what it says from then on counts for nothing, however slow the clock of its node is. */
-const VOID_MS = 5_800;
+/** After this long, a resolver's answer must be ignored, even on the node with the slowest clock. */
+const VERDICT_EXPIRY_MS = 5_800;
 
-interface Hearing {
+interface RunningResolver {
   readonly node: SimNode;
   readonly contenders: readonly string[];
   readonly sinceMs: number;
 }
 
-/** While a resolver makes up its mind, nobody else decides about those that it was shown; and it has a limited time for that. */
+/**
+ * While a resolver runs, no other node resolves a clash with the same contenders. A verdict after the timeout is
+ * ignored.
+ */
 export class OneResolverPerClash implements Invariant {
   readonly #world: World;
-  readonly #open = new Map<string, Hearing>();
+  readonly #open = new Map<string, RunningResolver>();
 
   constructor(world: World) {
     this.#world = world;
@@ -37,21 +40,21 @@ export class OneResolverPerClash implements Invariant {
     }
   }
 
-  /** The clash has long been decided without it. */
-  #resolved(node: SimNode, hearing: Hearing | undefined, effects: readonly NodeEffect[]): void {
+  /** Checks that a late verdict has no effect: the clash was already resolved without it. */
+  #resolved(node: SimNode, running: RunningResolver | undefined, effects: readonly NodeEffect[]): void {
     const { disturbances, nowMs } = this.#world;
-    if (hearing === undefined || nowMs - hearing.sinceMs < VOID_MS) return;
-    // Who stood still hears it before it finds that the time is over.
-    if (disturbances.some(({ kind, untilMs }) => kind === "pause" && untilMs >= hearing.sinceMs)) return;
-    this.#world.mark("a resolver answers too late");
-    const told = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
-    if (told !== undefined)
-      this.#world.fail("a verdict that comes too late is void", `${told.kind} on ${node.id}`);
+    if (running === undefined || nowMs - running.sinceMs < VERDICT_EXPIRY_MS) return;
+    // A paused node reads the verdict before it notices that the timeout has expired.
+    if (disturbances.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
+    this.#world.cover("a resolver answers too late");
+    const visible = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
+    if (visible !== undefined)
+      this.#world.fail("a verdict that comes too late is void", `${visible.kind} on ${node.id}`);
   }
 
-  #compare(name: string, node: SimNode, contenders: readonly string[], other: Hearing): void {
+  #compare(name: string, node: SimNode, contenders: readonly string[], other: RunningResolver): void {
     const { nowMs } = this.#world;
-    if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > RESOLVER_MS) return;
+    if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > MIN_RESOLVER_TIMEOUT_MS) return;
     if (!contenders.some((one) => other.contenders.includes(one))) return;
     if (!this.#world.wasDisturbed(other.sinceMs, nowMs))
       this.#world.fail("a contender stands before one judge", `${name}: ${other.node.id} and ${node.id}`);

@@ -5,7 +5,7 @@ import { EXTRA_SCOPES } from "../machine/operations.ts";
 import type { World } from "../machine/world.ts";
 import { firstDifference } from "../map-difference.ts";
 
-/** When the faults are over and everything has come to rest, all nodes see the same, and it is true. */
+/** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
 export class NodesConverge implements Invariant {
   readonly #world: World;
 
@@ -20,29 +20,29 @@ export class NodesConverge implements Invariant {
     }
     const [first, ...others] = nodes;
     if (first === undefined) return;
-    this.#sameMembership(nodes);
+    this.#checkMembership(nodes);
     const [names, groups] = [namesOf(first), groupsOf(first)];
     for (const other of others) {
-      this.#same("all nodes agree on the names", first, names, other, namesOf(other));
-      this.#same("all nodes agree on the groups", first, groups, other, groupsOf(other));
+      this.#expectEqual("all nodes agree on the names", first, names, other, namesOf(other));
+      this.#expectEqual("all nodes agree on the groups", first, groups, other, groupsOf(other));
     }
     for (const { name, pid } of first.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      if (!this.#runs(pid)) this.#world.fail("no name is held by the dead", `${name} by ${pid}`);
+      if (!this.#isRunning(pid)) this.#world.fail("no name is held by the dead", `${name} by ${pid}`);
     }
-    this.#unionOfTheTruth(nodes, groups);
-    for (const scope of EXTRA_SCOPES.values()) this.#furtherScope(scope, nodes);
+    this.#checkGroupsMatchLocalMembers(nodes, groups);
+    for (const scope of EXTRA_SCOPES.values()) this.#checkExtraScope(scope, nodes);
   }
 
-  #furtherScope(scope: string, nodes: readonly SimNode[]): void {
+  #checkExtraScope(scope: string, nodes: readonly SimNode[]): void {
     const [first, ...others] = nodes.filter((node) => node.machine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
-    this.#world.mark("several nodes have a further scope open");
+    this.#world.cover("several nodes have a further scope open");
     const groups = groupsOf(first, scope);
     for (const other of others)
-      this.#same("all nodes agree on further scopes", first, groups, other, groupsOf(other, scope));
+      this.#expectEqual("all nodes agree on further scopes", first, groups, other, groupsOf(other, scope));
   }
 
-  #sameMembership(nodes: readonly SimNode[]): void {
+  #checkMembership(nodes: readonly SimNode[]): void {
     const ids = nodes.map(({ id }) => id).sort();
     for (const node of nodes) {
       const views = node.machine.nodes();
@@ -63,8 +63,8 @@ export class NodesConverge implements Invariant {
     }
   }
 
-  #same(
-    what: string,
+  #expectEqual(
+    rule: string,
     first: SimNode,
     expected: ReadonlyMap<string, string>,
     other: SimNode,
@@ -73,23 +73,23 @@ export class NodesConverge implements Invariant {
     const differing = firstDifference(expected, found);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.fail(what, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
+    this.#world.fail(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
   }
 
-  #runs(pid: string): boolean {
+  #isRunning(pid: string): boolean {
     return this.#world.present.some((node) =>
       [...node.processes].some(([one, end]) => one === pid && end === undefined),
     );
   }
 
-  #unionOfTheTruth(nodes: readonly SimNode[], seen: ReadonlyMap<string, string>): void {
+  #checkGroupsMatchLocalMembers(nodes: readonly SimNode[], seen: ReadonlyMap<string, string>): void {
     const truth = new Map<string, string>();
     for (const node of nodes) {
       const reader = node.machine.groups(DEFAULT_SCOPE);
       for (const group of reader?.list() ?? []) {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
-          if (!this.#runs(pid)) this.#world.fail("no member is dead", `${pid} in ${group}`);
+          if (!this.#isRunning(pid)) this.#world.fail("no member is dead", `${pid} in ${group}`);
         }
       }
     }

@@ -7,16 +7,16 @@ import type { SimNode } from "../machine/node.ts";
 import type { Disturbance, World } from "../machine/world.ts";
 import { FAULT_EFFECT_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 
-/** By how much a node may misjudge how long it was away. */
-const INEXACT_MS = 1_000;
+/** How far a node's estimate of its own downtime may be off. */
+const TOLERANCE_MS = 1_000;
 
 /**
- * Of two nodes of one name the earlier stays, unless it was away for so long that the others had to give it up: then it gives way to
- * the one that was started in its place, if that is there.
+ * If two nodes have the same name, the older one stays. The exception is an older node that was unreachable long enough
+ * to be declared down: it shuts down if its replacement is still running.
  */
 export class NodeNamesAreUnique implements Invariant {
   readonly #world: World;
-  #missed: string | undefined;
+  #failure: string | undefined;
 
   constructor(world: World) {
     this.#world = world;
@@ -28,12 +28,12 @@ export class NodeNamesAreUnique implements Invariant {
       const other = this.#world.nodeOf(effect.error.other);
       if (other === undefined || nameOfNode(other.id) !== nameOfNode(node.id))
         this.#world.fail("a node closes only for one of its name", `${node.id} for ${effect.error.other}`);
-      this.#closes(node, other);
+      this.#checkShutdown(node, other);
     }
   }
 
   atQuiescence(): void {
-    if (this.#missed !== undefined) this.#world.fail("who is back is soon known again", this.#missed);
+    if (this.#failure !== undefined) this.#world.fail("who is back is soon known again", this.#failure);
     const names = new Map<string, SimNode>();
     for (const node of this.#world.present) {
       const name = nameOfNode(node.id);
@@ -43,27 +43,30 @@ export class NodeNamesAreUnique implements Invariant {
     }
   }
 
-  #closes(node: SimNode, other: SimNode): void {
+  #checkShutdown(node: SimNode, other: SimNode): void {
     const isEarlier = node.id < other.id;
-    const away = this.#awayOf(isEarlier ? node : other);
-    const awayMs = away === undefined ? 0 : away.untilMs - away.fromMs;
-    const seen = `${node.id} for ${other.id}, after ${awayMs} ms`;
+    const outage = this.#lastOutage(isEarlier ? node : other);
+    const outageMs = outage === undefined ? 0 : outage.untilMs - outage.fromMs;
+    const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
-      if (awayMs < DEFAULT_TIMES.deadAfterMs - INEXACT_MS)
+      if (outageMs < DEFAULT_TIMES.deadAfterMs - TOLERANCE_MS)
         this.#world.fail("who was not away for long keeps its name", seen);
-      if (away !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < away.untilMs)
+      if (outage !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
         this.#world.fail("nobody gives way to one that is gone", seen);
-      this.#world.mark("who was away gives way to its successor");
+      this.#world.cover("who was away gives way to its successor");
     } else {
-      if (awayMs > DEFAULT_TIMES.deadAfterMs + INEXACT_MS)
+      if (outageMs > DEFAULT_TIMES.deadAfterMs + TOLERANCE_MS)
         this.#world.fail("who was away gives way to its successor", seen);
-      this.#world.mark("a successor closes for one that is back");
-      this.#expectBack(other);
+      this.#world.cover("a successor closes for one that is back");
+      this.#expectRediscovery(other);
     }
   }
 
-  /** Whoever had given it up for the other one greets it at once: its next heartbeat may be a second away. */
-  #expectBack(node: SimNode): void {
+  /**
+   * Peers that replaced this node with its duplicate must find it again at once, without waiting a second for its next
+   * heartbeat.
+   */
+  #expectRediscovery(node: SimNode): void {
     const { clock, plan } = this.#world;
     const begunMs = this.#world.nowMs;
     const withinMs = rediscoveryDeadlineMs(plan);
@@ -75,13 +78,13 @@ export class NodeNamesAreUnique implements Invariant {
         )
           continue;
         if (node.isAlive && !other.machine.isUp(node.id))
-          this.#missed ??= `${node.id} on ${other.id}, ${withinMs} ms after its namesake has closed`;
+          this.#failure ??= `${node.id} on ${other.id}, ${withinMs} ms after its namesake has closed`;
       }
     });
   }
 
-  /** The last time that it was out of reach. */
-  #awayOf({ place }: SimNode): Disturbance | undefined {
+  /** Returns the node's most recent disconnect or pause. */
+  #lastOutage({ place }: SimNode): Disturbance | undefined {
     return this.#world.disturbances.findLast(
       ({ kind, places }) => (kind === "disconnect" || kind === "pause") && places?.includes(place),
     );

@@ -10,18 +10,18 @@ import { isLosslessPlan } from "../plan-predicates.ts";
 type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
 type Left = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
-/** Why something is over is the same for everybody who is told: that with which the process ended, or that its node went. */
+/** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
 export class ExitReasonsAreAccurate implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
-  /** Why each node gave up each other. */
+  readonly #isLossless: boolean;
+  /** For each node, the cause with which it declared each peer down. */
   readonly #causes = new Map<SimNode, Map<NodeId, string>>();
-  /** The members that left by themselves, by group and pid. */
+  /** The members that left a group explicitly, keyed by group and pid. */
   readonly #leavers = new Set<string>();
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
+    this.#isLossless = isLosslessPlan(world.plan);
   }
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -30,18 +30,23 @@ export class ExitReasonsAreAccurate implements Invariant {
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent") continue;
       if (effect.event.kind === "down") gone.push(effect.event.node.id);
-      this.#nodeEvent(node, effect.event);
+      this.#onNodeEvent(node, effect.event);
     }
     for (const effect of effects) {
-      if (effect.kind === "down") this.#down(node, effect.down);
+      if (effect.kind === "down") this.#onDown(node, effect.down);
       else if (effect.kind === "groupEvent" && effect.event.kind === "left")
-        this.#left(node, input, effect.event, gone);
+        this.#onLeft(node, input, effect.event, gone);
       else if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
-        this.#ended(node, effect.event.registration.name, effect.event.registration.pid, effect.event.reason);
+        this.#checkExitReason(
+          node,
+          effect.event.registration.name,
+          effect.event.registration.pid,
+          effect.event.reason,
+        );
     }
   }
 
-  #nodeEvent(node: SimNode, event: NodeEvent): void {
+  #onNodeEvent(node: SimNode, event: NodeEvent): void {
     if (!("node" in event)) return;
     let causes = this.#causes.get(node);
     if (causes === undefined) {
@@ -58,51 +63,53 @@ export class ExitReasonsAreAccurate implements Invariant {
     const peer = this.#world.nodeOf(id);
     if (cause === "left" && peer?.isAlive === true)
       this.#world.fail("a reason is true", `${id} has left, says ${node.id}, and it runs`);
-    // Its successor may be heard before its own last words.
-    if (cause !== "left" && cause !== "replaced" && this.#isCalm && peer?.isLeaving === true)
+    // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
+    if (cause !== "left" && cause !== "replaced" && this.#isLossless && peer?.isLeaving === true)
       this.#world.fail("a reason is true", `${id} has left; ${node.id} says ${cause}`);
   }
 
-  #down(node: SimNode, { pid, node: owner, reason }: Down): void {
-    if (reason.kind === "nodeDown") this.#nodeDown(node, owner, reason, "down");
+  #onDown(node: SimNode, { pid, node: owner, reason }: Down): void {
+    if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason, "down");
     else if (pid !== undefined && reason.kind === "noSuchProcess") {
-      // It began to watch one of whom it could have known.
-      if (node.machine.isUp(owner)) this.#wrong(node, `down of ${pid}`, reason);
-    } else if (pid !== undefined) this.#ended(node, "down", pid, reason);
+      // `noSuchProcess` is wrong if the process's node is up, because the real exit reason was available.
+      if (node.machine.isUp(owner)) this.#failWrongReason(node, `down of ${pid}`, reason);
+    } else if (pid !== undefined) this.#checkExitReason(node, "down", pid, reason);
   }
 
-  #left(node: SimNode, input: NodeInput, { group, member, reason }: Left, gone: readonly NodeId[]): void {
+  #onLeft(node: SimNode, input: NodeInput, { group, member, reason }: Left, gone: readonly NodeId[]): void {
     const { pid } = member;
-    const what = `${pid} left ${group}`;
+    const subject = `${pid} left ${group}`;
     if (reason.kind !== "released") {
-      this.#ended(node, what, pid, reason);
+      this.#checkExitReason(node, subject, pid, reason);
       return;
     }
-    // What a snapshot lacks has left: why is not known any more.
-    const mayBeUnknown = !this.#isCalm && member.node !== node.id;
+    // A member that is missing from a snapshot is reported as released, because the real reason is lost.
+    const mayBeUnknown = !this.#isLossless && member.node !== node.id;
     const isTrue =
       member.node === node.id ? input.kind === "leave" : mayBeUnknown || this.#leavers.has(`${group} ${pid}`);
-    if (!isTrue || gone.includes(member.node)) this.#wrong(node, what, reason);
+    if (!isTrue || gone.includes(member.node)) this.#failWrongReason(node, subject, reason);
   }
 
-  #ended(node: SimNode, what: string, pid: Pid, reason: { readonly kind: string }): void {
+  #checkExitReason(node: SimNode, subject: string, pid: Pid, reason: { readonly kind: string }): void {
     if (reason.kind === "released" || reason.kind === "takenOver") return;
-    // A name may go while its process lives on.
-    if (reason.kind === "nameClash" && what !== "down") return;
+    // A process can lose its name in a clash and keep running.
+    if (reason.kind === "nameClash" && subject !== "down") return;
     const owner = nodeOfPid(pid);
-    if (reason.kind === "nodeDown") this.#nodeDown(node, owner, reason as ExitReason, what);
+    if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason as ExitReason, subject);
     else if (this.#world.nodeOf(owner)?.processes.get(pid)?.kind !== reason.kind)
-      this.#wrong(node, `${what}, ${pid}`, reason);
+      this.#failWrongReason(node, `${subject}, ${pid}`, reason);
   }
 
-  #nodeDown(node: SimNode, owner: NodeId, reason: ExitReason, what: string): void {
+  #onNodeDown(node: SimNode, owner: NodeId, reason: ExitReason, subject: string): void {
     if (reason.kind !== "nodeDown") return;
     const known = this.#causes.get(node)?.get(owner);
     if (reason.node !== owner || (known !== undefined && reason.cause !== known))
-      this.#wrong(node, `${what} of ${owner}, which is ${known}`, { kind: `${reason.node} ${reason.cause}` });
+      this.#failWrongReason(node, `${subject} of ${owner}, which is ${known}`, {
+        kind: `${reason.node} ${reason.cause}`,
+      });
   }
 
-  #wrong(node: SimNode, what: string, { kind }: { readonly kind: string }): never {
-    this.#world.fail("a reason is true", `${what}, on ${node.id}: ${kind}`);
+  #failWrongReason(node: SimNode, subject: string, { kind }: { readonly kind: string }): never {
+    this.#world.fail("a reason is true", `${subject}, on ${node.id}: ${kind}`);
   }
 }

@@ -3,7 +3,7 @@ import type { Invariant } from "../invariant.ts";
 import type { TrackedRequest } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-/** A caller that was told of a failure, or gave up, does not turn out to have the name after all. */
+/** A registration that failed or was cancelled does not end up holding the name. */
 export class FailedRegistrationsAreUndone implements Invariant {
   readonly #world: World;
 
@@ -14,10 +14,10 @@ export class FailedRegistrationsAreUndone implements Invariant {
   atQuiescence(): void {
     const [first] = this.#world.present;
     for (const { name, pid } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      const wanted = this.#world.asked.filter(
-        ({ what }) =>
-          (what.kind === "register" && what.name === name && what.pid === pid) ||
-          (what.kind === "transfer" && what.name === name && what.to === pid),
+      const wanted = this.#world.requests.filter(
+        ({ command }) =>
+          (command.kind === "register" && command.name === name && command.pid === pid) ||
+          (command.kind === "transfer" && command.name === name && command.to === pid),
       );
       if (wanted.length === 0) this.#world.fail("what stands was asked for", `${name} of ${pid}`);
       if (wanted.every(hasFailed)) this.#world.fail("what was given up does not stand", `${name} of ${pid}`);
@@ -25,8 +25,11 @@ export class FailedRegistrationsAreUndone implements Invariant {
   }
 }
 
-/** And whoever asked is there to know it. A transfer goes over a third node, which may die with the news. */
-function hasFailed({ node, what, answer }: TrackedRequest): boolean {
-  if (!node.isAlive || what.kind !== "register" || answer === undefined) return false;
+/**
+ * True if the registration failed and its caller's node is alive. Transfers are excluded: they go through a third node,
+ * which may crash before it forwards the result.
+ */
+function hasFailed({ node, command, answer }: TrackedRequest): boolean {
+  if (!node.isAlive || command.kind !== "register" || answer === undefined) return false;
   return answer === "gave up" || answer.kind === "error";
 }

@@ -11,11 +11,14 @@ interface Membership {
   meta: unknown;
 }
 
-/** On its own node a member is what it did: joined so often, less than it left, with the metadata given last; and nothing once it is dead. */
+/**
+ * On its own node, a group member has the right join count (joins minus leaves) and its latest metadata. A dead process
+ * is in no group.
+ */
 export class MembershipsMatchJoins implements Invariant {
   readonly #world: World;
-  /** What each process did, by group. */
-  readonly #of = new Map<Pid, Map<string, Membership>>();
+  /** The expected memberships of each process, keyed by group. */
+  readonly #memberships = new Map<Pid, Map<string, Membership>>();
 
   constructor(world: World) {
     this.#world = world;
@@ -25,15 +28,15 @@ export class MembershipsMatchJoins implements Invariant {
     if ("scope" in input && input.scope !== DEFAULT_SCOPE) return;
     switch (input.kind) {
       case "join":
-        for (const pid of input.pids) this.#joined(input.group, pid, input.meta);
+        for (const pid of input.pids) this.#onJoined(input.group, pid, input.meta);
         this.#compare(node, input.group, input.pids);
         return;
       case "leave":
-        for (const pid of input.pids) this.#left(input.group, pid);
+        for (const pid of input.pids) this.#onLeft(input.group, pid);
         this.#compare(node, input.group, input.pids);
         return;
       case "updateMember": {
-        const membership = this.#of.get(input.pid)?.get(input.group);
+        const membership = this.#memberships.get(input.pid)?.get(input.group);
         if (membership !== undefined) membership.meta = input.meta.get();
         this.#compare(node, input.group, [input.pid]);
         return;
@@ -41,16 +44,16 @@ export class MembershipsMatchJoins implements Invariant {
       case "exited":
         for (const group of node.machine.groups(DEFAULT_SCOPE)?.groupsOf(input.pid) ?? [])
           this.#world.fail("the dead are in no group", `${input.pid} in ${group}, on ${node.id}`);
-        this.#of.delete(input.pid);
+        this.#memberships.delete(input.pid);
         return;
     }
   }
 
-  #joined(group: string, pid: Pid, meta: Value | undefined): void {
-    let groups = this.#of.get(pid);
+  #onJoined(group: string, pid: Pid, meta: Value | undefined): void {
+    let groups = this.#memberships.get(pid);
     if (groups === undefined) {
       groups = new Map();
-      this.#of.set(pid, groups);
+      this.#memberships.set(pid, groups);
     }
     const membership = groups.get(group);
     if (membership === undefined) {
@@ -59,11 +62,11 @@ export class MembershipsMatchJoins implements Invariant {
     }
     membership.joins += 1;
     if (meta !== undefined) membership.meta = meta.get();
-    this.#world.mark("a process joined a group more than once");
+    this.#world.cover("a process joined a group more than once");
   }
 
-  #left(group: string, pid: Pid): void {
-    const groups = this.#of.get(pid);
+  #onLeft(group: string, pid: Pid): void {
+    const groups = this.#memberships.get(pid);
     const membership = groups?.get(group);
     if (membership === undefined) return;
     membership.joins -= 1;
@@ -74,15 +77,15 @@ export class MembershipsMatchJoins implements Invariant {
     const reader = node.machine.groups(DEFAULT_SCOPE);
     const members = reader?.localMembers(group) ?? [];
     for (const pid of pids) {
-      const truth = this.#of.get(pid)?.get(group);
+      const expected = this.#memberships.get(pid)?.get(group);
       const member = members.find((each) => each.pid === pid);
       const seen = `${group} ${pid}`;
-      if (member?.joins !== truth?.joins)
-        this.#world.fail("joins are counted", `${seen}: ${member?.joins}, in truth ${truth?.joins}`);
-      if (member?.meta !== truth?.meta)
+      if (member?.joins !== expected?.joins)
+        this.#world.fail("joins are counted", `${seen}: ${member?.joins}, in truth ${expected?.joins}`);
+      if (member?.meta !== expected?.meta)
         this.#world.fail(
           "a member shows what it said last",
-          `${seen}: ${member?.meta}, in truth ${truth?.meta}`,
+          `${seen}: ${member?.meta}, in truth ${expected?.meta}`,
         );
     }
   }

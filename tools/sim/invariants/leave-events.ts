@@ -13,16 +13,16 @@ type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
 const RULE = "who is said to have left has left";
 
 /**
- * Nobody is said to have left a group more often than it did, or to have released a name that it has had all along: not even to who
- * has missed much, and reads anew who is there.
+ * No node reports more leaves than a member really made, or the release of a name that is still held. This also holds
+ * for a node that catches up from a snapshot.
  */
 export class NoFalseLeaveEvents implements Invariant {
   readonly #world: World;
-  /** How often each member's own node saw it go, by group and pid; and each holder's, by name and pid. */
-  readonly #went = new Map<string, number>();
-  /** Since when each holder's own node has shown it under its name. */
+  /** How many leaves and releases each process's own node reported, keyed by group or name, and pid. */
+  readonly #actualLeaves = new Map<string, number>();
+  /** When each holder's own node reported it as registered. */
   readonly #heldSinceMs = new Map<string, number>();
-  readonly #told = new Map<SimNode, Map<string, number>>();
+  readonly #reportedLeaves = new Map<SimNode, Map<string, number>>();
 
   constructor(world: World) {
     this.#world = world;
@@ -30,34 +30,34 @@ export class NoFalseLeaveEvents implements Invariant {
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#left(node, effect.event);
-      else if (effect.kind === "nameEvent") this.#name(node, effect.event);
+      if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#onLeft(node, effect.event);
+      else if (effect.kind === "nameEvent") this.#onName(node, effect.event);
     }
   }
 
-  #left(node: SimNode, { group, member, reason }: Left): void {
+  #onLeft(node: SimNode, { group, member, reason }: Left): void {
     const key = `${group} ${member.pid}`;
-    const went = this.#went.get(key) ?? 0;
+    const actualLeaves = this.#actualLeaves.get(key) ?? 0;
     if (member.node === node.id) {
-      this.#went.set(key, went + 1);
+      this.#actualLeaves.set(key, actualLeaves + 1);
       return;
     }
     if (reason.kind !== "released") return;
-    const times = this.#tell(node, key);
-    if (times > went) this.#world.fail(RULE, `${key}, on ${node.id}: ${times}, not ${went}`);
+    const times = this.#countReport(node, key);
+    if (times > actualLeaves) this.#world.fail(RULE, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
   }
 
-  #name(node: SimNode, event: NameEvent): void {
-    if (event.kind === "unregistered") this.#unregistered(node, event);
+  #onName(node: SimNode, event: NameEvent): void {
+    if (event.kind === "unregistered") this.#onUnregistered(node, event);
     if (event.kind !== "registered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
     this.#heldSinceMs.set(`name ${name} ${pid}`, this.#world.nowMs);
   }
 
-  #unregistered(node: SimNode, { registration: { name, node: owner, pid }, reason }: Unregistered): void {
+  #onUnregistered(node: SimNode, { registration: { name, node: owner, pid }, reason }: Unregistered): void {
     const key = `name ${name} ${pid}`;
     if (owner === node.id) {
-      this.#went.set(key, (this.#went.get(key) ?? 0) + 1);
+      this.#actualLeaves.set(key, (this.#actualLeaves.get(key) ?? 0) + 1);
       this.#heldSinceMs.delete(key);
       return;
     }
@@ -65,50 +65,51 @@ export class NoFalseLeaveEvents implements Invariant {
     const sinceMs = this.#heldSinceMs.get(key) ?? 0;
     const holder = this.#world.nodeOf(owner)?.machine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
-    // Where names clash, a holder may be hidden on its own node, and so may be its end.
+    // During a clash, even a holder's own node may hide the holder, and so not report its release.
     const hasClashed = this.#world.resolverCalls.some(
       ({ atMs, clash }) =>
         atMs >= sinceMs && clash.name === name && clash.contenders.some((each) => each.pid === pid),
     );
     if (hasClashed || this.#wasReleasedByAnother(name, pid, sinceMs)) return;
-    if (this.#tell(node, key) > (this.#went.get(key) ?? 0))
+    if (this.#countReport(node, key) > (this.#actualLeaves.get(key) ?? 0))
       this.#world.fail(RULE, `${name} of ${pid}, on ${node.id}`);
   }
 
   /**
-   * 1. n1 holds a name; n2, which n1 does not hear, takes it over, and releases it or ends. 2. n3 reads so, and shows that it is free,
-   * before n1 has given way.
+   * Allows for this sequence:
+   * 1. n1 holds a name. n2, whose messages do not reach n1, takes it over and then releases it or exits.
+   * 2. n3 reports the name as free before n1 learns of the takeover.
    */
   #wasReleasedByAnother(name: string, pid: Pid, sinceMs: number): boolean {
-    const asked = this.#world.allNodes
-      .flatMap((node) => [...node.asked.values()])
-      .filter(({ what }) => "name" in what && what.name === name);
-    return asked.some((taken) => {
-      const taker = takerOf(taken);
-      // What is asked of a process that stands still is done much later, and in another order: so it counts until when they were open.
-      if (taker === undefined || taker === pid || taken.doneAtMs < sinceMs) return false;
+    const requests = this.#world.allNodes
+      .flatMap((node) => [...node.requests.values()])
+      .filter(({ command }) => "name" in command && command.name === name);
+    return requests.some((taken) => {
+      const newHolder = newHolderOf(taken);
+      // A paused node handles requests late and in a different order, so compare completion times.
+      if (newHolder === undefined || newHolder === pid || taken.doneAtMs < sinceMs) return false;
       return (
-        this.#went.has(`name ${name} ${taker}`) ||
-        asked.some(
-          ({ answer, doneAtMs, what }) =>
-            doneAtMs >= taken.askedAtMs && (what.kind === "unregister" || answer === "gave up"),
+        this.#actualLeaves.has(`name ${name} ${newHolder}`) ||
+        requests.some(
+          ({ answer, doneAtMs, command }) =>
+            doneAtMs >= taken.askedAtMs && (command.kind === "unregister" || answer === "gave up"),
         )
       );
     });
   }
 
-  /** @returns how often this node has been told so */
-  #tell(node: SimNode, key: string): number {
-    const told = this.#told.get(node) ?? new Map<string, number>();
-    this.#told.set(node, told);
-    const times = (told.get(key) ?? 0) + 1;
-    told.set(key, times);
+  /** Counts a leave event on this node, and returns the new count for the key. */
+  #countReport(node: SimNode, key: string): number {
+    const reportedLeaves = this.#reportedLeaves.get(node) ?? new Map<string, number>();
+    this.#reportedLeaves.set(node, reportedLeaves);
+    const times = (reportedLeaves.get(key) ?? 0) + 1;
+    reportedLeaves.set(key, times);
     return times;
   }
 }
 
-/** For whom it takes a name, whoever has that. */
-function takerOf({ what }: TrackedRequest): Pid | undefined {
-  if (what.kind === "transfer") return what.to;
-  return what.kind === "register" && what.takeover ? what.pid : undefined;
+/** Returns the new holder that a takeover or transfer asks for. */
+function newHolderOf({ command }: TrackedRequest): Pid | undefined {
+  if (command.kind === "transfer") return command.to;
+  return command.kind === "register" && command.takeover ? command.pid : undefined;
 }

@@ -4,16 +4,16 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-/** A name shows what somebody said of it: of the process that has it, or of the name, wherever it has gone. */
+/** A name's metadata is always a value that a registration or an update of that name supplied. */
 export class NameMetadataMatchesWrites implements Invariant {
   readonly #world: World;
-  /** What was said of each name with a registration, and by an update. */
-  readonly #said = new Map<string, Set<unknown>>();
-  /** What each request to unregister a name found. */
-  readonly #found = new Map<string, string>();
-  /** Revisions that an update was made from. */
+  /** All metadata values that registrations and updates supplied, keyed by name. */
+  readonly #supplied = new Map<string, Set<unknown>>();
+  /** The revision of the name that each unregister request saw when it started. */
+  readonly #revisionsAtUnregister = new Map<string, string>();
+  /** Revisions that a successful update has replaced. */
   readonly #updated = new Set<string>();
-  /** What each revision said. */
+  /** The metadata of each revision. */
   readonly #metas = new Map<string, unknown>();
 
   constructor(world: World) {
@@ -21,60 +21,63 @@ export class NameMetadataMatchesWrites implements Invariant {
   }
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "register" || input.kind === "updateName") this.#say(input.name, input.meta.get());
+    if (input.kind === "register" || input.kind === "updateName")
+      this.#recordSupplied(input.name, input.meta.get());
     for (const effect of effects) {
-      if (effect.kind === "answer") this.#answer(node, effect);
+      if (effect.kind === "answer") this.#onAnswer(node, effect);
       if (effect.kind === "nameEvent" && "registration" in effect.event)
         this.#metas.set(effect.event.registration.revision, effect.event.registration.meta);
     }
-    if (input.kind === "unregister") this.#note(node, input.request, input.name);
+    if (input.kind === "unregister") this.#recordRevision(node, input.request, input.name);
   }
 
   atQuiescence(): void {
-    // The others agree with it.
+    // Checking one node is enough: another invariant checks that all nodes agree.
     const [first] = this.#world.present;
-    for (const { name, meta } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? []) this.#look(name, meta);
+    for (const { name, meta } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? [])
+      this.#checkMetadata(name, meta);
   }
 
-  #answer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
-    const what = node.asked.get(request)?.what;
+  #onAnswer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+    const command = node.requests.get(request)?.command;
     if (answer.kind === "registration") {
       const { name, meta, revision } = answer.registration;
-      // One that was handed on before it was answered is told of without.
-      if (what?.kind !== "transfer") this.#look(name, meta);
-      if (what?.kind === "updateName" && what.revision === revision && what.meta.get() !== meta)
+      // The reply to a transfer has no metadata if the name moved on before the reply was sent.
+      if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
+      if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
         this.#world.fail("an update that succeeds is made", `${name} still has ${meta}, on ${node.id}`);
-      // Where it says what was there already nothing is written. But another may have been since, if the answer comes late.
-      const isWritten = what?.kind === "updateName" && what.meta.get() !== this.#metas.get(what.revision);
-      if (isWritten && what.revision !== revision) {
-        if (this.#updated.has(what.revision))
-          this.#world.fail("of several updates of one revision one is made", `${name}, ${what.revision}`);
-        this.#updated.add(what.revision);
+      // An update to the same value writes nothing. If its reply is late, it may carry the revision of another update.
+      const isWritten =
+        command?.kind === "updateName" && command.meta.get() !== this.#metas.get(command.revision);
+      if (isWritten && command.revision !== revision) {
+        if (this.#updated.has(command.revision))
+          this.#world.fail("of several updates of one revision one is made", `${name}, ${command.revision}`);
+        this.#updated.add(command.revision);
       }
-    } else if (answer.kind === "flag" && answer.value && what?.kind === "unregister") {
-      const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(what.name);
-      if (shown !== undefined && shown.revision === this.#found.get(`${node.id} ${request}`))
+    } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
+      const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(command.name);
+      if (shown !== undefined && shown.revision === this.#revisionsAtUnregister.get(`${node.id} ${request}`))
         this.#world.fail(
           "who releases a name does not find it again",
-          `${what.name} of ${shown.pid}, on ${node.id}`,
+          `${command.name} of ${shown.pid}, on ${node.id}`,
         );
     }
   }
 
-  /** After the answers: what is answered at once finds nothing here. */
-  #note(node: SimNode, request: number, name: string): void {
+  /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
+  #recordRevision(node: SimNode, request: number, name: string): void {
     const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined) this.#found.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined) this.#revisionsAtUnregister.set(`${node.id} ${request}`, shown.revision);
   }
 
-  #say(name: string, meta: unknown): void {
-    const said = this.#said.get(name);
-    if (said === undefined) this.#said.set(name, new Set([meta]));
-    else said.add(meta);
+  #recordSupplied(name: string, meta: unknown): void {
+    const supplied = this.#supplied.get(name);
+    if (supplied === undefined) this.#supplied.set(name, new Set([meta]));
+    else supplied.add(meta);
   }
 
-  #look(name: string, meta: unknown): void {
-    if (this.#said.get(name)?.has(meta) !== true)
+  #checkMetadata(name: string, meta: unknown): void {
+    if (this.#supplied.get(name)?.has(meta) !== true)
       this.#world.fail("a name shows what was said of it", `${name} has ${meta}`);
   }
 }

@@ -5,32 +5,35 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
-/** After the last fault: from then on each watcher may have to be asked once, if it has been silent for long. */
-const MENDED_MS = 10_000;
+/** From this long after the last fault, a node may need to resync once more with each watcher that was silent for long. */
+const REPAIRED_MS = 10_000;
 
-/** A node keeps the monitors that have neither fired nor been cancelled, and holds for others the watches that these need: no more. */
+/**
+ * A node keeps only monitors that have neither fired nor been cancelled, and only the remote watches that those
+ * monitors need.
+ */
 export class MonitorsDoNotLeak implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
-  /** Open monitors, by number: of whom. */
+  readonly #isLossless: boolean;
+  /** The target of each active monitor, keyed by monitor number. */
   readonly #open = new Map<SimNode, Map<number, Pid | undefined>>();
 
-  /** How often each had asked a watcher for all it watches, when the faults were long over. */
+  /** How often each node had requested a watcher's full watch list, sampled well after the last fault. */
   readonly #repairs = new Map<SimNode, number>();
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
-    world.clock.after(world.plan.restAtMs + MENDED_MS, () => {
+    this.#isLossless = isLosslessPlan(world.plan);
+    world.clock.after(world.plan.restAtMs + REPAIRED_MS, () => {
       for (const node of world.present) this.#repairs.set(node, repairsOf(node));
     });
   }
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "monitor") this.#of(node).set(input.monitor, input.pid);
-    else if (input.kind === "monitorNode") this.#of(node).set(input.monitor, undefined);
-    else if (input.kind === "demonitor") this.#of(node).delete(input.monitor);
-    for (const effect of effects) if (effect.kind === "down") this.#of(node).delete(effect.monitor);
+    if (input.kind === "monitor") this.#stateOf(node).set(input.monitor, input.pid);
+    else if (input.kind === "monitorNode") this.#stateOf(node).set(input.monitor, undefined);
+    else if (input.kind === "demonitor") this.#stateOf(node).delete(input.monitor);
+    for (const effect of effects) if (effect.kind === "down") this.#stateOf(node).delete(effect.monitor);
   }
 
   atQuiescence(): void {
@@ -40,7 +43,7 @@ export class MonitorsDoNotLeak implements Invariant {
     }
     const needed = new Map<NodeId, number>();
     for (const node of this.#world.present) {
-      const open = this.#of(node);
+      const open = this.#stateOf(node);
       this.#compare(node, "monitors", open.size);
       const watched = new Set<Pid>();
       for (const pid of open.values()) if (pid !== undefined && nodeOfPid(pid) !== node.id) watched.add(pid);
@@ -49,15 +52,16 @@ export class MonitorsDoNotLeak implements Invariant {
     for (const node of this.#world.present) this.#compare(node, "watchesHeld", needed.get(node.id) ?? 0);
   }
 
-  #compare(node: SimNode, what: "monitors" | "watchesHeld", expected: number): void {
-    const kept = node.counters[`monitors.${what}`] ?? 0;
-    // That a watch has ended may be lost. Who holds it asks in time, which is later than a run looks.
-    const isBeyondLook = what === "watchesHeld" && kept > expected && !this.#isCalm;
-    if (kept !== expected && !isBeyondLook)
-      this.#world.fail("nothing is watched for nobody", `${kept} ${what} on ${node.id}, not ${expected}`);
+  #compare(node: SimNode, counter: "monitors" | "watchesHeld", expected: number): void {
+    const kept = node.counters[`monitors.${counter}`] ?? 0;
+    // The message that cancels a watch may be lost. The periodic check that repairs this runs after the simulation
+    // ends.
+    const mayBeRepairedLater = counter === "watchesHeld" && kept > expected && !this.#isLossless;
+    if (kept !== expected && !mayBeRepairedLater)
+      this.#world.fail("nothing is watched for nobody", `${kept} ${counter} on ${node.id}, not ${expected}`);
   }
 
-  #of(node: SimNode): Map<number, Pid | undefined> {
+  #stateOf(node: SimNode): Map<number, Pid | undefined> {
     let open = this.#open.get(node);
     if (open === undefined) {
       open = new Map();

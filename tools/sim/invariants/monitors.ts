@@ -12,7 +12,7 @@ interface Watch {
   state: "open" | "fired" | "cancelled";
 }
 
-/** Exactly one `down` for each monitor, never before a cause, never for somebody else. */
+/** Each monitor fires exactly once, only for its own target, and never without a cause. */
 export class MonitorsFire implements Invariant {
   readonly #world: World;
   readonly #watches = new Map<SimNode, Map<number, Watch>>();
@@ -23,15 +23,15 @@ export class MonitorsFire implements Invariant {
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor")
-      this.#of(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
+      this.#stateOf(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
     else if (input.kind === "monitorNode")
-      this.#of(node).set(input.monitor, { target: { node: input.node }, state: "open" });
+      this.#stateOf(node).set(input.monitor, { target: { node: input.node }, state: "open" });
     else if (input.kind === "demonitor") {
-      const watch = this.#of(node).get(input.monitor);
+      const watch = this.#stateOf(node).get(input.monitor);
       if (watch?.state === "open") watch.state = "cancelled";
     }
     for (const effect of effects) {
-      if (effect.kind === "down") this.#down(node, effect.monitor, effect.down);
+      if (effect.kind === "down") this.#onDown(node, effect.monitor, effect.down);
     }
   }
 
@@ -39,15 +39,15 @@ export class MonitorsFire implements Invariant {
     for (const [node, watches] of this.#watches) {
       if (!node.isAlive) continue;
       for (const [monitor, watch] of watches) {
-        if (watch.state === "open" && this.#isOver(watch)) {
+        if (watch.state === "open" && this.#isTargetDead(watch)) {
           this.#world.fail("every monitor fires", `${monitor} of ${node.id}, on ${nameOf(watch)}`);
         }
       }
     }
   }
 
-  #down(node: SimNode, monitor: number, down: Down): void {
-    const watch = this.#of(node).get(monitor);
+  #onDown(node: SimNode, monitor: number, down: Down): void {
+    const watch = this.#stateOf(node).get(monitor);
     const world: World = this.#world;
     if (watch === undefined) world.fail("a down is for a monitor", `${monitor} on ${node.id}`);
     if (watch.state !== "open")
@@ -59,25 +59,25 @@ export class MonitorsFire implements Invariant {
     const owner = "pid" in watch.target ? nodeOfPid(watch.target.pid) : watch.target.node;
     if (down.node !== owner)
       world.fail("a down is about what is watched", `${down.node} for ${nameOf(watch)}`);
-    if ("pid" in watch.target) this.#holdsNothing(node, watch.target.pid);
-    if (this.#isOver(watch)) {
-      world.mark(`a monitor fires: ${down.reason.kind}`);
+    if ("pid" in watch.target) this.#checkHoldsNothing(node, watch.target.pid);
+    if (this.#isTargetDead(watch)) {
+      world.cover(`a monitor fires: ${down.reason.kind}`);
       return;
     }
     const place = world.nodeOf(owner)?.place ?? -1;
-    const mayBeOutOfReach = world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [
+    const mayBeUnreachable = world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [
       place,
       node.place,
     ]);
-    // Of a node that it has never met a watcher can only say that it knows of no such process.
+    // A watcher that has never seen the target's node can only report `noSuchProcess`.
     const isUnknown = down.reason.kind === "noSuchProcess" && !node.machine.isUp(owner);
-    if (!mayBeOutOfReach || (down.reason.kind !== "nodeDown" && !isUnknown)) {
+    if (!mayBeUnreachable || (down.reason.kind !== "nodeDown" && !isUnknown)) {
       world.fail("no down before a cause", `${nameOf(watch)} runs; ${node.id} says ${down.reason.kind}`);
     }
-    world.mark("a monitor fires for a node out of reach");
+    world.cover("a monitor fires for a node out of reach");
   }
 
-  #holdsNothing(node: SimNode, pid: Pid): void {
+  #checkHoldsNothing(node: SimNode, pid: Pid): void {
     const names = node.machine.names(DEFAULT_SCOPE)?.namesOf(pid) ?? [];
     const groups = node.machine.groups(DEFAULT_SCOPE)?.groupsOf(pid) ?? [];
     if (names.length + groups.length > 0)
@@ -87,13 +87,13 @@ export class MonitorsFire implements Invariant {
       );
   }
 
-  #isOver({ target }: Watch): boolean {
+  #isTargetDead({ target }: Watch): boolean {
     const node = this.#world.nodeOf("pid" in target ? nodeOfPid(target.pid) : target.node);
     if (node === undefined || !node.isAlive) return true;
     return "pid" in target && !node.isRunning(target.pid);
   }
 
-  #of(node: SimNode): Map<number, Watch> {
+  #stateOf(node: SimNode): Map<number, Watch> {
     let watches = this.#watches.get(node);
     if (watches === undefined) {
       watches = new Map();

@@ -7,49 +7,52 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
-/** No log lags behind others for longer, where nothing is lost. */
-const LAG_MS = 1_000;
+/** The maximum replication lag when no messages are lost. */
+const MAX_LAG_MS = 1_000;
 
-interface Seen {
-  /** What has ended here, with the revision that it had. */
+interface ReportedNames {
+  /** The last revision of each registration that this node reported as unregistered. */
   readonly ended: Map<string, number>;
-  /** What was ever shown here. */
+  /** Every registration that this node has reported. */
   readonly shown: Set<string>;
-  /** When each name last changed here. */
+  /** When each name last changed on this node. */
   readonly changedAtMs: Map<string, number>;
 }
 
-/** What a node shows of names makes sense to who watches it. */
+/**
+ * A node's name events are consistent: owners are up, ended registrations stay ended, and callers see their own
+ * registrations.
+ */
 export class NameEventsAreConsistent implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
-  readonly #seen = new Map<SimNode, Seen>();
+  readonly #isLossless: boolean;
+  readonly #seen = new Map<SimNode, ReportedNames>();
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
+    this.#isLossless = isLosslessPlan(world.plan);
   }
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     const owners = new Set<NodeId>();
     for (const effect of effects) {
-      if (effect.kind === "nameEvent") this.#event(node, effect.event, owners);
+      if (effect.kind === "nameEvent") this.#onEvent(node, effect.event, owners);
       else if (effect.kind === "groupEvent" && "member" in effect.event && effect.event.kind !== "left")
         owners.add(effect.event.member.node);
       else if (effect.kind === "nodeEvent" && effect.event.kind === "down")
         owners.delete(effect.event.node.id);
       else if (effect.kind === "answer" && effect.answer.kind === "registration")
-        this.#registered(node, effect.request, effect.answer.registration);
+        this.#onRegistered(node, effect.request, effect.answer.registration);
     }
     for (const owner of owners) {
       if (!node.machine.isUp(owner)) this.#world.fail("who is not up owns nothing", `${owner} on ${node.id}`);
     }
   }
 
-  #event(node: SimNode, event: NameEvent, owners: Set<NodeId>): void {
+  #onEvent(node: SimNode, event: NameEvent, owners: Set<NodeId>): void {
     if (event.kind !== "registered" && event.kind !== "unregistered" && event.kind !== "updated") return;
     const { name, pid, node: owner, revision } = event.registration;
-    const seen = this.#of(node);
+    const seen = this.#stateOf(node);
     seen.changedAtMs.set(name, this.#world.nowMs);
     const key = `${name} ${owner}`;
     const sequence = Number(revision.slice(revision.lastIndexOf(":") + 1));
@@ -59,52 +62,53 @@ export class NameEventsAreConsistent implements Invariant {
     }
     owners.add(owner);
     seen.shown.add(`${name} ${pid}`);
-    // Where names clash, a contender may be hidden for a while.
-    if (this.#isCalm && sequence <= (seen.ended.get(key) ?? 0) && !this.#hasSomeoneJustLeft())
+    // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
+    if (this.#isLossless && sequence <= (seen.ended.get(key) ?? 0) && !this.#hasNodeJustExited())
       this.#world.fail("what is over does not come back", `${name} of ${pid}, on ${node.id}`);
   }
 
-  /** Who is told that it has registered a name finds it, or finds that it has been and gone. */
-  #registered(
+  /** After a successful registration, the caller's node shows the name, or has shown it and seen it end. */
+  #onRegistered(
     node: SimNode,
     request: number,
     { name, pid }: { readonly name: string; readonly pid: string },
   ): void {
-    const asked = node.asked.get(request);
-    if (asked?.what.kind !== "register" || asked.what.takeover) return;
-    const owner = nodeOfPid(asked.what.pid);
-    if (this.#world.nodeOf(owner)?.isRunning(asked.what.pid) !== true) return;
-    // Here it may lose a clash in the same moment; and what a node wrote that is down by now has been and gone.
+    const tracked = node.requests.get(request);
+    if (tracked?.command.kind !== "register" || tracked.command.takeover) return;
+    const owner = nodeOfPid(tracked.command.pid);
+    if (this.#world.nodeOf(owner)?.isRunning(tracked.command.pid) !== true) return;
+    // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
     if (owner === node.id || !node.machine.isUp(owner)) return;
-    // It may have been released or handed on before word of it came here.
+    // The name may have been released or handed over before the registration replicated to this node.
     if (!this.#isOnlyRegistered(name)) return;
-    // It may have lost a clash elsewhere before word of it came here.
+    // The registration may have lost a clash on another node before it replicated to this node.
     if (this.#world.resolverCalls.some(({ clash }) => clash.name === name)) return;
     const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
-    // Where nodes were parted, it may lose a clash before it is answered.
-    if (shown === pid || (shown !== undefined && !this.#isCalm)) return;
-    const seen = this.#of(node);
+    // After a partition, the registration may lose a clash before the caller gets the reply.
+    if (shown === pid || (shown !== undefined && !this.#isLossless)) return;
+    const seen = this.#stateOf(node);
     const changedAtMs = seen.changedAtMs.get(name) ?? Number.NEGATIVE_INFINITY;
-    if (!seen.shown.has(`${name} ${pid}`) && changedAtMs < asked.askedAtMs)
+    if (!seen.shown.has(`${name} ${pid}`) && changedAtMs < tracked.askedAtMs)
       this.#world.fail("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
   }
 
   #isOnlyRegistered(name: string): boolean {
-    return this.#world.asked.every(
-      ({ what }) => !("name" in what) || what.name !== name || (what.kind === "register" && !what.takeover),
+    return this.#world.requests.every(
+      ({ command }) =>
+        !("name" in command) || command.name !== name || (command.kind === "register" && !command.takeover),
     );
   }
 
   /**
-   * Who had taken a name over, and leaves, takes with it that the former holder is over: a reader that lags behind that one
-   * shows it until it has read so.
+   * When a node that took over a name leaves, its record of the takeover goes with it. A node that lags behind the
+   * former holder then shows that holder again until it catches up.
    */
-  #hasSomeoneJustLeft(): boolean {
-    const sinceMs = this.#world.nowMs - LAG_MS;
+  #hasNodeJustExited(): boolean {
+    const sinceMs = this.#world.nowMs - MAX_LAG_MS;
     return this.#world.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
   }
 
-  #of(node: SimNode): Seen {
+  #stateOf(node: SimNode): ReportedNames {
     let seen = this.#seen.get(node);
     if (seen === undefined) {
       seen = { ended: new Map(), shown: new Set(), changedAtMs: new Map() };

@@ -7,23 +7,26 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
-/** What callers and watchers of names may rely on. */
+/**
+ * Checks the guarantees for names: callers read their own writes, one racer wins, and no name is released without a
+ * request.
+ */
 export class NameGuaranteesHold implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
-  /** Names that only pass from one to the next by being released. */
-  readonly #isPlain: (name: string) => boolean;
-  readonly #asked = new Map<string, Set<string>>();
+  readonly #isLossless: boolean;
+  /** True for names that the plan never takes over or transfers. */
+  readonly #isNeverHandedOver: (name: string) => boolean;
+  readonly #releaseRequests = new Map<string, Set<string>>();
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
-    const handed = new Set(
+    this.#isLossless = isLosslessPlan(world.plan);
+    const handedOver = new Set(
       world.plan.operations.flatMap((each) =>
         each.kind === "takeover" || each.kind === "transfer" ? [each.name] : [],
       ),
     );
-    this.#isPlain = (name) => !handed.has(name);
+    this.#isNeverHandedOver = (name) => !handedOver.has(name);
   }
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -32,34 +35,34 @@ export class NameGuaranteesHold implements Invariant {
       input.kind === "transfer" ||
       (input.kind === "register" && input.takeover)
     )
-      this.#note(input.name, input.kind);
+      this.#recordRequest(input.name, input.kind);
     let before: NameEvent | undefined;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") {
-        this.#event(node, effect.event);
+        this.#onEvent(node, effect.event);
         before = effect.event;
       }
       if (effect.kind === "answer" && effect.answer.kind === "registration")
-        this.#registered(node, effect.answer.registration);
+        this.#onRegistered(node, effect.answer.registration);
     }
-    // A reader of a name that is handed on never finds nobody, unless whom it was handed to is gone already.
-    if (this.#isCalm && before?.kind === "unregistered" && this.#isHandedOn(before))
+    // During a handover, readers never see the name without a holder, unless the new holder has already exited.
+    if (this.#isLossless && before?.kind === "unregistered" && this.#isHandover(before))
       this.#world.fail(
         "a name that is handed on is never without a holder",
         `${before.registration.name} on ${node.id}`,
       );
   }
 
-  #event(node: SimNode, event: NameEvent): void {
+  #onEvent(node: SimNode, event: NameEvent): void {
     const world: World = this.#world;
     if (event.kind !== "unregistered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
     switch (event.reason.kind) {
       case "released":
-        // Who took it over may have ended by the time that its former holder hears of it.
-        if (this.#asked.get(name) === undefined && !this.#gaveUpOn(name))
+        // A takeover looks like a release if the new holder exits before the former holder learns of it.
+        if (this.#releaseRequests.get(name) === undefined && !this.#hasFailedRegistration(name))
           world.fail("nobody's name is released unasked", `${name} of ${pid}`);
-        if (this.#asked.get(name) === undefined && this.#isCountedOn(name, pid))
+        if (this.#releaseRequests.get(name) === undefined && this.#wasAcknowledged(name, pid))
           world.fail(
             "nobody's name is released unasked",
             `${name} of ${pid}, which one was told that it has`,
@@ -73,11 +76,11 @@ export class NameGuaranteesHold implements Invariant {
     }
   }
 
-  #registered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
+  #onRegistered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
     const world: World = this.#world;
-    world.mark("a registration");
-    if (!this.#isCalm || !this.#isPlain(name)) return;
-    // It may have ended before its registration was answered.
+    world.cover("a registration");
+    if (!this.#isLossless || !this.#isNeverHandedOver(name)) return;
+    // The process may have exited before its registration was answered.
     if (!world.allNodes.some((one) => one.isRunning(pid))) return;
     const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined && shown.pid !== pid)
@@ -89,24 +92,30 @@ export class NameGuaranteesHold implements Invariant {
       world.fail("one of several racers wins", `${name} is held by ${holders.map(({ id }) => id).join()}`);
   }
 
-  /** A registration whose caller was told that it failed is given back, however late. */
-  #gaveUpOn(name: string): boolean {
-    return this.#world.asked.some(
-      ({ node, what, answer }) =>
-        what.kind === "register" &&
-        what.name === name &&
+  /**
+   * True if a registration of this name failed or was cancelled. Such a registration is rolled back, possibly much
+   * later.
+   */
+  #hasFailedRegistration(name: string): boolean {
+    return this.#world.requests.some(
+      ({ node, command, answer }) =>
+        command.kind === "register" &&
+        command.name === name &&
         (!node.isAlive || answer === "gave up" || answer?.kind === "error"),
     );
   }
 
-  /** Somebody was told that it stands. Where it was in a clash, that may have been an earlier registration. */
-  #isCountedOn(name: string, pid: Pid): boolean {
-    const { asked, resolverCalls } = this.#world;
-    const isAnswered = asked.some(
-      ({ node, what, answer }) =>
-        what.kind === "register" &&
-        what.name === name &&
-        what.pid === pid &&
+  /**
+   * True if a caller got a success reply for this registration. Names with a clash are excluded, because the reply may
+   * be for an earlier registration.
+   */
+  #wasAcknowledged(name: string, pid: Pid): boolean {
+    const { requests, resolverCalls } = this.#world;
+    const isAnswered = requests.some(
+      ({ node, command, answer }) =>
+        command.kind === "register" &&
+        command.name === name &&
+        command.pid === pid &&
         node.isAlive &&
         answer !== undefined &&
         answer !== "gave up" &&
@@ -115,13 +124,13 @@ export class NameGuaranteesHold implements Invariant {
     return isAnswered && !resolverCalls.some(({ clash }) => clash.name === name);
   }
 
-  #isHandedOn({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
+  #isHandover({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
     return reason.kind === "takenOver" && this.#world.allNodes.some((node) => node.isRunning(reason.by));
   }
 
-  #note(name: string, kind: string): void {
-    const kinds = this.#asked.get(name);
-    if (kinds === undefined) this.#asked.set(name, new Set([kind]));
+  #recordRequest(name: string, kind: string): void {
+    const kinds = this.#releaseRequests.get(name);
+    if (kinds === undefined) this.#releaseRequests.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 }

@@ -6,7 +6,7 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 
-/** Nobody who is well is given up, and each comes and goes in order. */
+/** No healthy node is declared down, and a node's `down` event always follows its `up` event. */
 export class NodeEventsAreValid implements Invariant {
   readonly #world: World;
   readonly #seen = new Map<SimNode, Set<NodeId>>();
@@ -17,31 +17,31 @@ export class NodeEventsAreValid implements Invariant {
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "nodeEvent") this.#event(node, effect.event);
+      if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
         this.#world.fail("no node has to close", `${node.id}: ${effect.error.message}`);
     }
   }
 
-  #event(node: SimNode, event: Extract<NodeEffect, { kind: "nodeEvent" }>["event"]): void {
-    if (event.kind === "up") this.#of(node).add(event.node.id);
+  #onEvent(node: SimNode, event: Extract<NodeEffect, { kind: "nodeEvent" }>["event"]): void {
+    if (event.kind === "up") this.#stateOf(node).add(event.node.id);
     if (event.kind !== "down") return;
-    const seen = this.#of(node);
+    const seen = this.#stateOf(node);
     const { id } = event.node;
     const world: World = this.#world;
     if (!seen.delete(id)) world.fail("only who was up goes down", `${id} on ${node.id}`);
     const peer = world.nodeOf(id);
     if (peer === undefined || !peer.isAlive) {
-      world.mark(`a dead node is given up: ${event.reason.kind === "nodeDown" ? event.reason.cause : "?"}`);
+      world.cover(`a dead node is given up: ${event.reason.kind === "nodeDown" ? event.reason.cause : "?"}`);
       return;
     }
     if (!world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [peer.place, node.place])) {
       world.fail("nobody who is well is given up", `${id} by ${node.id}: ${JSON.stringify(event.reason)}`);
     }
-    world.mark("a living node is given up");
+    world.cover("a living node is given up");
   }
 
-  #of(node: SimNode): Set<NodeId> {
+  #stateOf(node: SimNode): Set<NodeId> {
     let seen = this.#seen.get(node);
     if (seen === undefined) {
       seen = new Set();

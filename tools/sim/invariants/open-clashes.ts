@@ -8,19 +8,22 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { ResolverCall, World } from "../machine/world.ts";
 
-/** Until all who have met have read of a clash, a lost message included. Some resolvers take longer. */
-const LOOK_MS = 1_500;
+/** Enough time for a clash to replicate to all connected nodes, even if one message is lost. Some resolvers take longer. */
+const REPLICATION_MS = 1_500;
 
-const ALIKE = "while a clash is open all show the same holder";
+const RULE = "while a clash is open all show the same holder";
 
-/** While a clash is open, those who have read the same show the same holder: the oldest, and one of two that are equally old. */
+/**
+ * While a clash is unresolved, nodes that know the same contenders show the same holder: the oldest, with ties broken
+ * the same way.
+ */
 export class OpenClashesShowSameHolder implements Invariant {
   readonly #world: World;
-  /** Who was shown first, by the contenders. */
+  /** The first holder that any node showed, keyed by the set of contenders. */
   readonly #shown = new Map<string, Pid | undefined>();
-  #looked = 0;
+  #checkedCalls = 0;
   #decidedAtMs = Number.NEGATIVE_INFINITY;
-  #metAtMs = Number.NEGATIVE_INFINITY;
+  #lastNodeEventMs = Number.NEGATIVE_INFINITY;
 
   constructor(world: World) {
     this.#world = world;
@@ -28,17 +31,18 @@ export class OpenClashesShowSameHolder implements Invariant {
 
   stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") this.#decidedAtMs = this.#world.nowMs;
-    if (effects.some(({ kind }) => kind === "nodeEvent")) this.#metAtMs = this.#world.nowMs;
+    if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastNodeEventMs = this.#world.nowMs;
     if (input.kind !== "frame") return;
     for (const message of input.messages)
       for (const operation of operationsIn(message))
         if (operation.kind === "namePut") this.#compare(node, operation.name);
   }
 
-  /** Whatever else goes on: who knows the same contenders shows the same one. */
+  /** Checks that nodes with the same contenders show the same holder. This must hold under any fault. */
   #compare(node: SimNode, name: string): void {
     const table = node.machine.names(DEFAULT_SCOPE) as ReadableNameTable | undefined;
-    // Also where it is the only one: what a node has looked up before must not stay in the way.
+    // Look the name up even if it has one contender. That fills the lookup cache, so a stale entry would be noticed
+    // later.
     const pid = table?.whereis(name)?.pid;
     const contenders = table?.visible(name) ?? [];
     if (contenders.length < 2) return;
@@ -49,42 +53,49 @@ export class OpenClashesShowSameHolder implements Invariant {
     const first = this.#shown.get(known) ?? pid;
     this.#shown.set(known, first);
     if (pid !== first)
-      this.#world.fail(ALIKE, `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`);
+      this.#world.fail(RULE, `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`);
   }
 
   settled(): void {
     const { clock, resolverCalls } = this.#world;
-    for (; this.#looked < resolverCalls.length; this.#looked += 1) {
-      const judgement = resolverCalls[this.#looked] as ResolverCall;
-      clock.after(LOOK_MS, () => this.#look(judgement));
+    for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1) {
+      const resolverCall = resolverCalls[this.#checkedCalls] as ResolverCall;
+      clock.after(REPLICATION_MS, () => this.#checkAllNodes(resolverCall));
     }
   }
 
-  #look({ clash, atMs }: ResolverCall): void {
+  #checkAllNodes({ clash, atMs }: ResolverCall): void {
     const world: World = this.#world;
     const { nowMs, plan } = world;
     const isTouched = plan.operations.some(
       (each) =>
-        "name" in each && each.name === clash.name && each.atMs > atMs - LOOK_MS && each.atMs <= nowMs,
+        "name" in each && each.name === clash.name && each.atMs > atMs - REPLICATION_MS && each.atMs <= nowMs,
     );
-    const areThere = clash.contenders.every(({ pid }) => world.allNodes.some((node) => node.isRunning(pid)));
-    if (isTouched || !areThere || this.#decidedAtMs >= atMs || world.wasDisturbed(atMs - LOOK_MS, nowMs))
+    const areAllRunning = clash.contenders.every(({ pid }) =>
+      world.allNodes.some((node) => node.isRunning(pid)),
+    );
+    if (
+      isTouched ||
+      !areAllRunning ||
+      this.#decidedAtMs >= atMs ||
+      world.wasDisturbed(atMs - REPLICATION_MS, nowMs)
+    )
       return;
-    // Who has not met a node again, or only just, has not read of what it holds.
+    // A node that has not reconnected to a peer, or has only just, does not know the peer's names yet.
     const { length } = world.present;
     if (
-      this.#metAtMs > nowMs - LOOK_MS / 2 ||
+      this.#lastNodeEventMs > nowMs - REPLICATION_MS / 2 ||
       world.present.some(({ machine }) => machine.nodes().length !== length)
     )
       return;
     const shown = world.present
       .filter(({ isReady }) => isReady)
       .map((node) => ({ node, pid: node.machine.names(DEFAULT_SCOPE)?.whereis(clash.name)?.pid }));
-    world.mark("an open clash is looked at");
+    world.cover("an open clash is looked at");
     const other = shown.find(({ pid }) => pid !== shown[0]?.pid);
     if (other !== undefined)
       world.fail(
-        ALIKE,
+        RULE,
         `${clash.name}: ${shown[0]?.pid} on ${shown[0]?.node.id}, ${other.pid} on ${other.node.id}`,
       );
   }

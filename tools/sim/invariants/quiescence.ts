@@ -3,10 +3,10 @@ import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 
-/** Repairs that only a loss explains. */
-const REPAIRS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
+/** Counters of repairs that are needed only after message loss. */
+const REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
 
-/** Nothing is left half done, nobody is kept waiting, and nothing was mended that was not broken. */
+/** At quiescence, every request is answered and no work is unfinished. Without message loss, no repair has run. */
 export class NoWorkLeftAtQuiescence implements Invariant {
   readonly #world: World;
 
@@ -16,25 +16,25 @@ export class NoWorkLeftAtQuiescence implements Invariant {
 
   atQuiescence(): void {
     const world: World = this.#world;
-    for (const asked of world.asked) {
-      if (asked.answer === undefined && asked.node.isAlive)
-        world.fail("every request is answered", `${JSON.stringify(asked.what)} of ${asked.node.id}`);
+    for (const tracked of world.requests) {
+      if (tracked.answer === undefined && tracked.node.isAlive)
+        world.fail("every request is answered", `${JSON.stringify(tracked.command)} of ${tracked.node.id}`);
     }
     const lossFree = isLosslessPlan(world.plan);
     for (const node of world.present) {
       const { counters } = node;
       const [left] = listUnfinishedWork(counters);
       if (left !== undefined) world.fail("nothing is left half done", `${left} on ${node.id}`);
-      for (const counter of REPAIRS) {
+      for (const counter of REPAIR_COUNTERS) {
         if ((counters[counter] ?? 0) === 0) continue;
         if (lossFree)
           world.fail(
             "nothing is mended that was not broken",
             `${counter} is ${counters[counter]} on ${node.id}`,
           );
-        world.mark(`mended: ${counter}`);
+        world.cover(`mended: ${counter}`);
       }
-      if ((counters["tables.snapshots"] ?? 0) > 0) world.mark("a snapshot was taken");
+      if ((counters["tables.snapshots"] ?? 0) > 0) world.cover("a snapshot was taken");
     }
   }
 }

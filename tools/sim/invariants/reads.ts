@@ -6,15 +6,15 @@ import type { SimNode } from "../machine/node.ts";
 import { EXTRA_SCOPES } from "../machine/operations.ts";
 import type { World } from "../machine/world.ts";
 
-/** Past this a group keeps its members in another way. */
-const LARGE = 8;
+/** Above this size, a group stores its members in a different data structure. */
+const LARGE_GROUP_SIZE = 8;
 
-/** A cut makes every node give up every other: to look at each time would cost more than all other rules. */
-const DOWNS_PER_LOOK = 4;
+/** A partition causes many `down` events. Checking after each would cost more than all other invariants together. */
+const DOWNS_PER_CHECK = 4;
 
 /**
- * Whatever a node knows of names and groups, it says the same however it is asked: the lists, the counts, and what a single
- * process holds. Looked at when a process has ended, at some of the times when a node has gone, and at the end.
+ * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
+ * each process exit, after some `down` events, and at the end.
  */
 export class ReadMethodsAgree implements Invariant {
   readonly #world: World;
@@ -29,33 +29,33 @@ export class ReadMethodsAgree implements Invariant {
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
       this.#downs += 1;
-      isDue ||= this.#downs % DOWNS_PER_LOOK === 1;
-      this.#nothingIsLeftOf(effect.event.node.id, node);
+      isDue ||= this.#downs % DOWNS_PER_CHECK === 1;
+      this.#checkEntriesRemoved(effect.event.node.id, node);
     }
-    if (isDue) this.#look(node);
+    if (isDue) this.#checkReads(node);
   }
 
   atQuiescence(): void {
     for (const node of this.#world.present) {
-      let members = this.#look(node);
+      let members = this.#checkReads(node);
       const { counters } = node;
       let groups = node.machine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
       for (const scope of EXTRA_SCOPES.values()) {
-        const further = node.machine.groups(scope);
-        for (const group of further?.list() ?? []) {
+        const extra = node.machine.groups(scope);
+        for (const group of extra?.list() ?? []) {
           groups += 1;
-          members += further?.count(group) ?? 0;
+          members += extra?.count(group) ?? 0;
         }
       }
       if (counters["tables.groups"] !== groups)
-        this.#differ(node, "the count of groups", counters["tables.groups"], groups);
+        this.#failMismatch(node, "the count of groups", counters["tables.groups"], groups);
       if (counters["tables.members"] !== members)
-        this.#differ(node, "the count of members", counters["tables.members"], members);
+        this.#failMismatch(node, "the count of members", counters["tables.members"], members);
     }
   }
 
-  /** How many memberships there are. */
-  #look(node: SimNode): number {
+  /** Cross-checks the node's read methods, and returns the number of group memberships. */
+  #checkReads(node: SimNode): number {
     this.#names(node);
     const reader = node.machine.groups(DEFAULT_SCOPE);
     return reader === undefined ? 0 : this.#groups(node, reader);
@@ -74,15 +74,15 @@ export class ReadMethodsAgree implements Invariant {
       if (names === undefined) perProcess.set(pid, [name]);
       else names.push(name);
     }
-    if (reader.count() !== total) this.#differ(node, "names.count()", reader.count(), total);
+    if (reader.count() !== total) this.#failMismatch(node, "names.count()", reader.count(), total);
     for (const [owner, count] of perNode) {
       const counted = reader.count(owner);
-      if (counted !== count) this.#differ(node, `names.count(${owner})`, counted, count);
+      if (counted !== count) this.#failMismatch(node, `names.count(${owner})`, counted, count);
     }
     for (const [pid, names] of perProcess) {
       const found = reader.namesOf(pid);
       if (found.length !== names.length || !names.every((name) => found.includes(name)))
-        this.#differ(node, `namesOf(${pid})`, found, names);
+        this.#failMismatch(node, `namesOf(${pid})`, found, names);
     }
   }
 
@@ -96,16 +96,16 @@ export class ReadMethodsAgree implements Invariant {
       for (const { pid, node: owner, joins } of members) {
         perNode.set(owner, (perNode.get(owner) ?? 0) + 1);
         perProcess.set(pid, (perProcess.get(pid) ?? 0) + 1);
-        if (joins < 1) this.#differ(node, `joins of ${pid} in ${group}`, joins, "1 or more");
-        if (!reader.has(group, pid)) this.#differ(node, `has(${group}, ${pid})`, false, true);
+        if (joins < 1) this.#failMismatch(node, `joins of ${pid} in ${group}`, joins, "1 or more");
+        if (!reader.has(group, pid)) this.#failMismatch(node, `has(${group}, ${pid})`, false, true);
       }
-      if (members.length > LARGE) this.#world.mark("a large group");
-      if (members.length === 0) this.#differ(node, "list()", group, "no group without members");
+      if (members.length > LARGE_GROUP_SIZE) this.#world.cover("a large group");
+      if (members.length === 0) this.#failMismatch(node, "list()", group, "no group without members");
       this.#counts(node, reader, group, members.length, perNode);
     }
     for (const [pid, count] of perProcess) {
       const found = reader.groupsOf(pid);
-      if (found.length !== count) this.#differ(node, `groupsOf(${pid})`, found, `${count} groups`);
+      if (found.length !== count) this.#failMismatch(node, `groupsOf(${pid})`, found, `${count} groups`);
     }
     return total;
   }
@@ -117,23 +117,24 @@ export class ReadMethodsAgree implements Invariant {
     total: number,
     perNode: ReadonlyMap<NodeId, number>,
   ): void {
-    if (reader.count(group) !== total) this.#differ(node, `count(${group})`, reader.count(group), total);
+    if (reader.count(group) !== total)
+      this.#failMismatch(node, `count(${group})`, reader.count(group), total);
     const nodes = reader.nodesOf(group);
-    if (nodes.size !== perNode.size) this.#differ(node, `nodesOf(${group})`, nodes.size, perNode.size);
+    if (nodes.size !== perNode.size) this.#failMismatch(node, `nodesOf(${group})`, nodes.size, perNode.size);
     for (const [owner, count] of perNode) {
       const counted = reader.count(group, owner);
-      if (nodes.get(owner) !== count) this.#differ(node, `nodesOf(${group})`, nodes.get(owner), count);
-      if (counted !== count) this.#differ(node, `count(${group}, ${owner})`, counted, count);
+      if (nodes.get(owner) !== count) this.#failMismatch(node, `nodesOf(${group})`, nodes.get(owner), count);
+      if (counted !== count) this.#failMismatch(node, `count(${group}, ${owner})`, counted, count);
       let pids = 0;
       for (const pid of reader.pidsOn(group, owner)) pids += reader.has(group, pid) ? 1 : 0;
-      if (pids !== count) this.#differ(node, `pidsOn(${group}, ${owner})`, pids, count);
+      if (pids !== count) this.#failMismatch(node, `pidsOn(${group}, ${owner})`, pids, count);
     }
     const here = reader.localMembers(group).length;
     const expected = perNode.get(node.id) ?? 0;
-    if (here !== expected) this.#differ(node, `localMembers(${group})`, here, expected);
+    if (here !== expected) this.#failMismatch(node, `localMembers(${group})`, here, expected);
   }
 
-  #nothingIsLeftOf(gone: NodeId, node: SimNode): void {
+  #checkEntriesRemoved(gone: NodeId, node: SimNode): void {
     if (node.machine.isUp(gone)) return;
     const groups = node.machine.groups(DEFAULT_SCOPE);
     const names = node.machine.names(DEFAULT_SCOPE)?.count(gone) ?? 0;
@@ -149,7 +150,7 @@ export class ReadMethodsAgree implements Invariant {
       );
   }
 
-  #differ(node: SimNode, what: string, seen: unknown, expected: unknown): never {
-    this.#world.fail("all ways to read say the same", `${what} is ${seen} on ${node.id}, not ${expected}`);
+  #failMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
+    this.#world.fail("all ways to read say the same", `${read} is ${seen} on ${node.id}, not ${expected}`);
   }
 }

@@ -8,44 +8,48 @@ import { isLosslessPlan } from "../plan-predicates.ts";
 
 type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
 
-/** Who unregisters a name for one process takes it from no other; and a name is released while somebody waits for that. */
+/**
+ * A name is released only while a request for that is pending. Unregistering a name for one process never takes it from
+ * another.
+ */
 export class ReleasesWereRequested implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
+  readonly #isLossless: boolean;
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
+    this.#isLossless = isLosslessPlan(world.plan);
   }
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (!this.#isCalm) return;
+    if (!this.#isLossless) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
-        this.#unregistered(node, effect.event);
+        this.#onUnregistered(node, effect.event);
     }
   }
 
-  #unregistered(node: SimNode, { registration: { name, pid }, reason }: Unregistered): void {
+  #onUnregistered(node: SimNode, { registration: { name, pid }, reason }: Unregistered): void {
     if (reason.kind !== "released" || nodeOfPid(pid) !== node.id) return;
-    // Not `world.asked`: a request may be carried out before it is noted there.
-    const asked = this.#world.allNodes
-      .flatMap((one) => [...one.asked.values()])
-      .filter(({ what }) => "name" in what && what.name === name);
-    const isAskedFor = asked.some(
-      ({ what, answer }) =>
-        (what.kind === "unregister" &&
-          (what.pid === undefined || what.pid === pid) &&
+    // Do not use `world.requests`: a request may be executed before it is recorded there.
+    const requests = this.#world.allNodes
+      .flatMap((one) => [...one.requests.values()])
+      .filter(({ command }) => "name" in command && command.name === name);
+    const wasRequested = requests.some(
+      ({ command, answer }) =>
+        (command.kind === "unregister" &&
+          (command.pid === undefined || command.pid === pid) &&
           (answer === undefined || answer === "gave up")) ||
-        // Whoever gives up a registration takes it back.
-        (what.kind === "register" && what.pid === pid && answer === "gave up"),
+        // Cancelling a registration rolls it back, which releases the name.
+        (command.kind === "register" && command.pid === pid && answer === "gave up"),
     );
-    // What another node took over and released is released here as well, whoever held it.
-    const wentElsewhere = asked.some(({ what }) => {
-      if (what.kind === "transfer") return nodeOfPid(what.to) !== node.id;
-      return what.kind === "register" && what.takeover && nodeOfPid(what.pid) !== node.id;
+    // If another node took the name over and released it, this node reports a release too, whichever process held it
+    // here.
+    const movedToOtherNode = requests.some(({ command }) => {
+      if (command.kind === "transfer") return nodeOfPid(command.to) !== node.id;
+      return command.kind === "register" && command.takeover && nodeOfPid(command.pid) !== node.id;
     });
-    if (isAskedFor) this.#world.mark("a release that somebody waits for");
-    else if (!wentElsewhere) this.#world.fail("a release is of what was asked for", `${name} of ${pid}`);
+    if (wasRequested) this.#world.cover("a release that somebody waits for");
+    else if (!movedToOtherNode) this.#world.fail("a release is of what was asked for", `${name} of ${pid}`);
   }
 }

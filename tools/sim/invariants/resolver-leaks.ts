@@ -4,7 +4,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-/** What a name was registered with, to decide about its clashes, is forgotten when the registration is over. */
+/** A clash resolver that was passed to `register` is dropped when its registration ends. */
 export class ResolversDoNotLeak implements Invariant {
   readonly #world: World;
   readonly #forgotten = new Map<SimNode, Set<number>>();
@@ -23,11 +23,11 @@ export class ResolversDoNotLeak implements Invariant {
 
   atQuiescence(): void {
     const kept = new Set<string>();
-    for (const { node, what } of this.#world.asked) {
-      if (what.kind !== "register" || what.resolver === 0 || !node.isAlive) continue;
-      if (this.#forgotten.get(node)?.has(what.resolver) === true) continue;
-      const key = `${what.name} on ${node.id}`;
-      const isHeld = node.machine.names(DEFAULT_SCOPE)?.whereis(what.name)?.node === node.id;
+    for (const { node, command } of this.#world.requests) {
+      if (command.kind !== "register" || command.resolver === 0 || !node.isAlive) continue;
+      if (this.#forgotten.get(node)?.has(command.resolver) === true) continue;
+      const key = `${command.name} on ${node.id}`;
+      const isHeld = node.machine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
       if (!isHeld || kept.has(key)) this.#world.fail("a resolver is forgotten with its registration", key);
       kept.add(key);
     }

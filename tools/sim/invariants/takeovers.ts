@@ -6,14 +6,14 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
-/** Whose name is taken over is told so, in the same step in which it loses it. */
+/** A process whose name is taken over is notified in the same step in which it loses the name. */
 export class FormerHoldersAreNotified implements Invariant {
   readonly #world: World;
-  readonly #isCalm: boolean;
+  readonly #isLossless: boolean;
 
   constructor(world: World) {
     this.#world = world;
-    this.#isCalm = isLosslessPlan(world.plan);
+    this.#isLossless = isLosslessPlan(world.plan);
   }
 
   steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -22,37 +22,40 @@ export class FormerHoldersAreNotified implements Invariant {
       const { registration, reason } = effect.event;
       const { name, pid } = registration;
       if (registration.node !== node.id || !node.isRunning(pid)) continue;
-      const mustBeTold =
+      const mustBeNotified =
         reason.kind === "takenOver"
-          ? this.#isCalm && reason.by !== pid && this.#isHeldBy(node, name, reason.by)
-          : reason.kind === "released" && input.kind === "frame" && !this.#isGivenUp(name);
-      const isTold = effects.some(
+          ? this.#isLossless && reason.by !== pid && this.#isHeldBy(node, name, reason.by)
+          : reason.kind === "released" && input.kind === "frame" && !this.#wasReleasedOrCancelled(name);
+      const isNotified = effects.some(
         (other) =>
           other.kind === "notify" &&
           other.pid === pid &&
           "name" in other.notice &&
           other.notice.name === name,
       );
-      if (mustBeTold && !isTold)
+      if (mustBeNotified && !isNotified)
         this.#world.fail("who is taken over is told", `${name} of ${pid}: ${reason.kind}`);
     }
   }
 
-  /** Where sides meet, whoever took it over may be gone by the time that its former holder hears of it, or have released it. */
+  /**
+   * After a partition heals, the new holder may have exited or released the name before the former holder learns of the
+   * takeover.
+   */
   #isHeldBy(node: SimNode, name: string, pid: Pid): boolean {
     return node.machine.names(DEFAULT_SCOPE)?.whereis(name)?.pid === pid;
   }
 
-  /** Somebody asked for its release, or gave up asking for it. */
-  #isGivenUp(name: string): boolean {
+  /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */
+  #wasReleasedOrCancelled(name: string): boolean {
     return this.#world.allNodes
-      .flatMap((one) => [...one.asked.values()])
+      .flatMap((one) => [...one.requests.values()])
       .some(
-        ({ node, what, answer }) =>
-          "name" in what &&
-          what.name === name &&
-          (what.kind === "unregister" ||
-            (what.kind === "register" &&
+        ({ node, command, answer }) =>
+          "name" in command &&
+          command.name === name &&
+          (command.kind === "unregister" ||
+            (command.kind === "register" &&
               (!node.isAlive || answer === "gave up" || answer?.kind === "error"))),
       );
   }

@@ -6,7 +6,7 @@ import type { World } from "../machine/world.ts";
 
 const WALL_DIGITS = 9;
 
-/** What a node says is stamped later than all that it said, and believed, before: whatever its calendar does. */
+/** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
 export class TimestampsAreCausal implements Invariant {
   readonly #world: World;
   readonly #latest = new Map<SimNode, Stamp>();
@@ -18,17 +18,17 @@ export class TimestampsAreCausal implements Invariant {
   stepped(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
     const wallMs = Number.parseInt(input.stamp.slice(0, WALL_DIGITS), 36);
-    if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#note(node, input.stamp);
+    if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordStamp(node, input.stamp);
   }
 
   sent(node: SimNode, stamp: Stamp): void {
     const latest = this.#latest.get(node);
     if (latest !== undefined && stamp <= latest)
       this.#world.fail("stamps follow cause", `${stamp} after ${latest} on ${node.id}`);
-    this.#note(node, stamp);
+    this.#recordStamp(node, stamp);
   }
 
-  #note(node: SimNode, stamp: Stamp): void {
+  #recordStamp(node: SimNode, stamp: Stamp): void {
     const latest = this.#latest.get(node);
     if (latest === undefined || stamp > latest) this.#latest.set(node, stamp);
   }

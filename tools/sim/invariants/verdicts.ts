@@ -6,10 +6,10 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-/** A resolver that may take longer than this may count as one that never answers. */
-const TIMELY_MS = 4_000;
+/** A resolver that can take longer than this may time out. */
+const MIN_RESOLVER_TIMEOUT_MS = 4_000;
 
-/** Watchers are told what the resolver came to; where that failed, the oldest contender has the name. */
+/** Clash events report the resolver's verdict. If the resolver failed, the oldest contender keeps the name. */
 export class VerdictsAreApplied implements Invariant {
   readonly #world: World;
 
@@ -19,19 +19,20 @@ export class VerdictsAreApplied implements Invariant {
 
   steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects)
-      if (effect.kind === "nameEvent" && effect.event.kind === "clash") this.#look(node, effect.event);
+      if (effect.kind === "nameEvent" && effect.event.kind === "clash")
+        this.#checkVerdict(node, effect.event);
   }
 
-  #look(node: SimNode, { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>): void {
+  #checkVerdict(node: SimNode, { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>): void {
     const world = this.#world;
     const shown = keyOf(contenders);
-    const mayBeLate = world.plan.resolverMs[1] > TIMELY_MS;
+    const mayBeLate = world.plan.resolverMs[1] > MIN_RESOLVER_TIMEOUT_MS;
     const allowed = new Set<Pid | "none" | undefined>();
     for (const { clash, winner } of world.resolverCalls) {
       if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
       if (winner !== undefined) allowed.add(winner);
       if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);
-      if (winner === undefined) world.mark("the oldest stays where a resolver fails");
+      if (winner === undefined) world.cover("the oldest stays where a resolver fails");
     }
     if (!allowed.has(verdict.keep))
       world.fail(

@@ -9,14 +9,14 @@ import type { World } from "../machine/world.ts";
 
 const RULE = "what watchers are told adds up";
 
-/** What a watcher makes of what it is told. */
+/** The state that a watcher builds from its events. */
 interface View {
   readonly names: Map<string, Registration>;
-  /** By group and pid. */
+  /** Keyed by group and pid. */
   readonly members: Map<string, Member>;
 }
 
-/** Whoever watches from the beginning, and does as it is told, ends up with what the tables show; and is told nothing twice. */
+/** Applying all watch events in order reproduces the node's tables, and no event is a duplicate. */
 export class WatchEventsMatchTables implements Invariant {
   readonly #world: World;
   readonly #views = new Map<SimNode, View>();
@@ -30,8 +30,8 @@ export class WatchEventsMatchTables implements Invariant {
     const view = this.#views.get(node);
     if (view === undefined) return;
     for (const effect of effects) {
-      if (effect.kind === "nameEvent") this.#nameEvent(node, view, effect.event);
-      else if (effect.kind === "groupEvent") this.#groupEvent(node, view, effect.event);
+      if (effect.kind === "nameEvent") this.#onNameEvent(node, view, effect.event);
+      else if (effect.kind === "groupEvent") this.#onGroupEvent(node, view, effect.event);
     }
   }
 
@@ -51,7 +51,7 @@ export class WatchEventsMatchTables implements Invariant {
       for (const member of members) view.members.set(`${group} ${member.pid}`, member);
   }
 
-  #nameEvent(node: SimNode, { names }: View, event: NameEvent): void {
+  #onNameEvent(node: SimNode, { names }: View, event: NameEvent): void {
     if (event.kind !== "registered" && event.kind !== "updated" && event.kind !== "unregistered") return;
     const { name, pid } = event.registration;
     const before = names.get(name)?.pid;
@@ -64,7 +64,7 @@ export class WatchEventsMatchTables implements Invariant {
     else names.set(name, event.registration);
   }
 
-  #groupEvent(node: SimNode, { members }: View, event: GroupEvent): void {
+  #onGroupEvent(node: SimNode, { members }: View, event: GroupEvent): void {
     if (event.kind !== "joined" && event.kind !== "updated" && event.kind !== "left") return;
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
@@ -82,11 +82,11 @@ export class WatchEventsMatchTables implements Invariant {
     let shown = 0;
     for (const { name, pid, meta } of names?.list() ?? []) {
       shown += 1;
-      const told = view.names.get(name);
-      if (told?.pid !== pid || told.meta !== meta)
+      const reported = view.names.get(name);
+      if (reported?.pid !== pid || reported.meta !== meta)
         world.fail(
           RULE,
-          `${name} is ${pid} with ${meta} on ${node.id}, told ${told?.pid} with ${told?.meta}`,
+          `${name} is ${pid} with ${meta} on ${node.id}, told ${reported?.pid} with ${reported?.meta}`,
         );
     }
     if (shown !== view.names.size)
@@ -96,11 +96,11 @@ export class WatchEventsMatchTables implements Invariant {
     for (const group of groups?.list() ?? []) {
       for (const { pid, joins, meta } of groups?.members(group) ?? []) {
         shown += 1;
-        const told = view.members.get(`${group} ${pid}`);
-        if (told?.joins !== joins || told.meta !== meta)
+        const reported = view.members.get(`${group} ${pid}`);
+        if (reported?.joins !== joins || reported.meta !== meta)
           world.fail(
             RULE,
-            `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, told ${told?.joins}, ${told?.meta}`,
+            `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, told ${reported?.joins}, ${reported?.meta}`,
           );
       }
     }

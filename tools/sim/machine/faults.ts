@@ -5,7 +5,7 @@ import type { Fault } from "../plan.ts";
 import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
-/** Brings about what goes wrong, and notes for how long it can be felt. */
+/** Injects faults into the simulation, and records how long each one lasts. */
 export class FaultInjector {
   readonly #world: World;
 
@@ -18,23 +18,23 @@ export class FaultInjector {
     const { network } = this.#world;
     switch (fault.kind) {
       case "cut":
-        this.#lasting(fault, undefined, fault.forMs, (by) => network.cut(fault.sides, by, fault.blackHole));
+        this.#applyFor(fault, undefined, fault.forMs, (by) => network.cut(fault.sides, by, fault.blackHole));
         return;
       case "deaf":
-        this.#lasting(fault, [fault.from, fault.to], fault.forMs, (by) =>
-          network.deafen(fault.from, fault.to, by, fault.share),
+        this.#applyFor(fault, [fault.from, fault.to], fault.forMs, (by) =>
+          network.dropFrames(fault.from, fault.to, by, fault.share),
         );
         return;
       case "clog":
-        this.#lasting(fault, [fault.from, fault.to], fault.forMs, (by) =>
-          network.slow(fault.from, fault.to, by * fault.byMs),
+        this.#applyFor(fault, [fault.from, fault.to], fault.forMs, (by) =>
+          network.delayFrames(fault.from, fault.to, by * fault.byMs),
         );
         return;
       case "busRestart":
         this.#restartBus(fault);
         return;
       case "successor":
-        this.#succeed(fault);
+        this.#startSuccessor(fault);
         return;
       case "repeat":
       case "narrow":
@@ -42,11 +42,11 @@ export class FaultInjector {
       case "break":
         return;
       default:
-        this.#injectInto(fault);
+        this.#injectIntoNode(fault);
     }
   }
 
-  #injectInto(
+  #injectIntoNode(
     fault: Exclude<
       Fault,
       { kind: "cut" | "deaf" | "clog" | "busRestart" | "successor" | "repeat" | "narrow" | "stall" | "break" }
@@ -54,18 +54,18 @@ export class FaultInjector {
   ): void {
     const node = this.#world.at(fault.node);
     if (fault.kind === "restart") {
-      this.#disturb(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
+      this.#recordDisturbance(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
       this.#world.start(fault.node);
       this.#world.effective.add("restart");
       return;
     }
     if (node === undefined) return;
-    if ((fault.kind === "crash" || fault.kind === "depart") && node.isMissed)
+    if ((fault.kind === "crash" || fault.kind === "depart") && node.hasLiveState)
       this.#world.effective.add(fault.kind);
     switch (fault.kind) {
       case "disconnect":
       case "slowConsumer": {
-        this.#disturb(fault.kind, [fault.node], fault.forMs);
+        this.#recordDisturbance(fault.kind, [fault.node], fault.forMs);
         node.drop(fault.kind);
         const noticeMs = fault.kind === "disconnect" ? Math.min(fault.noticeMs, fault.forMs) : 0;
         this.#world.clock.after(noticeMs, () => node.noticeDrop());
@@ -73,12 +73,12 @@ export class FaultInjector {
         return;
       }
       case "pause":
-        this.#disturb(fault.kind, [fault.node], fault.forMs);
+        this.#recordDisturbance(fault.kind, [fault.node], fault.forMs);
         node.pause();
         this.#world.clock.after(fault.forMs, () => node.resume());
         return;
       case "crash":
-        this.#disturb(fault.kind, [fault.node], 0);
+        this.#recordDisturbance(fault.kind, [fault.node], 0);
         node.kill();
         return;
       case "depart":
@@ -94,14 +94,17 @@ export class FaultInjector {
         return;
       case "step":
         node.clock.stepWall(fault.byMs);
-        // What it says from now on carries another stamp.
+        // The jump changes the timestamps of the node's later messages.
         if (node.isReady && fault.byMs !== 0) this.#world.effective.add("step");
         return;
     }
   }
 
-  /** One whose connection stands gets as long as any silent node, before its name is free. */
-  #succeed({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
+  /**
+   * Starts a node under another node's name, but only if that node is disconnected or has been paused for the full
+   * failure timeout.
+   */
+  #startSuccessor({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
     const world: World = this.#world;
     const former = world.at(of);
     if (former === undefined) return;
@@ -110,58 +113,58 @@ export class FaultInjector {
       ({ fromMs, kind: by, places }) => by === "pause" && fromMs <= silentFromMs && places?.includes(of),
     );
     if (former.connected && !(former.isPaused && isSilent)) return;
-    this.#disturb(kind, [node, of], 0);
+    this.#recordDisturbance(kind, [node, of], 0);
     world.start(node, nameOfNode(former.id));
     world.effective.add(kind);
   }
 
-  /** Hands arbitration over first, as `stop()` does, and for as long at most. */
+  /** Shuts a node down gracefully. Like `stop()`, it first hands over its arbiter role, with the same time limit. */
   #depart(node: SimNode): void {
     if (!node.isReady || node.isPaused) {
-      this.#disturb("crash", [node.place], 0);
+      this.#recordDisturbance("crash", [node.place], 0);
       node.kill();
       return;
     }
     node.isLeaving = true;
     const retiring = node.ask((request) => ({ kind: "retire", request }));
     const begunMs = this.#world.nowMs;
-    const look = (): void => {
+    const poll = (): void => {
       if (!node.isAlive) return;
       if (retiring.answer === undefined && this.#world.nowMs - begunMs < 1_000) {
-        this.#world.clock.after(10, look);
+        this.#world.clock.after(10, poll);
         return;
       }
-      if (retiring.answer === undefined) this.#disturb("depart", [node.place], 0);
+      if (retiring.answer === undefined) this.#recordDisturbance("depart", [node.place], 0);
       node.depart();
     };
-    look();
+    poll();
   }
 
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
-    this.#disturb(fault.kind, undefined, fault.forMs + fault.spreadMs);
-    const draw = this.#world.random.fork(`bus restart:${fault.atMs}`);
+    this.#recordDisturbance(fault.kind, undefined, fault.forMs + fault.spreadMs);
+    const jitter = this.#world.random.fork(`bus restart:${fault.atMs}`);
     for (const node of this.#world.present) {
       node.drop(fault.kind);
-      this.#world.clock.after(fraction(draw) * 50, () => node.noticeDrop());
-      this.#world.clock.after(fault.forMs + fraction(draw) * fault.spreadMs, () => node.reconnect());
+      this.#world.clock.after(fraction(jitter) * 50, () => node.noticeDrop());
+      this.#world.clock.after(fault.forMs + fraction(jitter) * fault.spreadMs, () => node.reconnect());
     }
   }
 
-  #lasting(
+  #applyFor(
     fault: Fault,
     places: readonly number[] | undefined,
     forMs: number,
     set: (by: 1 | -1) => void,
   ): void {
-    this.#disturb(fault.kind, places, forMs);
+    this.#recordDisturbance(fault.kind, places, forMs);
     set(1);
     this.#world.clock.after(forMs, () => {
       set(-1);
-      this.#world.tell(-1, "fault", `${fault.kind} is over`);
+      this.#world.traceEvent(-1, "fault", `${fault.kind} is over`);
     });
   }
 
-  #disturb(kind: Fault["kind"], places: readonly number[] | undefined, forMs: number): void {
+  #recordDisturbance(kind: Fault["kind"], places: readonly number[] | undefined, forMs: number): void {
     this.#world.disturbances.push({
       kind,
       places,
@@ -170,7 +173,7 @@ export class FaultInjector {
     });
   }
 
-  /** A fault that would last into the rest ends with it. The generator sees to it; a plan made by hand may not. */
+  /** Ends the faults that are still active. Generated plans end them in time, but handwritten plans may not. */
   endAll(): void {
     for (const node of this.#world.present) {
       if (node.isPaused) node.resume();

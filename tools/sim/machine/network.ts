@@ -2,54 +2,56 @@ import { fraction, type Random } from "../../../src/kernel/random.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault } from "../plan.ts";
 
-/** What the network needs to know of a node, and tells it. */
+/** The part of a node that the simulated network uses. */
 export interface NetworkEndpoint {
-  /** Where it stands in the plan: its links outlast a restart. */
+  /** The node's index in the plan. Links belong to the index, so they survive a restart. */
   readonly place: number;
-  /** False from the end of its OS process on. */
+  /** False once the node's OS process has exited. */
   readonly isAlive: boolean;
-  /** Whether the bus has it, whatever it believes itself. */
+  /** Whether the node is really connected to the bus, even if it has not noticed a change yet. */
   connected: boolean;
-  /** Goes up when its connection drops: what was under way is lost. */
+  /** Incremented when the connection drops, which loses all frames in flight. */
   drops: number;
-  /** Why it dropped last. */
+  /** The kind of fault that caused the last disconnect. */
   droppedBy: Fault["kind"];
 }
 
-interface Way {
+interface DirectedLink {
   readonly random: Random;
   lastAtMs: number;
   slowerByMs: number;
-  /** The share of the frames that each fault takes away, and which these are. */
-  readonly lossy: number[];
-  readonly losses: Random;
+  /** The fraction of frames that each active fault drops. */
+  readonly lossRates: number[];
+  /** Decides which frames are dropped. */
+  readonly lossRandom: Random;
 }
 
 /**
- * The bus as machines find it. Between two nodes order is kept; frames of different senders overtake each other, and one
- * broadcast reaches its receivers at different times. What is published without a connection is lost without a word.
+ * The simulated message bus. Frames between two nodes stay in order, but frames from different senders may overtake
+ * each other, and a broadcast reaches its receivers at different times. Frames sent while disconnected are silently
+ * lost.
  */
 export class Network {
   readonly #clock: VirtualClock;
   readonly #random: Random;
   readonly #delayMs: readonly [number, number];
-  readonly #ways: Way[][] = [];
-  /** How many cuts part two places. */
-  readonly #parted: number[][] = [];
-  readonly #felt: Set<Fault["kind"]>;
+  readonly #links: DirectedLink[][] = [];
+  /** How many active partitions separate each pair of nodes. */
+  readonly #partitionCounts: number[][] = [];
+  readonly #effectiveFaults: Set<Fault["kind"]>;
   #blackHoles = 0;
 
-  /** @param felt takes the kinds of fault that took something away, or held it up */
+  /** @param effectiveFaults collects the kinds of fault that lost or delayed a frame */
   constructor(
     clock: VirtualClock,
     random: Random,
     delayMs: readonly [number, number],
-    felt: Set<Fault["kind"]>,
+    effectiveFaults: Set<Fault["kind"]>,
   ) {
     this.#clock = clock;
     this.#random = random;
     this.#delayMs = delayMs;
-    this.#felt = felt;
+    this.#effectiveFaults = effectiveFaults;
   }
 
   reaches(from: NetworkEndpoint, to: NetworkEndpoint): boolean {
@@ -61,31 +63,31 @@ export class Network {
     for (const [index, side] of sides.entries()) {
       for (const [otherIndex, other] of sides.entries()) {
         if (index === otherIndex) continue;
-        for (const left of side) for (const right of other) this.#part(left, right, by);
+        for (const left of side) for (const right of other) this.#countPartition(left, right, by);
       }
     }
   }
 
-  /** @param share of the frames that are lost from now on, or not any more */
-  deafen(from: number, to: number, by: 1 | -1, share = 1): void {
-    const { lossy } = this.#way(from, to);
-    if (by > 0) lossy.push(share);
-    else lossy.splice(lossy.indexOf(share), 1);
+  /** @param share the fraction of frames that the fault drops */
+  dropFrames(from: number, to: number, by: 1 | -1, share = 1): void {
+    const { lossRates } = this.#link(from, to);
+    if (by > 0) lossRates.push(share);
+    else lossRates.splice(lossRates.indexOf(share), 1);
   }
 
-  slow(from: number, to: number, byMs: number): void {
-    this.#way(from, to).slowerByMs += byMs;
+  delayFrames(from: number, to: number, byMs: number): void {
+    this.#link(from, to).slowerByMs += byMs;
   }
 
-  /** @param lost is called in place of `arrive` when a fault took it away */
+  /** @param lost called instead of `arrive` if a fault drops the frame */
   send(from: NetworkEndpoint, to: NetworkEndpoint, arrive: () => void, lost?: () => void): void {
-    const way = this.#way(from.place, to.place);
-    const loser = this.#loserNow(from, to, way);
-    if (loser !== undefined) this.#lose(loser, lost);
-    if (loser !== undefined || !to.isAlive) return;
+    const link = this.#link(from.place, to.place);
+    const fault = this.#droppingFault(from, to, link);
+    if (fault !== undefined) this.#lose(fault, lost);
+    if (fault !== undefined || !to.isAlive) return;
     const fromDrops = from.drops;
     const toDrops = to.drops;
-    this.#later(way, 0, () => {
+    this.#deliverLater(link, 0, () => {
       if (!to.isAlive) return;
       if (to.drops !== toDrops) this.#lose(to.droppedBy, lost);
       else if (from.drops !== fromDrops) this.#lose(from.droppedBy, lost);
@@ -94,24 +96,24 @@ export class Network {
     });
   }
 
-  /** The fault that takes away what is sent now. */
-  #loserNow(from: NetworkEndpoint, to: NetworkEndpoint, way: Way): Fault["kind"] | undefined {
+  /** Returns the kind of fault that would drop a frame sent now, if any. */
+  #droppingFault(from: NetworkEndpoint, to: NetworkEndpoint, link: DirectedLink): Fault["kind"] | undefined {
     if (!from.connected) return from.droppedBy;
     if (!to.isAlive) return undefined;
     if (!to.connected) return to.droppedBy;
     if (!this.#reaches(from.place, to.place)) return "cut";
-    return way.lossy.some((share) => fraction(way.losses) < share) ? "deaf" : undefined;
+    return link.lossRates.some((share) => fraction(link.lossRandom) < share) ? "deaf" : undefined;
   }
 
   #lose(by: Fault["kind"], lost: (() => void) | undefined): void {
-    this.#felt.add(by);
+    this.#effectiveFaults.add(by);
     lost?.();
   }
 
-  /** Whether anybody listens at `to`. "No responders" comes after the last words of who has gone. */
+  /** Probes whether `to` is subscribed. A "no responders" reply arrives only after the last frames that `to` sent. */
   probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, place: number, absent: () => void): void {
     if (!this.seesSubscriber(from, to, place))
-      this.reply(from, absent, this.#way(place, from.place).lastAtMs);
+      this.reply(from, absent, this.#link(place, from.place).lastAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
@@ -123,43 +125,43 @@ export class Network {
   reply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
     if (!to.connected) return;
     const { drops } = to;
-    this.#later(this.#way(-1, to.place), notBeforeMs, () => {
+    this.#deliverLater(this.#link(-1, to.place), notBeforeMs, () => {
       if (to.isAlive && to.connected && to.drops === drops) arrive();
     });
   }
 
-  #later(way: Way, notBeforeMs: number, run: () => void): void {
+  #deliverLater(link: DirectedLink, notBeforeMs: number, run: () => void): void {
     const nowMs = this.#clock.now().monotonicMs;
-    const [least, most] = this.#delayMs;
-    if (way.slowerByMs > 0) this.#felt.add("clog");
-    const delayMs = least + fraction(way.random) * (most - least) + way.slowerByMs;
-    const atMs = Math.max(nowMs + delayMs, way.lastAtMs, notBeforeMs);
-    way.lastAtMs = atMs;
+    const [minMs, maxMs] = this.#delayMs;
+    if (link.slowerByMs > 0) this.#effectiveFaults.add("clog");
+    const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.slowerByMs;
+    const atMs = Math.max(nowMs + delayMs, link.lastAtMs, notBeforeMs);
+    link.lastAtMs = atMs;
     this.#clock.after(atMs - nowMs, run);
   }
 
   #reaches(left: number, right: number): boolean {
-    return (this.#parted[left]?.[right] ?? 0) === 0;
+    return (this.#partitionCounts[left]?.[right] ?? 0) === 0;
   }
 
-  #part(left: number, right: number, by: 1 | -1): void {
-    const row = this.#parted[left] ?? [];
+  #countPartition(left: number, right: number, by: 1 | -1): void {
+    const row = this.#partitionCounts[left] ?? [];
     row[right] = (row[right] ?? 0) + by;
-    this.#parted[left] = row;
+    this.#partitionCounts[left] = row;
   }
 
-  /** @param from -1: the bus itself */
-  #way(from: number, to: number): Way {
-    const row = this.#ways[from + 1] ?? [];
-    const way = row[to] ?? {
+  /** @param from the sender's index, or -1 for the bus itself */
+  #link(from: number, to: number): DirectedLink {
+    const row = this.#links[from + 1] ?? [];
+    const link = row[to] ?? {
       random: this.#random.fork(`${from}→${to}`),
       lastAtMs: 0,
       slowerByMs: 0,
-      lossy: [],
-      losses: this.#random.fork(`losses:${from}→${to}`),
+      lossRates: [],
+      lossRandom: this.#random.fork(`losses:${from}→${to}`),
     };
-    row[to] = way;
-    this.#ways[from + 1] = row;
-    return way;
+    row[to] = link;
+    this.#links[from + 1] = row;
+    return link;
   }
 }

@@ -12,31 +12,31 @@ import type { NetworkEndpoint } from "./network.ts";
 
 type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
-/** What a node asked its machine for. */
+/** A request to a node's state machine, with its outcome. */
 export interface TrackedRequest {
   readonly node: SimNode;
   readonly request: number;
-  readonly what: Extract<NodeInput, { request: number }>;
+  readonly command: Extract<NodeInput, { request: number }>;
   readonly askedAtMs: number;
   answer: Answer | "gave up" | undefined;
-  /** Infinity: it has not succeeded. If its caller was told that it failed, or gave up, it may still be carried out. */
+  /** When the request succeeded, or Infinity. A request that failed or was cancelled may still be executed later. */
   doneAtMs: number;
 }
 
-/** How long a caller waits, as `limits.registerMs` has it. */
-const PATIENCE_MS = 10_000;
+/** The default request timeout, equal to `limits.registerMs`. */
+const REQUEST_TIMEOUT_MS = 10_000;
 
-/** A clock that runs fast or slow reads a little less than it should when a timer fires. */
+/** Tolerance for rounding: a drifting clock can read slightly early when a timer fires. */
 const ROUNDING_MS = 1e-6;
 
-/** What is around a machine: `World`. */
+/** The environment that a simulated node runs in. `World` implements it. */
 export interface NodeWorld {
   readonly plan: Plan;
   readonly random: Random;
   readonly clock: VirtualClock;
   readonly nowMs: number;
   readonly events: number;
-  /** The kinds of fault that somebody felt. */
+  /** The kinds of fault that had an observable effect. */
   readonly effective: Set<Fault["kind"]>;
   stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
   settled(node: SimNode, input: NodeInput): void;
@@ -54,36 +54,36 @@ export interface NodeWorld {
   fail(invariant: string, seen: string): never;
 }
 
-/** One incarnation of a node: the machine that production runs, with a stand-in for its shell. */
+/** One incarnation of a node: the production state machine, with simulated timers and I/O around it. */
 export class SimNode implements NetworkEndpoint {
   readonly machine: NodeMachine;
   readonly clock: SkewedClock;
-  /** Every process that it ever had, and why it ended. */
+  /** Every process that ever ran on this node, with its exit reason if it has exited. */
   readonly processes = new Map<Pid, Effect<"exit">["reason"] | undefined>();
-  /** In the order in which they were spawned. A new one takes the place of each that ends. */
+  /** The running processes, by their index in the plan. Each one that exits is replaced by a new one. */
   readonly pids: Pid[] = [];
-  /** Those that the present ones took the place of. */
+  /** The process that exited last at each index. */
   readonly formerPids: Pid[] = [];
-  readonly asked = new Map<number, TrackedRequest>();
+  readonly requests = new Map<number, TrackedRequest>();
   connected = true;
   drops = 0;
   droppedBy: Fault["kind"] = "disconnect";
   isAlive = true;
   isReady = false;
-  /** It has begun to hand over: it takes no new work. */
+  /** True once a graceful shutdown has begun. The node then accepts no new work. */
   isLeaving = false;
   endedAtMs: number | undefined;
   readonly startedAtMs: number;
-  /** The server of the bus that it is connected to. */
+  /** The bus server that this node is connected to. */
   readonly serverId: string;
   readonly #world: NodeWorld;
   readonly #random: Random;
   readonly #turnMs: readonly [number, number];
-  #knowsItIsConnected = true;
+  #believesConnected = true;
   #epoch = 1;
   #serial = 0;
-  #requests = 0;
-  #monitors = 0;
+  #lastRequestId = 0;
+  #lastMonitorId = 0;
   #cancelTick: Cancel | undefined;
   #tickAtMs: number | undefined;
   #inputs: NodeInput[] = [];
@@ -91,12 +91,14 @@ export class SimNode implements NetworkEndpoint {
   #isInTurn = false;
   #wrote = false;
   #outbox: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
-  #counted: { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> } | undefined;
-  /** What came while its process stood still. */
+  #cachedCounters:
+    | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
+    | undefined;
   /** True once the node receives the broadcasts of the cluster. */
   isSubscribed = false;
-  #kept: NodeInput[] | undefined;
-  #late: (() => void)[] = [];
+  /** Inputs that arrived while the node was paused. Undefined if it is not paused. */
+  #pausedInputs: NodeInput[] | undefined;
+  #overdueTimers: (() => void)[] = [];
 
   constructor(
     world: NodeWorld,
@@ -119,21 +121,21 @@ export class SimNode implements NetworkEndpoint {
   }
 
   get isPaused(): boolean {
-    return this.#kept !== undefined;
+    return this.#pausedInputs !== undefined;
   }
 
-  /** What the machine counts. To work it out costs as much as many steps, so those who ask between two steps share it. */
+  /** The state machine's counters. They are expensive to compute, so they are cached until the next step. */
   get counters(): Readonly<Record<string, number>> {
     const { events } = this.#world;
-    if (this.#counted?.atEvent !== events)
-      this.#counted = { atEvent: events, counters: this.machine.counters() };
-    return this.#counted.counters;
+    if (this.#cachedCounters?.atEvent !== events)
+      this.#cachedCounters = { atEvent: events, counters: this.machine.counters() };
+    return this.#cachedCounters.counters;
   }
 
   feed(input: NodeInput): void {
     if (!this.isAlive) return;
-    if (this.#kept !== undefined) {
-      this.#kept.push(input);
+    if (this.#pausedInputs !== undefined) {
+      this.#pausedInputs.push(input);
       return;
     }
     if (this.#isStepping) {
@@ -151,7 +153,7 @@ export class SimNode implements NetworkEndpoint {
   #step(input: NodeInput): void {
     const effects = this.machine.step(input, this.clock.now());
     this.#world.stepped(this, input, effects);
-    for (const effect of effects) this.#carry(effect);
+    for (const effect of effects) this.#applyEffect(effect);
     this.#world.settled(this, input);
   }
 
@@ -168,7 +170,7 @@ export class SimNode implements NetworkEndpoint {
     return this.isAlive && this.processes.has(pid) && this.processes.get(pid) === undefined;
   }
 
-  /** A process ends; another takes its place in the plan. */
+  /** Terminates a process and spawns a replacement at the same index. */
   exit(pid: Pid, reason: Effect<"exit">["reason"]): void {
     if (!this.isRunning(pid)) return;
     this.processes.set(pid, reason);
@@ -177,46 +179,46 @@ export class SimNode implements NetworkEndpoint {
   }
 
   ask(make: (request: number) => Extract<NodeInput, { request: number }>): TrackedRequest {
-    this.#requests += 1;
-    const what = make(this.#requests);
-    const asked: TrackedRequest = {
+    this.#lastRequestId += 1;
+    const command = make(this.#lastRequestId);
+    const tracked: TrackedRequest = {
       node: this,
-      request: this.#requests,
-      what,
+      request: this.#lastRequestId,
+      command,
       askedAtMs: this.#world.nowMs,
       answer: undefined,
       doneAtMs: Number.POSITIVE_INFINITY,
     };
-    this.asked.set(asked.request, asked);
-    this.feed(what);
-    // Who leaves takes its time, or names are given out twice.
-    const isImpatient = this.#requests % 3 === 0 && "name" in what;
-    const withinMs = (isImpatient ? this.#world.plan.patienceMs : undefined) ?? PATIENCE_MS;
-    if (asked.answer === undefined) this.#world.clock.after(withinMs, () => this.#giveUp(asked));
-    return asked;
+    this.requests.set(tracked.request, tracked);
+    this.feed(command);
+    // Only requests about names get the short timeout. Cutting a shutdown short could grant a name twice.
+    const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in command;
+    const withinMs = (hasShortTimeout ? this.#world.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
+    if (tracked.answer === undefined) this.#world.clock.after(withinMs, () => this.#cancelRequest(tracked));
+    return tracked;
   }
 
   monitor(make: (monitor: number) => NodeInput): number {
-    this.#monitors += 1;
-    this.feed(make(this.#monitors));
-    return this.#monitors;
+    this.#lastMonitorId += 1;
+    this.feed(make(this.#lastMonitorId));
+    return this.#lastMonitorId;
   }
 
   pause(): void {
-    this.#kept ??= [];
+    this.#pausedInputs ??= [];
   }
 
-  /** What came in is read before timers are looked at, as the shell sees to. */
+  /** Resumes a paused node. As in production, buffered input is handled before expired timers. */
   resume(): void {
-    const kept = this.#kept;
-    this.#kept = undefined;
-    if (kept !== undefined && kept.length > 0) this.#world.effective.add("pause");
-    for (const input of kept ?? []) if (input.kind !== "tick") this.feed(input);
+    const pausedInputs = this.#pausedInputs;
+    this.#pausedInputs = undefined;
+    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#world.effective.add("pause");
+    for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.feed(input);
     this.feed({ kind: "tick" });
-    for (const run of this.#late.splice(0)) run();
+    for (const run of this.#overdueTimers.splice(0)) run();
   }
 
-  /** The bus has lost it. It hears of that by `noticeDrop`, or when it is connected again. */
+  /** Disconnects the node from the bus. The node finds out through `noticeDrop`, or when it reconnects. */
   drop(by: Fault["kind"]): void {
     if (!this.connected) return;
     this.droppedBy = by;
@@ -225,8 +227,8 @@ export class SimNode implements NetworkEndpoint {
   }
 
   noticeDrop(): void {
-    if (this.connected || !this.#knowsItIsConnected || !this.isAlive) return;
-    this.#knowsItIsConnected = false;
+    if (this.connected || !this.#believesConnected || !this.isAlive) return;
+    this.#believesConnected = false;
     this.feed({ kind: "busDisconnected" });
   }
 
@@ -234,30 +236,30 @@ export class SimNode implements NetworkEndpoint {
     if (this.connected || !this.isAlive) return;
     this.noticeDrop();
     this.connected = true;
-    this.#knowsItIsConnected = true;
+    this.#believesConnected = true;
     this.#epoch += 1;
     this.feed({ kind: "busConnected", epoch: this.#epoch, serverId: this.serverId });
   }
 
-  /** Says goodbye, after all that it had to say besides. */
+  /** Sends all pending messages and a goodbye, then exits. */
   depart(): void {
     this.feed({ kind: "goodbye" });
     if (!this.isPaused) this.#endTurn();
     this.kill();
   }
 
-  /** Whether anybody will notice that it is gone: it holds a name, is in a group, or waits for an answer. */
-  get isMissed(): boolean {
+  /** True if this node's exit would affect anything: it holds a name, has a group member, or has a pending request. */
+  get hasLiveState(): boolean {
     const names = this.machine.names(DEFAULT_SCOPE);
     const groups = this.machine.groups(DEFAULT_SCOPE);
     return (
       (names?.count(this.id) ?? 0) > 0 ||
       (groups?.list() ?? []).some((group) => groups?.count(group, this.id) !== 0) ||
-      [...this.asked.values()].some(({ answer }) => answer === undefined)
+      [...this.requests.values()].some(({ answer }) => answer === undefined)
     );
   }
 
-  /** SIGKILL: nothing is said. */
+  /** Stops the node without any message, like SIGKILL. */
   kill(): void {
     if (!this.isAlive) return;
     this.isAlive = false;
@@ -279,21 +281,21 @@ export class SimNode implements NetworkEndpoint {
     this.#setTick();
   }
 
-  #giveUp(asked: TrackedRequest): void {
-    if (asked.answer !== undefined || !this.isAlive) return;
+  #cancelRequest(tracked: TrackedRequest): void {
+    if (tracked.answer !== undefined || !this.isAlive) return;
     if (this.isPaused) {
-      // Its timers are late too, and come after what it reads first.
-      this.#late.push(() => this.#giveUp(asked));
+      // A paused node's timers fire late, after it has handled its buffered input.
+      this.#overdueTimers.push(() => this.#cancelRequest(tracked));
       return;
     }
-    asked.answer = "gave up";
-    this.feed({ kind: "abandon", request: asked.request });
+    tracked.answer = "gave up";
+    this.feed({ kind: "abandon", request: tracked.request });
   }
 
-  #carry(effect: NodeEffect): void {
+  #applyEffect(effect: NodeEffect): void {
     switch (effect.kind) {
       case "send":
-        // It takes no frames of its own: what it says to itself would be lost.
+        // A node ignores its own frames, so a message to itself would be lost.
         if (effect.to === this.id) this.#world.fail("no node writes to itself", effect.message.kind);
         this.#append(effect.to, undefined, effect.message);
         return;
@@ -301,10 +303,10 @@ export class SimNode implements NetworkEndpoint {
         this.#append(undefined, effect.scope, effect.message);
         return;
       case "probe":
-        if (this.#knowsItIsConnected) this.#world.probe(this, effect.node);
+        if (this.#believesConnected) this.#world.probe(this, effect.node);
         return;
       case "probeSubscribers":
-        if (this.#knowsItIsConnected) this.#world.probeSubscribers(this);
+        if (this.#believesConnected) this.#world.probeSubscribers(this);
         return;
       case "subscribe":
         this.isSubscribed = true;
@@ -313,10 +315,10 @@ export class SimNode implements NetworkEndpoint {
         this.#wrote = true;
         return;
       case "answer": {
-        const asked = this.asked.get(effect.request);
-        if (asked !== undefined && asked.answer === undefined) {
-          asked.answer = effect.answer;
-          if (effect.answer.kind !== "error") asked.doneAtMs = this.#world.nowMs;
+        const tracked = this.requests.get(effect.request);
+        if (tracked !== undefined && tracked.answer === undefined) {
+          tracked.answer = effect.answer;
+          if (effect.answer.kind !== "error") tracked.doneAtMs = this.#world.nowMs;
         }
         return;
       }
@@ -358,10 +360,13 @@ export class SimNode implements NetworkEndpoint {
     this.feed({ kind: "spawned", pid: next });
   }
 
-  /** A frame is closed before a message for an overlapping destination goes into another. */
+  /**
+   * Queues a message. It joins the last frame only if that has the same destination, which preserves the order of
+   * messages.
+   */
   #append(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
-    // The shell drops what machines say while it knows that the bus is away: the logs mend it.
-    if (!this.#knowsItIsConnected) return;
+    // As in production, drop messages while the node knows that it is disconnected. Log replication repairs the gap.
+    if (!this.#believesConnected) return;
     const last = this.#outbox.at(-1);
     if (last !== undefined && last.to === to && last.scope === scope) last.messages.push(message);
     else this.#outbox.push({ to, scope, messages: [message] });
@@ -370,10 +375,10 @@ export class SimNode implements NetworkEndpoint {
   #beginTurn(): void {
     if (this.#isInTurn || (this.#outbox.length === 0 && !this.#wrote)) return;
     this.#isInTurn = true;
-    const [least, most] = this.#turnMs;
-    if (most === 0) this.#endTurn();
+    const [min, max] = this.#turnMs;
+    if (max === 0) this.#endTurn();
     else
-      this.#world.clock.after(least + fraction(this.#random) * (most - least), () => {
+      this.#world.clock.after(min + fraction(this.#random) * (max - min), () => {
         if (this.isAlive && !this.isPaused) this.#endTurn();
         else this.#isInTurn = false;
       });
@@ -393,7 +398,7 @@ export class SimNode implements NetworkEndpoint {
     }
   }
 
-  /** As the shell does: a timer that fires too early costs less than one set anew for each step. */
+  /** As in production, keep a timer that is too early: an extra wake-up is cheaper than resetting it after each step. */
   #setTick(): void {
     const dueMs = this.machine.deadlineMs;
     if (dueMs === undefined || (this.#tickAtMs !== undefined && this.#tickAtMs <= dueMs)) return;

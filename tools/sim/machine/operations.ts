@@ -6,15 +6,15 @@ import type { Operation } from "../plan.ts";
 import type { SimNode } from "./node.ts";
 import type { World } from "./world.ts";
 
-/** Scopes that only some nodes have open, by the group that is theirs. */
+/** Scopes that only some nodes open, keyed by the group that is used in each. */
 export const EXTRA_SCOPES: ReadonlyMap<string, string> = new Map([
   ["g", "aside"],
   ["h", "further aside"],
 ]);
 
-const META = { name: "metadataBytes", bytes: 8_192 };
+const META_LIMIT = { name: "metadataBytes", bytes: 8_192 };
 
-/** Does what programs do. What cannot be done, because the node is not there, is left out. */
+/** Executes the operations of a plan. Operations on a node that is not running are skipped. */
 export class OperationRunner {
   readonly #world: World;
 
@@ -22,15 +22,15 @@ export class OperationRunner {
     this.#world = world;
   }
 
-  carryOut(operation: Operation): void {
+  execute(operation: Operation): void {
     const node = this.#world.at(operation.node);
-    // A process that stands still asks for nothing.
+    // A paused node cannot make requests.
     if (node === undefined || !node.isReady || node.isPaused) return;
     switch (operation.kind) {
       case "register":
       case "takeover":
       case "transfer":
-        this.#askForName(node, operation);
+        this.#requestName(node, operation);
         return;
       case "unregister":
         this.#unregister(node, operation);
@@ -38,7 +38,7 @@ export class OperationRunner {
       case "update": {
         const revision = node.machine.names(DEFAULT_SCOPE)?.whereis(operation.name)?.revision;
         if (revision === undefined) return;
-        const meta = Value.encode(operation.meta, META, "meta");
+        const meta = Value.encode(operation.meta, META_LIMIT, "meta");
         const { name } = operation;
         this.#ask(node, (request) => ({
           kind: "updateName",
@@ -73,7 +73,7 @@ export class OperationRunner {
         this.#watch(node, operation);
         return;
       case "aside":
-        this.#aside(node, operation);
+        this.#joinInExtraScope(node, operation);
         return;
       case "say":
       case "ask":
@@ -93,20 +93,20 @@ export class OperationRunner {
     }
   }
 
-  #askForName(
+  #requestName(
     node: SimNode,
     { kind, name, owner, process }: Extract<Operation, { kind: "register" | "takeover" | "transfer" }>,
   ): void {
     const pid = this.#world.at(owner)?.pids[process];
-    // The shell of a node that drains takes no new work for its own processes.
+    // In production, a draining node accepts no new work for its own processes.
     if (pid === undefined || (node.isLeaving && owner === node.place)) return;
     if (kind === "transfer") {
       this.#ask(node, (request) => ({ kind, request, scope: DEFAULT_SCOPE, name, to: pid }));
       return;
     }
     const takeover = kind === "takeover";
-    // No two registrations are given the same: so it is seen when one shows what was given to another, or to none.
-    const meta = Value.encode(`given ${this.#world.asked.length}`, META, "meta");
+    // Each registration gets unique metadata, so that mixed-up or invented metadata is detected.
+    const meta = Value.encode(`given ${this.#world.requests.length}`, META_LIMIT, "meta");
     this.#ask(node, (request) => ({
       kind: "register",
       request,
@@ -115,7 +115,7 @@ export class OperationRunner {
       pid,
       meta,
       takeover,
-      // Functions do not travel, so there is none for a process of another node.
+      // A resolver is a function and cannot be sent to another node, so only local processes get one.
       resolver: owner === node.place && request % 2 === 0 ? request : 0,
     }));
   }
@@ -127,7 +127,7 @@ export class OperationRunner {
   }
 
   #ask(node: SimNode, make: (request: number) => Extract<NodeInput, { request: number }>): void {
-    this.#world.asked.push(node.ask(make));
+    this.#world.requests.push(node.ask(make));
   }
 
   #joinOrLeave(node: SimNode, operation: Extract<Operation, { kind: "join" | "leave" }>): void {
@@ -138,11 +138,11 @@ export class OperationRunner {
     const { group } = operation;
     const common = { scope: DEFAULT_SCOPE, group, pids } as const;
     if (operation.kind === "leave") node.feed({ kind: "leave", ...common });
-    else if (!node.isLeaving) node.feed({ kind: "join", ...common, meta: metaOf(operation.meta) });
+    else if (!node.isLeaving) node.feed({ kind: "join", ...common, meta: encodeMeta(operation.meta) });
   }
 
-  /** Opens that scope first, if need be. */
-  #aside(node: SimNode, { as, of, process }: Extract<Operation, { kind: "aside" }>): void {
+  /** Joins a group in an extra scope, opening the scope first if needed. */
+  #joinInExtraScope(node: SimNode, { as, of, process }: Extract<Operation, { kind: "aside" }>): void {
     const pid = node.pids[process];
     const scope = EXTRA_SCOPES.get(of);
     if (as !== "member" || scope === undefined) return;
@@ -156,7 +156,7 @@ export class OperationRunner {
     const pid = node.pids[operation.process];
     const { group } = operation;
     if (pid === undefined || node.machine.groups(DEFAULT_SCOPE)?.has(group, pid) !== true) return;
-    const meta = Value.encode(operation.meta, META, "meta");
+    const meta = Value.encode(operation.meta, META_LIMIT, "meta");
     node.feed({ kind: "updateMember", scope: DEFAULT_SCOPE, group, pid, meta });
   }
 
@@ -179,6 +179,6 @@ export class OperationRunner {
   }
 }
 
-function metaOf(given: number | undefined): Value | undefined {
-  return given === undefined ? undefined : Value.encode(given, META, "meta");
+function encodeMeta(given: number | undefined): Value | undefined {
+  return given === undefined ? undefined : Value.encode(given, META_LIMIT, "meta");
 }

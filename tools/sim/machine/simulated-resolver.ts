@@ -3,24 +3,24 @@ import { keepNewest, keepOldest } from "../../../src/resolve/resolvers.ts";
 import type { Clash, Verdict } from "../../../src/resolve/types.ts";
 import type { ResolverBehaviour } from "../plan.ts";
 
-/** What a resolver of this mood makes of a clash, as the shell would tell the machine. Undefined: it never says. */
+/** Returns the outcome of a clash resolver with the given behaviour, or undefined if it never answers. */
 export function simulateResolver(
-  mood: ResolverBehaviour,
+  behaviour: ResolverBehaviour,
   clash: Clash,
-  draw: number,
+  roll: number,
 ): ResolverOutcome | undefined {
-  switch (mood) {
+  switch (behaviour) {
     case "oldest":
       return outcomeOf(keepOldest(clash) as Verdict);
     case "newest":
       return outcomeOf(keepNewest(clash) as Verdict);
     case "notify":
-      return keeping(clash, clash.contenders.length - 1, "notify");
+      return keepContender(clash, clash.contenders.length - 1, "notify");
     case "none":
-      return { kind: "none", notify: draw < 0.5 };
+      return { kind: "none", notify: roll < 0.5 };
     case "moody":
-      if (draw < 0.1) return { kind: "none", notify: true };
-      return keeping(clash, Math.floor(draw * clash.contenders.length), draw < 0.5 ? "notify" : "exit");
+      if (roll < 0.1) return { kind: "none", notify: true };
+      return keepContender(clash, Math.floor(roll * clash.contenders.length), roll < 0.5 ? "notify" : "exit");
     case "throws":
     case "junk":
       return { kind: "failed" };
@@ -29,7 +29,7 @@ export function simulateResolver(
   }
 }
 
-function keeping(clash: Clash, index: number, losers: "exit" | "notify"): ResolverOutcome {
+function keepContender(clash: Clash, index: number, losers: "exit" | "notify"): ResolverOutcome {
   const winner = clash.contenders[index]?.pid;
   return winner === undefined ? { kind: "failed" } : { kind: "keep", winner, meta: undefined, losers };
 }

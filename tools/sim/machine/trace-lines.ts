@@ -4,34 +4,34 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Fault } from "../plan.ts";
 import type { SimNode } from "./node.ts";
 
-interface TellingWorld {
+interface TracedWorld {
   readonly nowMs: number;
   nodeOf(id: NodeId): SimNode | undefined;
 }
 
-/** One thing that happened, for a reader. */
+/** One event in the human-readable trace of a run. */
 export interface TraceLine {
   readonly atMs: number;
-  /** Where. -1: everywhere. */
+  /** The index of the node, or -1 for an event that affects all nodes. */
   readonly place: number;
-  /** `receive`, `lost`, `input`, `fault`, `ended`, `seen` by programs, or the kind of an effect. */
+  /** `receive`, `lost`, `input`, `fault`, `ended`, `seen` (observed by an application), or the kind of an effect. */
   readonly kind: string;
-  /** In a few words. Nodes and processes stand in it with their whole ids. */
+  /** A short description, with full node and process ids. */
   readonly text: string;
-  /** Names, groups and processes that it is about. */
+  /** The names, groups and processes that the event involves. */
   readonly about: readonly string[];
-  /** Where a message came from. */
+  /** For a message, the index of the sending node. */
   readonly from?: number | undefined;
-  /** How its lane is from here on, if that is not to be seen from the plan. */
+  /** The new state of the node's diagram lane, if the plan does not imply it. */
   readonly lane?: LaneState | undefined;
 }
 
 export type Tracer = (line: TraceLine) => void;
 
-/** A line for each thing that a step was about, and one for each that it brought about. */
+/** Emits trace lines for the input of a step and for each of its effects. */
 export function traceStep(
-  world: TellingWorld,
-  tell: Tracer,
+  world: TracedWorld,
+  tracer: Tracer,
   node: SimNode,
   input: NodeInput,
   effects: readonly NodeEffect[],
@@ -39,29 +39,29 @@ export function traceStep(
   const common = { atMs: world.nowMs, place: node.place };
   if (input.kind === "frame") {
     const from = world.nodeOf(input.from)?.place;
-    traceMessages(input.messages, (text, about) => tell({ ...common, kind: "receive", text, about, from }));
-  } else if (!QUIET_INPUTS.has(input.kind)) {
-    tell({ ...common, kind: "input", ...words(input.kind, input) });
+    traceMessages(input.messages, (text, about) => tracer({ ...common, kind: "receive", text, about, from }));
+  } else if (!UNTRACED_INPUTS.has(input.kind)) {
+    tracer({ ...common, kind: "input", ...describe(input.kind, input) });
   }
   for (const effect of effects) {
-    if (QUIET_EFFECTS.has(effect.kind)) continue;
-    tell({ ...common, kind: effect.kind, ...wordsOfEffect(node, effect) });
+    if (UNTRACED_EFFECTS.has(effect.kind)) continue;
+    tracer({ ...common, kind: effect.kind, ...describeEffect(node, effect) });
   }
 }
 
-/** What of a frame is worth a line. */
+/** Emits a trace line for each message of a frame, except periodic ones such as heartbeats. */
 export function traceMessages(
   messages: readonly ClusterMessage[],
   line: (text: string, about: readonly string[]) => void,
 ): void {
   for (const message of messages) {
-    if (TALK.has(message.kind)) continue;
-    const { text, about } = words(message.kind, message);
+    if (PERIODIC_MESSAGES.has(message.kind)) continue;
+    const { text, about } = describe(message.kind, message);
     line(text, about);
   }
 }
 
-/** What goes wrong, and where. */
+/** Describes a fault for the trace. */
 export function describeFault(fault: Fault): string {
   switch (fault.kind) {
     case "cut":
@@ -76,43 +76,43 @@ export function describeFault(fault: Fault): string {
   }
 }
 
-/** What nodes say all the time. */
-const TALK: ReadonlySet<string> = new Set(["beat", "pulse", "watchCheck"]);
+/** Periodic messages, which the trace leaves out. */
+const PERIODIC_MESSAGES: ReadonlySet<string> = new Set(["beat", "pulse", "watchCheck"]);
 
-const QUIET_INPUTS: ReadonlySet<string> = new Set(["tick", "flush", "watching", "spawned"]);
+const UNTRACED_INPUTS: ReadonlySet<string> = new Set(["tick", "flush", "watching", "spawned"]);
 
-/** A message shows where it arrives, or where it is lost. */
-const QUIET_EFFECTS: ReadonlySet<string> = new Set(["probe", "log", "wrote", "send", "broadcast"]);
+/** Effects that the trace leaves out. A message is traced where it arrives or is lost, not where it is sent. */
+const UNTRACED_EFFECTS: ReadonlySet<string> = new Set(["probe", "log", "wrote", "send", "broadcast"]);
 
-interface Words {
+interface Description {
   readonly text: string;
   readonly about: readonly string[];
 }
 
-function wordsOfEffect(node: SimNode, effect: NodeEffect): Words {
+function describeEffect(node: SimNode, effect: NodeEffect): Description {
   if (effect.kind === "answer") {
-    const what = node.asked.get(effect.request)?.what;
+    const command = node.requests.get(effect.request)?.command;
     const { answer } = effect;
     const how = answer.kind === "error" ? codeOf(answer.error) : answer.kind;
-    const asked = words(what?.kind ?? "request", what);
-    return { text: `${asked.text}: ${how}`, about: asked.about };
+    const tracked = describe(command?.kind ?? "request", command);
+    return { text: `${tracked.text}: ${how}`, about: tracked.about };
   }
   if (effect.kind === "nameEvent" || effect.kind === "groupEvent" || effect.kind === "nodeEvent") {
     const { event } = effect;
-    return words(`sees ${event.kind}`, event, "reason" in event ? event.reason.kind : "");
+    return describe(`sees ${event.kind}`, event, "reason" in event ? event.reason.kind : "");
   }
-  if (effect.kind === "down") return words(`down: ${effect.down.reason.kind}`, effect.down);
-  if (effect.kind === "resolve") return words("resolver runs", effect.details);
-  return words(effect.kind, effect, "reason" in effect ? effect.reason.kind : "");
+  if (effect.kind === "down") return describe(`down: ${effect.down.reason.kind}`, effect.down);
+  if (effect.kind === "resolve") return describe("resolver runs", effect.details);
+  return describe(effect.kind, effect, "reason" in effect ? effect.reason.kind : "");
 }
 
-/** More would not fit beside the lanes. */
-const MOST_WORDS = 5;
+/** More ids would not fit on one diagram row. */
+const MAX_IDS_SHOWN = 5;
 
-function words(kind: string, subject: unknown, why = ""): Words {
+function describe(kind: string, subject: unknown, why = ""): Description {
   const about = new Set<string>();
-  collect(subject, about);
-  const shown = [...about].slice(0, MOST_WORDS);
+  collectIds(subject, about);
+  const shown = [...about].slice(0, MAX_IDS_SHOWN);
   const more = about.size > shown.length ? ["…"] : [];
   return {
     text: [kind, ...shown, ...more, ...(why === "" ? [] : [`(${why})`])].join(" "),
@@ -120,21 +120,21 @@ function words(kind: string, subject: unknown, why = ""): Words {
   };
 }
 
-const TELLING_FIELDS = ["name", "group", "pid", "id", "node", "holder", "winner", "about"];
+const ID_FIELDS = ["name", "group", "pid", "id", "node", "holder", "winner", "about"];
 
-/** Whatever in it names something. */
-function collect(value: unknown, into: Set<string>): void {
+/** Recursively collects the names and ids in a value. */
+function collectIds(value: unknown, into: Set<string>): void {
   if (Array.isArray(value)) {
-    for (const each of value) collect(each, into);
+    for (const each of value) collectIds(each, into);
     return;
   }
   if (typeof value !== "object" || value === null) return;
   for (const [field, each] of Object.entries(value)) {
-    // A node is named by its id, which begins with its name.
+    // Skip a node's name: its id already starts with it.
     if (field === "name" && "id" in value && typeof value.id === "string") continue;
-    if (typeof each === "string" && TELLING_FIELDS.includes(field)) into.add(each);
+    if (typeof each === "string" && ID_FIELDS.includes(field)) into.add(each);
     else if (field === "pids" && Array.isArray(each)) for (const pid of each) into.add(String(pid));
-    else collect(each, into);
+    else collectIds(each, into);
   }
 }
 

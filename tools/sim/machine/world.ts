@@ -17,15 +17,15 @@ import { SimNode, type TrackedRequest } from "./node.ts";
 import { simulateResolver } from "./simulated-resolver.ts";
 import { type Tracer, traceMessages, traceStep } from "./trace-lines.ts";
 
-/** No run of a sound core comes near this many events. */
+/** A run with more events than this counts as a livelock. Correct runs stay far below it. */
 const LIVELOCK_EVENTS = 200_000;
 
-/** How long an arbiter may take. */
+/** How long a node waits for an arbiter before it asks the next one. */
 export const ARBITER_TIMEOUT_MS = 3_000;
 
-/** What goes on between machines and their clocks. */
-const UNTOLD_INPUTS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
-const UNTOLD_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
+/** Inputs and effects that an application cannot observe. */
+const INTERNAL_INPUTS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
+const INTERNAL_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
   "probe",
@@ -34,7 +34,7 @@ const UNTOLD_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "log",
 ]);
 
-/** A clash that a node was shown. */
+/** One call of a clash resolver, with the winner that it chose. */
 export interface ResolverCall {
   readonly node: SimNode;
   readonly clash: Clash;
@@ -42,56 +42,59 @@ export interface ResolverCall {
   readonly winner: Pid | "none" | undefined;
 }
 
-/** Something that went wrong on purpose, for as long as it can be felt. */
+/** An injected fault and the time span in which it was active. */
 export interface Disturbance {
   readonly kind: Fault["kind"];
   readonly fromMs: number;
   untilMs: number;
-  /** Undefined: everybody's. */
+  /** The indexes of the affected nodes, or undefined for all nodes. */
   readonly places: readonly number[] | undefined;
 }
 
 export interface WorldHooks {
   readonly invariants: readonly ((world: World) => Invariant)[];
-  /** What user code makes of a clash, in place of what the plan says. */
+  /** A clash resolver that overrides the one in the plan. */
   readonly resolver?: ((clash: Clash) => ResolverOutcome) | undefined;
-  /** Of every node, in place of the defaults and of what the plan says. */
+  /** Failure detection settings for all nodes. They override the defaults and the plan. */
   readonly times?: Partial<FailureDetection> | undefined;
-  /** For runs that are long on purpose: after so many events one counts as a livelock. */
-  readonly mostEvents?: number | undefined;
-  /** For a reader: a line for each thing that happens. */
-  readonly tell?: Tracer | undefined;
+  /** Overrides the number of events at which a run counts as a livelock, for runs that are long on purpose. */
+  readonly maxEvents?: number | undefined;
+  /** Receives a human-readable trace line for each event. */
+  readonly tracer?: Tracer | undefined;
 }
 
 type Hook<K extends keyof Invariant> = NonNullable<Invariant[K]>;
 
-/** One run of a plan on machines alone: no promise, no timer but the world's, nothing left to chance but by the seed. */
+/**
+ * One run of a plan on the nodes' state machines. It is synchronous, uses a virtual clock, and takes all randomness
+ * from the seed.
+ */
 export class World {
   readonly clock = new VirtualClock();
   readonly random: Random;
   readonly network: Network;
   readonly trace = new TraceHash();
-  /** Every incarnation there was. */
+  /** Every node incarnation that was started, including dead ones. */
   readonly allNodes: SimNode[] = [];
   readonly resolverCalls: ResolverCall[] = [];
   readonly disturbances: Disturbance[] = [];
   /** Every request, in order. */
-  readonly asked: TrackedRequest[] = [];
+  readonly requests: TrackedRequest[] = [];
   /** How often each kind of fault was injected. */
   readonly injected = new Map<Fault["kind"], number>();
-  /** The kinds that somebody felt: a message was lost or late, work was left undone, time went by wrongly. */
+  /** The kinds of fault that had an observable effect: a lost or late message, unfinished work, or a wrong clock. */
   readonly effective = new Set<Fault["kind"]>();
-  readonly marks = new Set<string>();
+  readonly coveragePoints = new Set<string>();
   events = 0;
   readonly #present = new Map<number, SimNode>();
   readonly #byId = new Map<NodeId, SimNode>();
   readonly #invariants: readonly Invariant[];
   readonly #onStep: readonly Hook<"stepped">[];
-  readonly #onTold: readonly Hook<"steppedVisibly">[];
+  readonly #onVisibleStep: readonly Hook<"steppedVisibly">[];
   readonly #onSettled: readonly Hook<"settled">[];
   readonly #onSent: readonly Hook<"sent">[];
   readonly #hooks: WorldHooks;
-  readonly #tell: WorldHooks["tell"];
+  readonly #tracer: WorldHooks["tracer"];
   readonly #userRandom: Random;
   #incarnations = 0;
 
@@ -103,10 +106,10 @@ export class World {
     this.network = new Network(this.clock, this.random.fork("network"), plan.delayMs, this.effective);
     this.#userRandom = this.random.fork("user code");
     this.#hooks = hooks;
-    this.#tell = hooks.tell;
+    this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
     this.#onStep = hooksOf(this.#invariants, "stepped");
-    this.#onTold = hooksOf(this.#invariants, "steppedVisibly");
+    this.#onVisibleStep = hooksOf(this.#invariants, "steppedVisibly");
     this.#onSettled = hooksOf(this.#invariants, "settled");
     this.#onSent = hooksOf(this.#invariants, "sent");
   }
@@ -115,7 +118,7 @@ export class World {
     return this.clock.now().monotonicMs;
   }
 
-  /** Those whose OS process runs, by their places. */
+  /** The nodes that are currently running. */
   get present(): readonly SimNode[] {
     return [...this.#present.values()];
   }
@@ -128,7 +131,7 @@ export class World {
     return this.#byId.get(id);
   }
 
-  /** The faults have long been over. */
+  /** Runs the final checks of all invariants, long after the last fault. */
   atQuiescence(): void {
     for (const invariant of this.#invariants) invariant.atQuiescence?.();
   }
@@ -137,38 +140,38 @@ export class World {
     throw new Violation(invariant, seen, this.nowMs);
   }
 
-  mark(name: string): void {
-    this.marks.add(name);
+  cover(name: string): void {
+    this.coveragePoints.add(name);
   }
 
-  /** A line about what no machine did. */
-  tell(place: number, kind: string, text: string): void {
-    this.#tell?.({ atMs: this.nowMs, place, kind, text, about: [] });
+  /** Traces an event that is not a state machine step, such as a fault. */
+  traceEvent(place: number, kind: string, text: string): void {
+    this.#tracer?.({ atMs: this.nowMs, place, kind, text, about: [] });
   }
 
-  /** A machine has made a step; its effects are not carried out yet. */
+  /** Called after a state machine step, before its effects are applied. */
   stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     this.events += 1;
-    if (this.events > (this.#hooks.mostEvents ?? LIVELOCK_EVENTS))
+    if (this.events > (this.#hooks.maxEvents ?? LIVELOCK_EVENTS))
       this.fail("no livelock", `${this.events} events`);
     const { trace } = this;
     trace.add(Math.round(this.nowMs * 1_000));
     trace.add(node.place * 64 + effects.length);
     trace.add(input.kind.length * 256 + input.kind.charCodeAt(0));
-    let isTold = !UNTOLD_INPUTS.has(input.kind);
+    let isVisible = !INTERNAL_INPUTS.has(input.kind);
     for (const effect of effects) {
       trace.add(effect.kind.length * 256 + effect.kind.charCodeAt(2));
-      isTold ||= !UNTOLD_EFFECTS.has(effect.kind);
+      isVisible ||= !INTERNAL_EFFECTS.has(effect.kind);
     }
-    // First, so that a reader sees the step that broke a rule.
-    if (this.#tell !== undefined) traceStep(this, this.#tell, node, input, effects);
-    // A third of all steps: the clock goes on, and nobody learns anything.
+    // Trace before checking, so that the trace includes the step that violates an invariant.
+    if (this.#tracer !== undefined) traceStep(this, this.#tracer, node, input, effects);
+    // Skip the checks for ticks without effects, which are a third of all steps.
     if (input.kind === "tick" && effects.length === 0) return;
     for (const hook of this.#onStep) hook(node, input, effects);
-    if (isTold) for (const hook of this.#onTold) hook(node, input, effects);
+    if (isVisible) for (const hook of this.#onVisibleStep) hook(node, input, effects);
   }
 
-  /** What the step asked for has been done. */
+  /** Called after the effects of a step have been applied. */
   settled(node: SimNode, input: NodeInput): void {
     for (const hook of this.#onSettled) hook(node, input);
   }
@@ -193,12 +196,12 @@ export class World {
   }
 
   #send(from: SimNode, to: SimNode, stamp: Stamp, messages: readonly ClusterMessage[]): void {
-    const tell = this.#tell;
+    const tracer = this.#tracer;
     const lost =
-      tell &&
+      tracer &&
       (() =>
         traceMessages(messages, (text, about) =>
-          tell({ atMs: this.nowMs, place: to.place, kind: "lost", text, about, from: from.place }),
+          tracer({ atMs: this.nowMs, place: to.place, kind: "lost", text, about, from: from.place }),
         ));
     this.network.send(from, to, () => to.receive(from, stamp, messages), lost);
   }
@@ -227,7 +230,7 @@ export class World {
   }
 
   ended(node: SimNode): void {
-    this.tell(node.place, "ended", `${node.id} ends`);
+    this.traceEvent(node.place, "ended", `${node.id} ends`);
     if (this.#present.get(node.place) === node) this.#present.delete(node.place);
     for (const pid of node.pids) {
       if (node.processes.get(pid) === undefined)
@@ -237,10 +240,10 @@ export class World {
 
   resolve(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
-    const draw = fraction(this.#userRandom);
+    const roll = fraction(this.#userRandom);
     const decided =
-      this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, draw);
-    this.mark(`clash shown to a resolver that is ${resolver}`);
+      this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
+    this.cover(`clash shown to a resolver that is ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
     this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
     if (decided === undefined) return;
@@ -250,7 +253,7 @@ export class World {
     );
   }
 
-  /** Whether anything of these kinds could be felt by these places in this time. */
+  /** True if a fault affected any of these nodes during this time span. */
   wasDisturbed(fromMs: number, untilMs: number, places?: readonly number[]): boolean {
     return this.disturbances.some(
       (each) =>
@@ -262,14 +265,14 @@ export class World {
     );
   }
 
-  /** Starts a node there, in place of one that still runs. */
+  /** Starts a node at this index, killing the one that runs there, if any. */
   start(place: number, name = `n${place}`): SimNode {
     const former = this.#present.get(place);
     former?.kill();
     this.#incarnations += 1;
-    const draw = this.random.fork(`incarnation:${place}:${this.#incarnations}`);
+    const roll = this.random.fork(`incarnation:${place}:${this.#incarnations}`);
     const wallMs = this.clock.now().wallMs + this.#incarnations;
-    const id = makeNodeId(name, makeIncarnation(wallMs, [draw.u32(), draw.u32()]));
+    const id = makeNodeId(name, makeIncarnation(wallMs, [roll.u32(), roll.u32()]));
     const times: FailureDetection = {
       ...DEFAULT_TIMES,
       arbiterTimeoutMs: ARBITER_TIMEOUT_MS,
@@ -290,7 +293,7 @@ export class World {
   }
 }
 
-/** Bound once: they are called at each step. */
+/** Binds the hooks once, because they are called on every step. */
 function hooksOf<K extends keyof Invariant>(invariants: readonly Invariant[], kind: K): readonly Hook<K>[] {
   return invariants.flatMap((invariant) => {
     const hook = invariant[kind];

@@ -190,17 +190,11 @@ function generateFault(
       ];
     case "deaf":
       return [{ kind, atMs, forMs: longOrShort(), from: node, to: other }];
-    case "clog":
-      return [
-        {
-          kind,
-          atMs,
-          forMs: lasting([100, 2_000]),
-          from: node,
-          to: other,
-          byMs: picker.between(5, isLossless ? 200 : 1_000),
-        },
-      ];
+    case "clog": {
+      const forMs = lasting([100, 2_000]);
+      const byMs = picker.between(5, isLossless ? 200 : 1_000);
+      return [{ kind, atMs, forMs, from: node, to: other, byMs }];
+    }
     case "disconnect":
       return [
         {

@@ -1,11 +1,10 @@
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type DueEntry, DueHeap } from "../kernel/due-heap.ts";
 import { Alarm } from "./alarm.ts";
 
-/** An entry in the deadline heap. Only `Deadlines` writes `dueAtMs` and `heapIndex`. */
-export interface DeadlineEntry {
+/** Only `Deadlines` writes `dueAtMs`. */
+export interface DeadlineEntry extends DueEntry {
   dueAtMs: number;
-  /** The entry's index in the heap, or -1 if it is not scheduled. */
-  heapIndex: number;
   expire(): void;
 }
 
@@ -36,11 +35,11 @@ export class Deadline implements DeadlineEntry {
   }
 }
 
-/** Runs all deadlines of a node on one timer. It is a binary heap, so setting or cancelling a deadline costs O(log n). */
+/** Runs all deadlines of a node on one timer. Setting or cancelling a deadline costs O(log n). */
 export class Deadlines {
   readonly #clock: Clock;
   readonly #alarm: Alarm;
-  readonly #heap: DeadlineEntry[] = [];
+  readonly #heap = new DueHeap<DeadlineEntry>();
 
   constructor(clock: Clock) {
     this.#clock = clock;
@@ -52,37 +51,33 @@ export class Deadlines {
   }
 
   get size(): number {
-    return this.#heap.length;
+    return this.#heap.size;
   }
 
   add(due: DeadlineEntry, delayMs: number): void {
     due.dueAtMs = monotonicNow(this.#clock) + delayMs;
-    this.#heap.push(due);
-    this.#siftUp(due, this.#heap.length - 1);
+    this.#heap.add(due);
     this.#rearm();
   }
 
   /** Does nothing if the entry is not in the heap. */
   remove(due: DeadlineEntry): void {
-    const index = due.heapIndex;
-    if (index < 0) return;
-    due.heapIndex = -1;
-    const last = this.#heap.pop();
-    if (last === undefined || last === due) return;
-    this.#siftUp(last, index);
-    this.#siftDown(last, last.heapIndex);
+    this.#heap.remove(due);
   }
 
   close(): void {
     this.#alarm.close();
-    for (const due of this.#heap) due.heapIndex = -1;
-    this.#heap.length = 0;
+    this.#heap.clear();
   }
 
   #expireDue(): void {
     const nowMs = monotonicNow(this.#clock);
     try {
-      for (let first = this.#heap[0]; first !== undefined && first.dueAtMs <= nowMs; first = this.#heap[0]) {
+      for (
+        let first = this.#heap.first;
+        first !== undefined && first.dueAtMs <= nowMs;
+        first = this.#heap.first
+      ) {
         this.remove(first);
         first.expire();
       }
@@ -93,38 +88,6 @@ export class Deadlines {
   }
 
   #rearm(): void {
-    this.#alarm.set(this.#heap[0]?.dueAtMs);
-  }
-
-  #siftUp(due: DeadlineEntry, start: number): void {
-    let index = start;
-    while (index > 0) {
-      const parentIndex = (index - 1) >> 1;
-      const parent = this.#heap[parentIndex] as DeadlineEntry;
-      if (parent.dueAtMs <= due.dueAtMs) break;
-      this.#put(parent, index);
-      index = parentIndex;
-    }
-    this.#put(due, index);
-  }
-
-  #siftDown(due: DeadlineEntry, start: number): void {
-    let index = start;
-    for (;;) {
-      const left = this.#heap[index * 2 + 1];
-      if (left === undefined) break;
-      const right = this.#heap[index * 2 + 2];
-      const child = right !== undefined && right.dueAtMs < left.dueAtMs ? right : left;
-      if (due.dueAtMs <= child.dueAtMs) break;
-      const childIndex = child.heapIndex;
-      this.#put(child, index);
-      index = childIndex;
-    }
-    this.#put(due, index);
-  }
-
-  #put(due: DeadlineEntry, index: number): void {
-    this.#heap[index] = due;
-    due.heapIndex = index;
+    this.#alarm.set(this.#heap.first?.dueAtMs);
   }
 }

@@ -168,9 +168,11 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/deadlines.ts",
+        // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
+        file: "src/kernel/due-heap.ts",
         find: "this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
-        replace: "this.#siftUp(last, index);",
+        replace:
+          'this.#siftUp(last, index);\n    if (!("expire" in last)) this.#siftDown(last, last.heapIndex);',
       },
     ],
     by: ["a caller waits no longer than it said", "nobody waits long when all is well"],
@@ -369,9 +371,11 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        file: "src/runtime/deadlines.ts",
+        // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
+        file: "src/kernel/due-heap.ts",
         find: "    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
-        replace: "    this.#siftDown(last, index);",
+        replace:
+          '    if ("expire" in last) return this.#siftDown(last, index);\n    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);',
       },
     ],
     by: ["a caller waits no longer than it said"],

@@ -1,6 +1,6 @@
 import fc from "fast-check";
 import { expect, test } from "vitest";
-import { TaskSchedule } from "../../../src/lease/quorum/task-schedule.ts";
+import { TaskSchedule } from "../../../src/kernel/task-schedule.ts";
 
 test("cancelled tasks do not accumulate in the task schedule", () => {
   const schedule = new TaskSchedule();

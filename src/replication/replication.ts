@@ -1,11 +1,11 @@
 import type { Gauges } from "../kernel/gauges.ts";
 import type { NodeId } from "../kernel/ids.ts";
+import { NumberedLog } from "../kernel/numbered-log.ts";
 import { Feed, type FeedPort } from "./feed.ts";
 import type { Fetcher } from "./fetcher.ts";
 import { BYTES_PER_MESSAGE, LOG_SIZES, type LogSizes, MESSAGES_PER_REPLY } from "./limits.ts";
 import { LogBudgets } from "./log-budgets.ts";
 import type { ReplicationMessage, SequencedOp } from "./messages.ts";
-import { OwnLog } from "./own-log.ts";
 import { ReplyRateLimiter } from "./reply-rate-limiter.ts";
 import type { ScopeLog } from "./scope-log.ts";
 import { SentReply } from "./sent-reply.ts";
@@ -67,7 +67,7 @@ export class Replication<Op> implements ScopeLog<Op> {
   readonly scope: string;
   readonly #self: NodeId;
   readonly #port: ReplicationPort<Op>;
-  readonly #log: OwnLog<Op>;
+  readonly #log: NumberedLog<Op>;
   readonly #budgets: LogBudgets;
   readonly #operationsPerMessage: number;
   readonly #feeds = new Map<NodeId, Feed<Op>>();
@@ -93,7 +93,7 @@ export class Replication<Op> implements ScopeLog<Op> {
     this.#port = port;
     this.#fetcher = fetcher;
     this.#snapshots = new SnapshotServer(scope, port, sizes.operationsPerMessage, fetcher.roundTripMs);
-    this.#log = new OwnLog(sizes.tailOperations, budgets.tails);
+    this.#log = new NumberedLog(sizes.tailOperations, budgets.tails);
     this.#operationsPerMessage = sizes.operationsPerMessage;
   }
 

@@ -6,7 +6,7 @@ export const REPLICATION: readonly Mutant[] = [
     name: "the tail of a log is one longer than it turns",
     edits: [
       {
-        file: "src/replication/own-log.ts",
+        file: "src/kernel/numbered-log.ts",
         find: "this.#tail.length < this.#tailOperations",
         replace: "this.#tail.length <= this.#tailOperations",
       },
@@ -18,7 +18,7 @@ export const REPLICATION: readonly Mutant[] = [
     name: "the tail of a log reaches back one too far",
     edits: [
       {
-        file: "src/replication/own-log.ts",
+        file: "src/kernel/numbered-log.ts",
         find: "missing < 0 || missing > this.#tail.length",
         replace: "missing < 0 || missing > this.#tail.length + 1",
       },

@@ -1,5 +1,6 @@
 import { beforeEach, describe, expect, test } from "vitest";
 import { makeIncarnation, makeNodeId, type NodeId } from "../../../src/kernel/ids.ts";
+import { NumberedLog } from "../../../src/kernel/numbered-log.ts";
 import {
   MAX_CONCURRENT_SNAPSHOTS,
   MESSAGES_PER_REPLY,
@@ -9,7 +10,6 @@ import {
   SNAPSHOT_IDLE_MS,
 } from "../../../src/replication/limits.ts";
 import { LogBudgets } from "../../../src/replication/log-budgets.ts";
-import { OwnLog } from "../../../src/replication/own-log.ts";
 import { LARGE, type Message, Replica } from "./replica.ts";
 
 describe("a replicated log", () => {
@@ -297,7 +297,7 @@ describe("a replicated log", () => {
 });
 
 test("a node's log retains only its most recent entries", () => {
-  const log = new OwnLog<number>(RETAINED_OPERATIONS, new LogBudgets().tails);
+  const log = new NumberedLog<number>(RETAINED_OPERATIONS, new LogBudgets().tails);
   const values = Array.from({ length: RETAINED_OPERATIONS + 10 }, (_, index) => index + 1);
   expect(values.filter((value) => log.append(value, 100) !== value)).toEqual([]);
   expect(log.after(RETAINED_OPERATIONS + 7, 100)).toEqual(

@@ -1,6 +1,7 @@
 import type { Clock } from "../../../kernel/clock.ts";
-import type { Evictable, EvictingBudget } from "../../../kernel/evicting-budget.ts";
-import { type Gauges, sumOf } from "../../../kernel/gauges.ts";
+import type { EvictingBudget } from "../../../kernel/evicting-budget.ts";
+import type { Gauges } from "../../../kernel/gauges.ts";
+import { NumberedLog } from "../../../kernel/numbered-log.ts";
 import { TableSnapshot } from "./snapshot.ts";
 import type { WriteScheduler } from "./write-scheduler.ts";
 
@@ -46,9 +47,7 @@ export interface FeedPosition {
  * The change log of one table, shared by all its watchers. Changes are numbered, and the most recent are retained. Each watcher
  * reads from its own position at its own pace, and starts over with a snapshot if that position has been evicted.
  */
-export class TableFeed implements Evictable {
-  /** The memory used by the retained changes. */
-  bytes = 0;
+export class TableFeed {
   /** The scheduler through which this feed's streams write. */
   readonly scheduler: WriteScheduler;
   readonly #rows: RowSource;
@@ -56,12 +55,9 @@ export class TableFeed implements Evictable {
   readonly #capacity: number;
   readonly #newEpoch: () => string;
   readonly #watchers = new Set<Watcher>();
-  /** Ring buffer: change number `n` is at index `n % capacity`. */
-  readonly #log: (NumberedChange | undefined)[] = [];
-  readonly #budget: EvictingBudget;
-  #last = 0;
-  /** Changes up to this number are unavailable: they were evicted, or belong to an earlier epoch. */
-  #floor = 0;
+  readonly #log: NumberedLog<NumberedChange>;
+  /** Changes up to this number belong to an earlier epoch. */
+  #epochStart = 0;
   #epoch: string;
   #isWakeScheduled = false;
   #isEnded = false;
@@ -76,8 +72,7 @@ export class TableFeed implements Evictable {
     readonly budget: EvictingBudget;
     readonly newEpoch: () => string;
   }) {
-    this.#budget = options.budget;
-    this.#budget.users.add(this);
+    this.#log = new NumberedLog(options.capacity, options.budget);
     this.#rows = options.rows;
     this.#clock = options.clock;
     this.scheduler = options.scheduler;
@@ -87,50 +82,34 @@ export class TableFeed implements Evictable {
   }
 
   get head(): FeedPosition {
-    return { epoch: this.#epoch, number: this.#last };
+    return { epoch: this.#epoch, number: this.#log.position };
   }
 
   append(change: Change): void {
-    this.#last += 1;
-    this.#put(this.#last, { ...change, number: this.#last });
-    this.#budget.makeRoom();
+    this.#log.append({ ...change, number: this.#log.position + 1 }, change.text.length);
     this.#wake();
-  }
-
-  /** Drops the oldest eighth of its changes. */
-  evict(): void {
-    const targetBytes = (this.bytes * 7) / 8;
-    for (let number = Math.max(1, this.#last - this.#capacity + 1); this.bytes > targetBytes; number += 1) {
-      this.#put(number, undefined);
-      this.#floor = Math.max(this.#floor, number);
-    }
   }
 
   /** Starts a new epoch after the table was replaced, so that every watcher gets a new snapshot. */
   restart(): void {
     this.#epoch = this.#newEpoch();
-    this.#floor = this.#last;
+    this.#epochStart = this.#log.position;
     this.#wake();
   }
 
   /** True if all changes after this position are still retained. */
   isRetained({ epoch, number }: FeedPosition): boolean {
-    return (
-      epoch === this.#epoch &&
-      number <= this.#last &&
-      number >= Math.max(this.#floor, this.#last - this.#capacity)
-    );
+    return epoch === this.#epoch && number <= this.#log.position && number >= this.#floor;
   }
 
   /** Returns the position before the last `changes` changes, or the oldest retained position if there are fewer. */
   latest(changes: number): FeedPosition {
-    const number = Math.max(this.#floor, this.#last - Math.min(changes, this.#capacity));
-    return { epoch: this.#epoch, number };
+    return { epoch: this.#epoch, number: Math.max(this.#floor, this.#log.position - changes) };
   }
 
   /** Returns the next change after a retained position, or undefined if there is none yet. */
   next({ number }: FeedPosition): NumberedChange | undefined {
-    return number < this.#last ? this.#log[(number + 1) % this.#capacity] : undefined;
+    return this.#log.next(number);
   }
 
   /**
@@ -156,14 +135,12 @@ export class TableFeed implements Evictable {
   }
 
   readGauges(gauges: Gauges): void {
-    const bytes = sumOf(this.#log, (change) => change?.text.length ?? 0);
-    gauges.counts({ feedBytes: this.bytes });
-    gauges.holds({ feedBytes: bytes, watchLogBytes: bytes });
+    this.#log.readGauges(gauges);
     gauges.releases({ feedWatchers: this.#watchers.size });
   }
 
   #isFresh({ position, size }: TableSnapshot): boolean {
-    const behind = this.#last - position.number;
+    const behind = this.#log.position - position.number;
     const maxBehind = size < LARGE_ROWS ? 0 : Math.min(MAX_STALE_CHANGES, Math.floor(this.#capacity / 10));
     return this.isRetained(position) && behind <= maxBehind;
   }
@@ -190,12 +167,8 @@ export class TableFeed implements Evictable {
     for (const watcher of [...this.#watchers]) watcher.end();
   }
 
-  #put(number: number, change: NumberedChange | undefined): void {
-    const slot = number % this.#capacity;
-    const growth = (change?.text.length ?? 0) - (this.#log[slot]?.text.length ?? 0);
-    this.#log[slot] = change;
-    this.bytes += growth;
-    this.#budget.take(growth);
+  get #floor(): number {
+    return Math.max(this.#epochStart, this.#log.floor);
   }
 
   #wake(): void {

@@ -1,14 +1,11 @@
-import type { Evictable, EvictingBudget } from "../kernel/evicting-budget.ts";
-import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import type { Evictable, EvictingBudget } from "./evicting-budget.ts";
+import { type Gauges, sumOf } from "./gauges.ts";
 
 /** Fraction of its bytes that a log keeps after one eviction. */
 const KEPT_IN_EVICTION = 7 / 8;
 
-/**
- * This node's log for one scope, numbered from 1. Only the latest operations are kept, to fill short gaps. A peer that is further
- * behind gets a snapshot instead.
- */
-export class OwnLog<Op> implements Evictable {
+/** A log whose operations are numbered from 1. Only the latest are kept: a reader that is further behind needs a snapshot. */
+export class NumberedLog<Op> implements Evictable {
   bytes = 0;
   /** Ring buffer. Evicted operations leave empty slots. */
   readonly #tail: (Op | undefined)[] = [];
@@ -31,6 +28,11 @@ export class OwnLog<Op> implements Evictable {
     return this.#position;
   }
 
+  /** The oldest position after which all operations are retained. */
+  get floor(): number {
+    return Math.max(this.#evictedUpTo, this.#position - this.#tail.length);
+  }
+
   /** @param bytes the memory that the operation retains */
   append(operation: Op, bytes: number): number {
     this.#resize(this.#position % this.#tailOperations, bytes);
@@ -47,12 +49,16 @@ export class OwnLog<Op> implements Evictable {
 
   evict(): void {
     const targetBytes = this.bytes * KEPT_IN_EVICTION;
-    this.#evictedUpTo = Math.max(this.#evictedUpTo, this.#position - this.#tail.length);
-    for (; this.bytes > targetBytes; this.#evictedUpTo += 1) {
+    for (this.#evictedUpTo = this.floor; this.bytes > targetBytes; this.#evictedUpTo += 1) {
       const slot = this.#evictedUpTo % this.#tailOperations;
       this.#tail[slot] = undefined;
       this.#resize(slot, 0);
     }
+  }
+
+  /** Returns the operation after a retained position, or undefined if there is none yet. */
+  next(position: number): Op | undefined {
+    return position < this.#position ? this.#tail[position % this.#tailOperations] : undefined;
   }
 
   /** Returns up to `limit` operations after `position`, in order. Returns undefined if they are no longer retained. */
@@ -73,8 +79,8 @@ export class OwnLog<Op> implements Evictable {
     const bytes = sumOf(this.#tail.keys(), (slot) =>
       this.#tail[slot] === undefined ? 0 : (this.#sizes[slot] ?? 0),
     );
-    gauges.counts({ ownLogBytes: this.bytes });
-    gauges.holds({ ownLogBytes: bytes, logBytes: bytes });
+    gauges.counts({ numberedLogBytes: this.bytes });
+    gauges.holds({ numberedLogBytes: bytes, [this.#budget.limit]: bytes });
   }
 
   #resize(slot: number, bytes: number): void {

@@ -23,6 +23,37 @@ export interface FeedSubscription {
   leave(): void;
 }
 
+/**
+ * Subscribes to a feed that the clients of this node share. The feed stays in `feeds` until its last subscription has left, started
+ * or not, and is then closed. `start` is not called after `leave`, and `leave` only once.
+ */
+export function subscribeShared<Feed extends { subscriptions: number }>(
+  feeds: Map<string, Feed>,
+  key: string,
+  feed: Feed,
+  { close, leave, ready, start }: FeedSubscription & { close(): void },
+): FeedSubscription {
+  feeds.set(key, feed);
+  feed.subscriptions += 1;
+  let hasLeft = false;
+  return {
+    ready,
+    start: () => {
+      if (!hasLeft) start();
+    },
+    leave: () => {
+      if (hasLeft) return;
+      hasLeft = true;
+      leave();
+      feed.subscriptions -= 1;
+      if (feed.subscriptions > 0) return;
+      // A newer feed may have taken the key.
+      if (feeds.get(key) === feed) feeds.delete(key);
+      close();
+    },
+  };
+}
+
 /** What history and live objects need of their environment. A simulation passes its virtual clock. */
 export interface FeedParts {
   readonly node: ClusterNode;

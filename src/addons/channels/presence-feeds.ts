@@ -1,6 +1,6 @@
 import type { Logger, Presence, PresenceEvent } from "../../index.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
-import type { FeedSubscription } from "./feed.ts";
+import { type FeedSubscription, subscribeShared } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PresenceTexts } from "./presence-texts.ts";
@@ -44,25 +44,15 @@ export class PresenceFeeds {
   /** @throws LimitExceededError if the node allows no more watches */
   subscribe(topic: string, follower: Follower): FeedSubscription {
     const feed = this.#feeds.get(topic) ?? this.#open(topic);
-    feed.subscriptions += 1;
-    let hasLeft = false;
-    return {
+    return subscribeShared(this.#feeds, topic, feed, {
       ready: undefined,
       start: () => {
-        if (hasLeft) return;
         feed.followers.add(follower);
         if (feed.hasState) follower.state(feed.texts.state);
       },
-      leave: () => {
-        if (hasLeft) return;
-        hasLeft = true;
-        feed.followers.delete(follower);
-        feed.subscriptions -= 1;
-        if (feed.subscriptions > 0) return;
-        this.#feeds.delete(topic);
-        feed.stopping.abort();
-      },
-    };
+      leave: () => feed.followers.delete(follower),
+      close: () => feed.stopping.abort(),
+    });
   }
 
   readGauges(gauges: Gauges): void {
@@ -79,7 +69,6 @@ export class PresenceFeeds {
     );
     const watch = this.#presence.watch(topic, { signal: stopping.signal });
     const feed: Feed = { texts, followers: new Set(), stopping, subscriptions: 0, hasState: false };
-    this.#feeds.set(topic, feed);
     void (async () => {
       try {
         for await (const event of watch) this.#apply(topic, feed, event);

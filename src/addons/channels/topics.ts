@@ -1,7 +1,7 @@
 import type { ClusterNode, Logger, Process, PubSub, Subscription } from "../../index.ts";
 import { TimeoutError } from "../../kernel/errors.ts";
 import { asInternal } from "../../kernel/internal.ts";
-import type { FeedSubscription } from "./feed.ts";
+import { type FeedSubscription, subscribeShared } from "./feed.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { encodeBroadcast } from "./wire.ts";
@@ -15,7 +15,7 @@ interface Topic {
   readonly subscription: Subscription;
   readonly receivers: Set<Receiver>;
   /** Includes the joins that still wait for `ready`. */
-  joins: number;
+  subscriptions: number;
   /** Resolves when the other nodes know of the subscription. Undefined from then on. */
   ready: Promise<void> | undefined;
 }
@@ -48,23 +48,12 @@ export class Topics {
   /** @throws what `PubSub.subscribe` throws */
   subscribe(name: string, receiver: Receiver): FeedSubscription {
     const topic = this.#topics.get(name) ?? this.#open(name);
-    topic.joins += 1;
-    let hasLeft = false;
-    return {
+    return subscribeShared(this.#topics, name, topic, {
       ready: topic.ready,
-      start: () => {
-        if (!hasLeft) topic.receivers.add(receiver);
-      },
-      leave: () => {
-        if (hasLeft) return;
-        hasLeft = true;
-        topic.receivers.delete(receiver);
-        topic.joins -= 1;
-        if (topic.joins > 0) return;
-        this.#topics.delete(name);
-        topic.subscription.unsubscribe();
-      },
-    };
+      start: () => topic.receivers.add(receiver),
+      leave: () => topic.receivers.delete(receiver),
+      close: () => topic.subscription.unsubscribe(),
+    });
   }
 
   /**
@@ -86,8 +75,7 @@ export class Topics {
       (message, { missed }) => this.#received(name, message, missed),
       asInternal({ mailbox: limits.mailbox }),
     );
-    const topic: Topic = { subscription, receivers: new Set(), joins: 0, ready: undefined };
-    this.#topics.set(name, topic);
+    const topic: Topic = { subscription, receivers: new Set(), subscriptions: 0, ready: undefined };
     topic.ready = this.#settled().then(() => {
       topic.ready = undefined;
     });

@@ -2,10 +2,9 @@ import type { ObjectHost, ObjectStore, ObjectWatch } from "../../../index.ts";
 import { pause } from "../../../kernel/clock.ts";
 import { TimeoutError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
-import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import { asInternal } from "../../../kernel/internal.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
-import type { FeedParts, FeedSubscription, Subscriber } from "../feed.ts";
+import { type FeedParts, type FeedSubscription, type Subscriber, subscribeShared } from "../feed.ts";
 import { Appender, type AppendLimits } from "./appender.ts";
 import { defineLog, type LogType, parseBatch } from "./log.ts";
 import { type Joiner, Mirror } from "./mirror.ts";
@@ -56,26 +55,15 @@ export class History {
 
   /** @throws what `node.watch` throws */
   subscribe(topic: string, since: unknown, subscriber: Subscriber): FeedSubscription {
-    const reader = getOrCreate(this.#readers, topic, () => new LogFollower(this.#parts, this.#type, topic));
+    const reader = this.#readers.get(topic) ?? new LogFollower(this.#parts, this.#type, topic);
     const isCursor = typeof since === "string" && since.length <= MAX_CURSOR_LENGTH;
     const joiner = { subscriber, since: isCursor ? since : undefined, firstRead: reader.reads + 1 };
-    let hasLeft = false;
-    reader.clients += 1;
-    return {
+    return subscribeShared(this.#readers, topic, reader, {
       ready: reader.prepare(joiner),
-      start: () => {
-        if (!hasLeft) reader.add(joiner);
-      },
-      leave: () => {
-        if (hasLeft) return;
-        hasLeft = true;
-        reader.mirror.remove(subscriber);
-        reader.clients -= 1;
-        if (reader.clients > 0) return;
-        reader.close();
-        this.#readers.delete(topic);
-      },
-    };
+      start: () => reader.add(joiner),
+      leave: () => reader.mirror.remove(subscriber),
+      close: () => reader.close(),
+    });
   }
 
   /** Resolves when all broadcasts so far are saved or have failed. */
@@ -95,7 +83,7 @@ export class History {
 /** Keeps a mirror up to date. It watches only the log's last cursor, so that each message crosses the bus once. */
 class LogFollower {
   readonly mirror = new Mirror();
-  clients = 0;
+  subscriptions = 0;
   /** How many reads have begun. */
   reads = 0;
   readonly #parts: FeedParts;

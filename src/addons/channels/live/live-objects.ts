@@ -3,7 +3,7 @@ import { type AnyObjectType, CallFailedError, InvalidArgumentError, RollcallErro
 import { CHECKED } from "../../../kernel/checked.ts";
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { Value } from "../../../kernel/value.ts";
-import type { FeedParts, FeedSubscription } from "../feed.ts";
+import { type FeedParts, type FeedSubscription, subscribeShared } from "../feed.ts";
 import { isPlainObject } from "../json.ts";
 import { errorReply, isForClient, okReply, type Reply } from "../reply.ts";
 import { type LiveSubscriber, LiveValue } from "./live-value.ts";
@@ -79,25 +79,19 @@ export class LiveObjects {
     );
     const known = this.#values.get(name);
     const value = known === undefined || known.isRefused ? this.#watch(target) : known;
-    this.#values.set(name, value);
-    value.clients += 1;
     let hasLeft = false;
     // One call at a time. A call that is lost or sent back would otherwise be repeated behind later ones.
     let lastCall: Promise<unknown> = Promise.resolve();
     return {
-      ready: undefined,
-      start: () => {
-        if (!hasLeft) value.add(subscriber);
-      },
-      leave: () => {
-        if (hasLeft) return;
-        hasLeft = true;
-        value.remove(subscriber);
-        value.clients -= 1;
-        if (value.clients > 0) return;
-        value.close();
-        if (this.#values.get(name) === value) this.#values.delete(name);
-      },
+      ...subscribeShared(this.#values, name, value, {
+        ready: undefined,
+        start: () => value.add(subscriber),
+        leave: () => {
+          hasLeft = true;
+          value.remove(subscriber);
+        },
+        close: () => value.close(),
+      }),
       call: (payload, user) => {
         const call = parseCall(payload, target.calls);
         if (call instanceof Error) return Promise.resolve(errorReply(call, "none"));

@@ -16,7 +16,7 @@ export interface LiveSubscriber extends Subscriber {
 /** One watched read, and the clients of this node that see it. Each change is encoded and compared once for all of them. */
 export class LiveValue {
   /** Clients that are joining or have joined. */
-  clients = 0;
+  subscriptions = 0;
   readonly #watch: ObjectWatch<unknown>;
   readonly #outboundBytes: number;
   readonly #onUnsendable: (error: unknown) => void;

@@ -20,6 +20,13 @@ export function checkKeys(options: object, known: ReadonlySet<string>, owner: st
   }
 }
 
+/** @throws InvalidArgumentError unless the value is a whole number in the range */
+export function checkWholeNumber(path: string, value: unknown, max = Infinity, min = 1): number {
+  if (typeof value === "number" && Number.isInteger(value) && value >= min && value <= max) return value;
+  const range = max === Infinity ? `of at least ${min}` : `from ${min} to ${max}`;
+  throw new InvalidArgumentError(path, value, `a whole number ${range}`);
+}
+
 /** How to explain the options of one function. Paths lead from its options to one value. */
 export interface OptionRules {
   /** Such as `startNode()`. */

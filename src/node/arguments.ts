@@ -1,6 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkPid, type Pid } from "../kernel/ids.ts";
 import { filterOf, isInternal } from "../kernel/internal.ts";
+import { checkWholeNumber } from "../kernel/options.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../runtime/option-checks.ts";
 import { ProcessHandle } from "../runtime/process-handle.ts";
 import type { ProcessSettings } from "../runtime/process-types.ts";
@@ -105,16 +106,11 @@ export function checkSpawnOptions(
     checkFunction(checked.onNotice, "onNotice", "a function: (notice, context) => void");
   return {
     handler,
-    concurrency: checkPositiveInt("concurrency", checked.concurrency ?? 1, MAX_CONCURRENCY),
-    mailbox: checkPositiveInt("mailbox", checked.mailbox ?? mailbox, MAX_MAILBOX),
+    concurrency: checkWholeNumber("concurrency", checked.concurrency ?? 1, MAX_CONCURRENCY),
+    mailbox: checkWholeNumber("mailbox", checked.mailbox ?? mailbox, MAX_MAILBOX),
     isPrivate: isInternal(options),
     filter: filterOf(options ?? {}),
     onError,
     onNotice: checked.onNotice,
   };
-}
-
-function checkPositiveInt(path: string, value: unknown, max: number): number {
-  if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= max) return value;
-  throw new InvalidArgumentError(path, value, `a whole number from 1 to ${max}`);
 }

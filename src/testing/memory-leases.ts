@@ -1,14 +1,13 @@
 import type { Clock } from "../kernel/clock.ts";
 import { InvalidArgumentError } from "../kernel/errors.ts";
 import { checkNodeId, type NodeId } from "../kernel/ids.ts";
-import { checkKeys } from "../kernel/options.ts";
+import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
 import type { Random } from "../kernel/random.ts";
 import { realClock } from "../kernel/real-clock.ts";
 import { SystemRandom } from "../kernel/system-random.ts";
 import { MAX_SERVERS } from "../lease/limits.ts";
 import type { LeaseLinks, LeaseOpenOptions, LeaseStore } from "../lease/port.ts";
 import { DEFAULT_LEASE_SETTINGS, type LeaseSettings, leaseTimes } from "../lease/settings.ts";
-import { checkCount } from "./arguments.ts";
 import { MemoryLeases } from "./memory-lease-store.ts";
 
 export interface MemoryLeasesOptions {
@@ -47,7 +46,7 @@ const OPTION_KEYS = { servers: true, ttlMs: true } as const satisfies Record<key
 export function memoryLeases(options: MemoryLeasesOptions = {}): MemoryLeaseStore {
   checkKeys(options, new Set(Object.keys(OPTION_KEYS)), "memoryLeases()");
   const { servers = DEFAULT_SERVERS, ttlMs = DEFAULT_LEASE_SETTINGS.ttlMs } = options;
-  if (checkCount("servers", servers, MAX_SERVERS) % 2 === 0)
+  if (checkWholeNumber("servers", servers, MAX_SERVERS) % 2 === 0)
     throw new InvalidArgumentError("servers", servers, `an odd number from 1 to ${MAX_SERVERS}`);
   if (!Number.isInteger(ttlMs))
     throw new InvalidArgumentError("ttlMs", ttlMs, "a whole number of milliseconds from 50 to 600000");

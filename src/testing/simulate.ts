@@ -1,7 +1,7 @@
 import { InvalidArgumentError } from "../kernel/errors.ts";
-import { checkKeys } from "../kernel/options.ts";
+import { checkKeys, checkWholeNumber } from "../kernel/options.ts";
 import { parseOptions } from "../node/options.ts";
-import { checkCount, checkMs } from "./arguments.ts";
+import { checkMs } from "./arguments.ts";
 import { SimulationFailedError, type SimulationLine } from "./failure.ts";
 import { DeterminismGuard } from "./guard.ts";
 import { SimulatedCluster } from "./simulated-cluster.ts";
@@ -110,12 +110,12 @@ function check(options: SimulateOptions): void {
   const { seed, seeds = DEFAULT_SEEDS, nodes = DEFAULT_NODES, delayMs, withinMs, workload } = options;
   if (seed !== undefined && (typeof seed !== "string" || seed === ""))
     throw new InvalidArgumentError("seed", seed, "a non-empty string, such as the seed of a failed run");
-  checkCount("seeds", seeds, Number.MAX_SAFE_INTEGER);
-  checkCount("nodes", nodes, MAX_NODES);
+  checkWholeNumber("seeds", seeds, Number.MAX_SAFE_INTEGER);
+  checkWholeNumber("nodes", nodes, MAX_NODES);
   if (withinMs !== undefined) checkMs("withinMs", withinMs, 1);
   if (delayMs !== undefined) checkMs("delayMs[1]", delayMs[1], checkMs("delayMs[0]", delayMs[0]));
   if (options.bytesPerSecond !== undefined)
-    checkCount("bytesPerSecond", options.bytesPerSecond, Number.MAX_SAFE_INTEGER);
+    checkWholeNumber("bytesPerSecond", options.bytesPerSecond, Number.MAX_SAFE_INTEGER);
   if (typeof workload !== "function")
     throw new InvalidArgumentError("workload", workload, "a function that takes the simulation");
   parseOptions({ ...options.options, cluster: "simulated", name: "n1" });

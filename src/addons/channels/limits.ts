@@ -1,6 +1,6 @@
 import { MAX_TIMER_MS } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
-import { checkKeys } from "../../kernel/options.ts";
+import { checkKeys, checkWholeNumber } from "../../kernel/options.ts";
 
 /** The limits of one application on one node. All are whole numbers; times are in milliseconds. */
 export type ChannelLimits = {
@@ -106,8 +106,7 @@ export function checkLimits(given: Readonly<Record<string, number | undefined>> 
   for (const [limit, value] of Object.entries(given)) {
     if (value === undefined) continue;
     const [min, max] = RANGES[limit] ?? [1, MAX_TIMER_MS];
-    if (!Number.isInteger(value) || value < min || value > max)
-      throw new InvalidArgumentError(`limits.${limit}`, value, `a whole number from ${min} to ${max}`);
+    checkWholeNumber(`limits.${limit}`, value, max, min);
     limits[limit as keyof ChannelLimits] = value;
   }
   return limits;

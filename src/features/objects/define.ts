@@ -1,6 +1,7 @@
 import { CHECKED } from "../../kernel/checked.ts";
 import { describeValue } from "../../kernel/describe.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { checkWholeNumber } from "../../kernel/options.ts";
 import {
   createValidator,
   formatPath,
@@ -45,8 +46,7 @@ export function defineObject<S, C extends Calls<S>, R extends Reads<S>>(
   for (const key of new Set([...REQUIRED, ...Object.keys(definition)])) checkField(definition, key);
   for (const kind of ["calls", "reads"] as const) checkMethods(definition, kind);
   const { idleMs = 1, version = 1 } = definition;
-  if (!(Number.isInteger(version) && version >= 1))
-    throw new InvalidArgumentError("definition.version", version, "a whole number of at least 1");
+  checkWholeNumber("definition.version", version);
   if (!(idleMs > 0)) throw new InvalidArgumentError("definition.idleMs", idleMs, "milliseconds above 0");
   return { name, definition };
 }

@@ -3,6 +3,7 @@ import type { Gauges } from "../../kernel/gauges.ts";
 import type { Pid } from "../../kernel/ids.ts";
 import { isInternal } from "../../kernel/internal.ts";
 import { plainView } from "../../kernel/msgpack.ts";
+import { checkWholeNumber } from "../../kernel/options.ts";
 import { spanOf } from "../../kernel/span-context.ts";
 import { checkText } from "../../kernel/text.ts";
 import type { Value } from "../../kernel/value.ts";
@@ -87,8 +88,7 @@ export class Objects {
     const { definition, name } = checkType(type);
     if (typeof (definition as Partial<AnyDefinition>).state !== "function")
       throw new InvalidArgumentError("type", type, "a type that defineObject() returned");
-    if (!(Number.isInteger(maxObjects) && maxObjects >= 1 && maxObjects <= MAX_OBJECTS))
-      throw new InvalidArgumentError("maxObjects", maxObjects, `a whole number from 1 to ${MAX_OBJECTS}`);
+    checkWholeNumber("maxObjects", maxObjects, MAX_OBJECTS);
     if (typeof deployment !== "number" || !Number.isFinite(deployment))
       throw new InvalidArgumentError("deployment", deployment, "a number");
     checkStore(store);

@@ -1,6 +1,7 @@
 import { monotonicNow } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { checkWholeNumber } from "../../../kernel/options.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { checkFunction, checkMethodOptions, keysOf, toWaitOptions } from "../../../runtime/option-checks.ts";
 import type { WaitingOptions } from "../../../runtime/types.ts";
@@ -63,8 +64,7 @@ export class TypeStates implements States {
   async list(options?: StateListOptions): Promise<KeyPage> {
     const limits = limitsOf("list", options);
     const { after, limit = PAGE_KEYS.byDefault, prefix } = options ?? {};
-    if (!(Number.isInteger(limit) && limit >= 1 && limit <= PAGE_KEYS.max))
-      throw new InvalidArgumentError("limit", limit, `a whole number from 1 to ${PAGE_KEYS.max}`);
+    checkWholeNumber("limit", limit, PAGE_KEYS.max);
     const query = { prefix: checkPrefix(prefix), after, limit };
     return this.#page(query, this.#link.describe(false).isStored, limits);
   }
@@ -110,8 +110,7 @@ export class TypeStates implements States {
     } = options ?? {};
     for (const [name, value] of Object.entries({ anyType, overwrite }))
       if (typeof value !== "boolean") throw new InvalidArgumentError(name, value, "true or false");
-    if (!(Number.isInteger(inputBytes) && inputBytes >= 1))
-      throw new InvalidArgumentError("inputBytes", inputBytes, "a whole number of at least 1");
+    checkWholeNumber("inputBytes", inputBytes);
     const result = await importLines(lines, {
       ...this.#link.describe(true),
       type: this.#type,

@@ -13,7 +13,7 @@ export class LogWarnings {
   readonly #reported = new WarningFilter();
   /** When the stream began to reject all entries. */
   #refusedSinceMs: number | undefined;
-  #refusalReportedMs = Number.NEGATIVE_INFINITY;
+  readonly #refusals = new WarningFilter(WARNING_REPEAT_MS);
 
   constructor(plan: StreamSpec, clock: Clock, emit: (message: string) => void) {
     this.#plan = plan;
@@ -41,8 +41,7 @@ export class LogWarnings {
     this.#refusedSinceMs ??= nowMs;
     const isLeaderless = refusal.code === NO_RESPONDERS || refusal === NO_ANSWER;
     const graceMs = isLeaderless ? REFUSAL_GRACE_MS.leaderless : REFUSAL_GRACE_MS.full;
-    if (nowMs - this.#refusedSinceMs < graceMs || nowMs - this.#refusalReportedMs < WARNING_REPEAT_MS) return;
-    this.#refusalReportedMs = nowMs;
+    if (nowMs - this.#refusedSinceMs < graceMs || !this.#refusals.allows("refused", nowMs)) return;
     const what = isFull(refusal) ? "is full" : "accepts no messages";
     this.#emit(
       `The stream ${this.#plan.stream} ${what}, so strict names cannot be registered or kept: ${refusal.description}. ${remedyFor(refusal, this.#plan)}.`,

@@ -1,5 +1,6 @@
 import { type Clock, monotonicNow, pause } from "../../../kernel/clock.ts";
 import type { Pid } from "../../../kernel/ids.ts";
+import { WarningFilter } from "../../../kernel/warning-filter.ts";
 import type { Key, StoreRequest } from "../store.ts";
 import { readDue, readDueShards } from "../stores/client/replies.ts";
 import { readTimeoutMs, type StoreResult } from "../stores/client/send-to-store.ts";
@@ -54,7 +55,7 @@ export class AlarmSearch {
   readonly #running = new Set<number>();
   #isListing = false;
   #isFailing = false;
-  #reportedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #failures = new WarningFilter(REPORT_MS);
 
   constructor(owner: AlarmSearchOwner, type: string, client: StoreClient) {
     this.#owner = owner;
@@ -192,9 +193,7 @@ export class AlarmSearch {
   }
 
   #report(error: unknown): void {
-    const nowMs = monotonicNow(this.#owner.clock);
-    if (nowMs - this.#reportedAtMs < REPORT_MS) return;
-    this.#reportedAtMs = nowMs;
-    this.#owner.onAlarmSearchFailed(error);
+    if (this.#failures.allows("failed", monotonicNow(this.#owner.clock)))
+      this.#owner.onAlarmSearchFailed(error);
   }
 }

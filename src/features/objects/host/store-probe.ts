@@ -1,6 +1,7 @@
 import { monotonicNow, pause } from "../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../kernel/errors.ts";
 import { exponentialBackoff } from "../../../kernel/random.ts";
+import { WarningFilter } from "../../../kernel/warning-filter.ts";
 import { deferred } from "../../../runtime/waits.ts";
 import type { Cluster } from "../cluster.ts";
 import { reasonOf, STORE_CHECK_MS } from "../host-report.ts";
@@ -66,7 +67,7 @@ export class StoreProbe {
   #isHangExcused = false;
   /** Aborts when the store has answered. Undefined if no probe is running. */
   #running: AbortController | undefined;
-  #warnedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #warnings = new WarningFilter(WARN_EVERY_MS);
   #trialAtMs = Number.NEGATIVE_INFINITY;
   #failedTrials = 0;
 
@@ -230,9 +231,7 @@ export class StoreProbe {
   #onFailed(error: unknown): void {
     const { cluster, type } = this.#options;
     this.#setStatus("silent");
-    const nowMs = this.#nowMs;
-    if (nowMs - this.#warnedAtMs < WARN_EVERY_MS) return;
-    this.#warnedAtMs = nowMs;
+    if (!this.#warnings.allows(NO_ANSWER, this.#nowMs)) return;
     cluster.logger.warn({ object: type, error: reasonOf(error) }, NO_ANSWER);
   }
 

@@ -1,4 +1,5 @@
 import type { NodeId } from "../kernel/ids.ts";
+import { lowerBound } from "../kernel/lower-bound.ts";
 import type { Peer } from "./peer.ts";
 
 /** The peers in a ring sorted by id. Each node probes its successor, so every node is probed by another. */
@@ -40,14 +41,6 @@ export class Ring {
 
   /** Returns the number of peers whose id is less than or equal to `id`. */
   #indexAfter(id: NodeId): number {
-    let low = 0;
-    let high = this.#peers.length;
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      const peer = this.#peers[middle];
-      if (peer !== undefined && peer.id <= id) low = middle + 1;
-      else high = middle;
-    }
-    return low;
+    return lowerBound(this.#peers, (peer) => peer.id <= id);
   }
 }

@@ -1,3 +1,5 @@
+import { lowerBound } from "../../../kernel/lower-bound.ts";
+
 /** One page of a list, sorted by key. */
 export interface Page<T> {
   readonly items: readonly T[];
@@ -100,17 +102,4 @@ export function pageOf<T>(rows: Iterable<T>, keyOf: (row: T) => string, query: P
   const items = kept.slice(0, limit).map(({ row }) => row);
   const lastKey = kept[limit - 1]?.key;
   return kept.length > limit && lastKey !== undefined ? { items, next: lastKey } : { items };
-}
-
-/** Binary search: returns the index of the first item for which `isBefore` is false. */
-function lowerBound<T>(sorted: readonly T[], isBefore: (item: T) => boolean): number {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    const item = sorted[middle];
-    if (item !== undefined && isBefore(item)) low = middle + 1;
-    else high = middle;
-  }
-  return low;
 }

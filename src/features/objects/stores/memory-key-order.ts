@@ -1,3 +1,4 @@
+import { lowerBound } from "../../../kernel/lower-bound.ts";
 import type { Key, KeyPage, KeyQuery } from "../store.ts";
 import { decodeKey, hasPrefix } from "./id.ts";
 
@@ -33,7 +34,7 @@ export class KeyOrder {
 
   page({ after, limit, prefix }: KeyQuery): KeyPage {
     const places = this.#places;
-    const start = this.#indexAfter(Number(after ?? 0));
+    const start = lowerBound(places, ({ number }) => number <= Number(after ?? 0));
     const keys: Key[] = [];
     let index = start;
     for (; index < places.length && index < start + MAX_KEYS && keys.length < limit; index += 1) {
@@ -42,15 +43,5 @@ export class KeyOrder {
       if (key !== undefined && hasPrefix(key, prefix)) keys.push(key);
     }
     return { keys, next: index < places.length ? `${places[index - 1]?.number}` : undefined };
-  }
-
-  #indexAfter(number: number): number {
-    let [low, high] = [0, this.#places.length];
-    while (low < high) {
-      const middle = (low + high) >>> 1;
-      if ((this.#places[middle]?.number ?? 0) <= number) low = middle + 1;
-      else high = middle;
-    }
-    return low;
   }
 }

@@ -42,14 +42,6 @@ export async function runInCluster(
   return (await import("./run-in-cluster.ts")).runInCluster(flags, options, work);
 }
 
-/** Resolves when the signal aborts. */
-export function untilAborted(signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    if (signal.aborted) resolve();
-    else signal.addEventListener("abort", () => resolve(), { once: true });
-  });
-}
-
 /** Returns a parser for an integer flag. The parser throws InvalidArgumentError unless the value is an integer within the bounds. */
 export function integerParser(flag: string, min: number, max: number): (text: string) => number {
   return (text) => {

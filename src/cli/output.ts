@@ -1,5 +1,6 @@
 import { spawn } from "node:child_process";
 import { fstatSync } from "node:fs";
+import { untilAborted } from "../kernel/clock.ts";
 import { escapeText, formatJson, jsonDocument } from "./format-values.ts";
 import { written } from "./standard-streams.ts";
 
@@ -52,15 +53,7 @@ export class Output {
 
   /** Waits until all results so far are written, or the signal aborts. */
   flushed(signal: AbortSignal): Promise<void> {
-    return new Promise((resolve) => {
-      const done = (): void => {
-        signal.removeEventListener("abort", done);
-        resolve();
-      };
-      signal.addEventListener("abort", done);
-      if (signal.aborted) done();
-      else void written(process.stdout).then(done);
-    });
+    return signal.aborted ? Promise.resolve() : untilAborted(signal, written(process.stdout));
   }
 
   /** Prints a value as one indented JSON document. */

@@ -1,9 +1,9 @@
 import { type ProbeAddress, parseTokens, type Service, startService } from "../http.ts";
 import { type ClusterNode, InvalidArgumentError } from "../index.ts";
-import { pause } from "../kernel/clock.ts";
+import { pause, untilAborted } from "../kernel/clock.ts";
 import { invalidSetting } from "../kernel/errors.ts";
 import { realClock } from "../kernel/real-clock.ts";
-import { type CommonFlags, untilAborted } from "./command.ts";
+import type { CommonFlags } from "./command.ts";
 import { type Environment, readEnvironment } from "./environment.ts";
 import { CommandError, EXIT, exitCodeOfSignal } from "./exit-codes.ts";
 import { Interrupts } from "./interrupts.ts";

@@ -53,3 +53,16 @@ export function waitAtMost(clock: Clock, ms: number, work: Promise<unknown>): Pr
     work.then(done, done);
   });
 }
+
+/** Resolves when the signal aborts, or earlier if `work` settles. Never rejects. */
+export function untilAborted(signal: AbortSignal, work?: Promise<unknown>): Promise<void> {
+  return new Promise((resolve) => {
+    const done = (): void => {
+      signal.removeEventListener("abort", done);
+      resolve();
+    };
+    signal.addEventListener("abort", done);
+    if (signal.aborted) done();
+    work?.then(done, done);
+  });
+}

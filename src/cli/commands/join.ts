@@ -1,10 +1,10 @@
+import { untilAborted } from "../../kernel/clock.ts";
 import {
   type AddCommand,
   addExamples,
   type CommonFlags,
   flagsOf,
   runInCluster,
-  untilAborted,
   withCommonFlags,
 } from "../command.ts";
 import { EXIT } from "../exit-codes.ts";

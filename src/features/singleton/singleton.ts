@@ -1,6 +1,6 @@
 import { createHash } from "node:crypto";
 import type { Notice } from "../../global/types.ts";
-import { MAX_TIMER_MS, monotonicNow, pause, waitAtMost } from "../../kernel/clock.ts";
+import { MAX_TIMER_MS, monotonicNow, pause, untilAborted, waitAtMost } from "../../kernel/clock.ts";
 import {
   BusClosedError,
   InvalidArgumentError,
@@ -477,17 +477,4 @@ class Candidate<T> implements Singleton {
 
 function fetchTimeoutMs(stateBytes: number): number {
   return FETCH_STATE_MS + Math.ceil(stateBytes * FETCH_MS_PER_BYTE);
-}
-
-/** Resolves when the signal aborts, or earlier if `work` settles. Never rejects. */
-function untilAborted(signal: AbortSignal, work?: Promise<unknown>): Promise<void> {
-  return new Promise((resolve) => {
-    const done = (): void => {
-      signal.removeEventListener("abort", done);
-      resolve();
-    };
-    signal.addEventListener("abort", done);
-    if (signal.aborted) done();
-    work?.then(done, done);
-  });
 }

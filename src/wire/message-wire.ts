@@ -1,12 +1,10 @@
-import { MalformedError } from "../kernel/malformed.ts";
-import { quote } from "../kernel/quote.ts";
 import { callChain, cycleField } from "./call-chain.ts";
 import { REPEATED_FAMILY, type Stream } from "./frame.ts";
 import { exitReason } from "./reason.ts";
 import {
   bytes,
+  causeIn,
   defineMessages,
-  type Field,
   float,
   type MessageOf,
   nat,
@@ -32,16 +30,7 @@ export type FailureCause =
   /** A call cycle: the process is busy with the message that led to this call. */
   | "circle";
 
-const CAUSES: readonly FailureCause[] = ["noSuchProcess", "mailboxFull", "threw", "notHolder", "circle"];
-
-const failureCause: Field<FailureCause> = {
-  read(wire) {
-    const held = CAUSES[nat.read(wire)];
-    if (held !== undefined) return held;
-    throw new MalformedError(`${quote(wire)} instead of a cause code`);
-  },
-  write: (held) => CAUSES.indexOf(held),
-};
+const failureCause = causeIn<FailureCause>(["noSuchProcess", "mailboxFull", "threw", "notHolder", "circle"]);
 
 /** A strict name that the receiver must hold for the message to be delivered. */
 const scopedName = tuple({ scope: text, name: text });

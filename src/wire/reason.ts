@@ -3,7 +3,7 @@ import type { ExitReason, NodeDownCause } from "../kernel/exit-reason.ts";
 import { MalformedError } from "../kernel/malformed.ts";
 import { quote } from "../kernel/quote.ts";
 import { Value } from "../kernel/value.ts";
-import { bytes, type Field, nat, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
+import { bytes, causeIn, type Field, nodeId, oneOf, optional, pid, text, tuple } from "./schema.ts";
 
 /** Maximum length of a transmitted error message, in UTF-16 code units of up to three bytes each. */
 const ERROR_MESSAGE_UNITS = 2_000;
@@ -31,16 +31,7 @@ interface WireError {
   readonly thrown: Uint8Array | undefined;
 }
 
-const CAUSES: readonly NodeDownCause[] = ["left", "disconnected", "silent", "replaced"];
-
-const cause: Field<NodeDownCause> = {
-  read(wire) {
-    const held = CAUSES[nat.read(wire)];
-    if (held !== undefined) return held;
-    throw new MalformedError(`${quote(wire)} instead of a cause code`);
-  },
-  write: (held) => CAUSES.indexOf(held),
-};
+const cause = causeIn<NodeDownCause>(["left", "disconnected", "silent", "replaced"]);
 
 /** A string field that is truncated to `maxUnits` when written. Unlike `text`, it may be empty. */
 export function truncatedText(maxUnits: number): Field<string> {

@@ -151,6 +151,18 @@ export function tuple<const S extends Shape>(shape: S): Field<RecordOf<S>> {
   };
 }
 
+/** One of the causes, encoded as its index. So new causes are only ever added at the end. */
+export function causeIn<Cause>(causes: readonly Cause[]): Field<Cause> {
+  return {
+    read(wire) {
+      const cause = causes[nat.read(wire)];
+      if (cause !== undefined) return cause;
+      throw new MalformedError(`${quote(wire)} instead of a cause code`);
+    },
+    write: (cause) => causes.indexOf(cause),
+  };
+}
+
 /** A tagged union: one of several tuples, identified by a leading code. */
 export function oneOf<const V extends Variants>(variants: V): Field<UnionOf<V>> {
   const { byCode, byKind } = indexVariants(variants);

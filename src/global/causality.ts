@@ -1,3 +1,5 @@
+import { sumOf } from "../kernel/gauges.ts";
+import { getOrCreate } from "../kernel/get-or-create.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import { MAX_RECENT_ENDS, MAX_RECENT_ENDS_PER_NAME } from "./limits.ts";
@@ -104,17 +106,11 @@ export class EndedRegistrations {
   }
 
   get size(): number {
-    let size = 0;
-    for (const ids of this.#ids.values()) size += ids.size;
-    return size;
+    return sumOf(this.#ids.values(), (ids) => ids.size);
   }
 
   note(name: string, { owner, id }: EntryRef): void {
-    let ids = this.#ids.get(owner);
-    if (ids === undefined) {
-      ids = new Map();
-      this.#ids.set(owner, ids);
-    }
+    const ids = getOrCreate(this.#ids, owner, () => new Map());
     ids.set(name, Math.max(id, ids.get(name) ?? 0));
   }
 

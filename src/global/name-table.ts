@@ -1,5 +1,6 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import { getOrCreate } from "../kernel/get-or-create.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { type NodeId, nodeOfPid, type Pid, serialOfPid } from "../kernel/ids.ts";
 import type { SequencedOp } from "../replication/messages.ts";
@@ -363,11 +364,7 @@ export class NameTable {
   /** Adds a provisional entry for the successor, unless its owner's log is already applied that far. */
   #addProvisional(name: string, successor: Successor): void {
     if (this.#port.positionOf(successor.owner) >= successor.id) return;
-    let expected = this.#provisional.get(successor.owner);
-    if (expected === undefined) {
-      expected = new Map();
-      this.#provisional.set(successor.owner, expected);
-    }
+    const expected = getOrCreate(this.#provisional, successor.owner, () => new Map());
     const former = expected.get(name);
     // A lagging log has announced an older successor.
     if (former !== undefined && former.sequence > successor.sequence) return;

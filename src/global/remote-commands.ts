@@ -1,5 +1,7 @@
 import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { evictOldest } from "../kernel/evict-oldest.ts";
 import { type Gauges, sumOf } from "../kernel/gauges.ts";
+import { getOrCreate } from "../kernel/get-or-create.ts";
 import { type NodeId, nodeOfPid } from "../kernel/ids.ts";
 import { memoryOfMeta } from "../kernel/memory-estimate.ts";
 import { type Resendable, recordRetry, resendDelayMs, takeRetry } from "../monitor/retries.ts";
@@ -302,11 +304,7 @@ export class RemoteCommands {
     this.#release(serving);
     running.delete(request);
     answered.set(request, serving);
-    if (answered.size <= MAX_CACHED_REPLIES) return;
-    for (const oldest of answered.keys()) {
-      answered.delete(oldest);
-      return;
-    }
+    evictOldest(answered, MAX_CACHED_REPLIES);
   }
 
   #release(serving: IncomingRequest): void {
@@ -315,12 +313,7 @@ export class RemoteCommands {
   }
 
   #requestsFrom(from: NodeId): PeerRequests {
-    let served = this.#incoming.get(from);
-    if (served === undefined) {
-      served = { running: new Map(), answered: new Map() };
-      this.#incoming.set(from, served);
-    }
-    return served;
+    return getOrCreate(this.#incoming, from, () => ({ running: new Map(), answered: new Map() }));
   }
 }
 
@@ -331,9 +324,5 @@ function sizeOf(command: Command): number {
 
 function setBounded<T>(byNode: Map<NodeId, T>, node: NodeId, value: T): void {
   byNode.set(node, value);
-  if (byNode.size <= MAX_DOWN_NODES) return;
-  for (const first of byNode.keys()) {
-    byNode.delete(first);
-    return;
-  }
+  evictOldest(byNode, MAX_DOWN_NODES);
 }

@@ -135,7 +135,7 @@ function schemaLookup(messages: TopicSchemas): (topic: string) => StandardSchema
 const EXPECTED_SCHEMA =
   "a Standard Schema such as one of zod, an object with a schema for each topic, or a function that returns one";
 
-function isSchema(value: unknown): value is StandardSchema {
+export function isSchema(value: unknown): value is StandardSchema {
   if ((typeof value !== "object" && typeof value !== "function") || value === null) return false;
   const standard: unknown = "~standard" in value ? value["~standard"] : undefined;
   return (

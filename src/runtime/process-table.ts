@@ -1,4 +1,5 @@
 import { LimitExceededError, NoSuchProcessError, NotLocalError } from "../kernel/errors.ts";
+import { sumOf } from "../kernel/gauges.ts";
 import { isPidOnNode, makePid, type NodeId, type Pid, PRIVATE_SERIALS, serialOfPid } from "../kernel/ids.ts";
 import type { Counts } from "./counts.ts";
 import type { Delivery } from "./delivery.ts";
@@ -28,9 +29,7 @@ export class ProcessTable {
 
   /** The total number of messages queued in all mailboxes. */
   get queuedMessages(): number {
-    let waiting = 0;
-    for (const process of this.#bySerial.values()) waiting += process.queuedMessages;
-    return waiting;
+    return sumOf(this.#bySerial.values(), (process) => process.queuedMessages);
   }
 
   get idle(): boolean {

@@ -2,9 +2,9 @@ import type { AnyObjectType, StandardSchema } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { checkKeys } from "../../kernel/options.ts";
 import { quote } from "../../kernel/quote.ts";
+import { isSchema } from "../../kernel/schema.ts";
 import { isText } from "../../kernel/text.ts";
 import { checkLiveRoute } from "./live/live-objects.ts";
-import { isSchema } from "./schema.ts";
 import type { Context, User, Visit } from "./types.ts";
 import { HEADER_BYTES } from "./wire.ts";
 

@@ -6,10 +6,6 @@ import { isThenable } from "../../kernel/user-code.ts";
 /** The path has keys of the input, and goes back to the client. */
 const MAX_ISSUE_CHARS = 500;
 
-export function isSchema(value: unknown): value is StandardSchema {
-  return typeof (value as Partial<StandardSchema> | undefined)?.["~standard"]?.validate === "function";
-}
-
 /** Continues with a value at once, or when its promise resolves. Synchronous schemas and handlers then cost no promise. */
 export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R | Promise<R>): R | Promise<R> {
   return isThenable(value) ? Promise.resolve(value as PromiseLike<T>).then(next) : next(value as T);

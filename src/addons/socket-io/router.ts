@@ -1,5 +1,6 @@
 import type { ClusterNode } from "../../index.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
+import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { decode, encode } from "./codec.ts";
 import {
   Mesh,
@@ -304,12 +305,7 @@ export class Router implements MeshOwner {
   }
 
   #roomsOf(peer: Peer): RemoteRooms {
-    let remote = this.#remote.get(peer);
-    if (remote === undefined) {
-      remote = { namespaces: undefined, joining: new Map() };
-      this.#remote.set(peer, remote);
-    }
-    return remote;
+    return getOrCreate(this.#remote, peer, () => ({ namespaces: undefined, joining: new Map() }));
   }
 }
 

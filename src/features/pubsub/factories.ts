@@ -1,4 +1,5 @@
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { isRecord } from "../../kernel/unknown-fields.ts";
 
 /**
  * A program may load several copies of this package, such as an installed and a bundled one, and their internals are not
@@ -18,16 +19,12 @@ export function getFactory(
   path: string,
   factoryName: string,
 ): (options?: unknown) => unknown {
-  const make: unknown = isObject(owner) ? owner[key] : undefined;
+  const make: unknown = isRecord(owner) ? Reflect.get(owner, key) : undefined;
   if (typeof make === "function") return (options) => make(options) as unknown;
   const isOlder =
-    isObject(owner) && (typeof owner["spawn"] === "function" || typeof owner["broadcast"] === "function");
+    isRecord(owner) && (typeof owner["spawn"] === "function" || typeof owner["broadcast"] === "function");
   const message = isOlder
     ? `${path} seems to come from an older copy of the package rollcall. Use one copy for both.`
     : undefined;
   throw new InvalidArgumentError(path, owner, `what ${factoryName} returns`, message);
-}
-
-function isObject(value: unknown): value is Readonly<Record<PropertyKey, unknown>> {
-  return typeof value === "object" && value !== null;
 }

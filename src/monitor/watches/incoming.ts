@@ -1,3 +1,4 @@
+import { sumOf } from "../../kernel/gauges.ts";
 import type { NodeId } from "../../kernel/ids.ts";
 import { retryDelayMs } from "../../kernel/retry-delay.ts";
 import { SetsByKey } from "../../kernel/sets-by-key.ts";
@@ -36,9 +37,7 @@ export class IncomingWatches {
 
   /** Number of stored watches. */
   get size(): number {
-    let size = 0;
-    for (const record of this.#watchers.values()) size += record.serials.size;
-    return size;
+    return sumOf(this.#watchers.values(), (record) => record.serials.size);
   }
 
   /** Adds watches, and immediately reports the processes that are already dead. */

@@ -2,7 +2,7 @@ import type { ClusterNode, Scope } from "../../../index.ts";
 import { ByteBudget } from "../../../kernel/byte-budget.ts";
 import type { Clock } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
-import { exposeGauges, type Gauges } from "../../../kernel/gauges.ts";
+import { exposeGauges, type Gauges, sumOf } from "../../../kernel/gauges.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import type { Logger } from "../../../kernel/logger.ts";
 import type { MemoryGauge } from "../../../kernel/memory-gauge.ts";
@@ -58,9 +58,7 @@ export class Sessions {
 
   /** Total number of undelivered events in all sessions. */
   get waiting(): number {
-    let waiting = 0;
-    for (const session of this.#sessions.values()) waiting += session.inbox.waiting;
-    return waiting;
+    return sumOf(this.#sessions.values(), (session) => session.inbox.waiting);
   }
 
   open(ttlMs: number): HttpSession {

@@ -1,5 +1,6 @@
 import type { StoreRequest } from "../../../features/objects/store.ts";
 import { CachedCheck } from "../../../features/objects/stores/cached-check.ts";
+import { getOrCreate } from "../../../kernel/get-or-create.ts";
 import { parseInfo } from "../client/info.ts";
 import type { RedisAccess } from "./access.ts";
 import { RedisFailure } from "./failure.ts";
@@ -28,11 +29,11 @@ export class ServerChecks {
   ensure(prefix: string, request: StoreRequest): Promise<void> | undefined {
     if (this.#isForbidden) return undefined;
     const name = this.#access.mayBeCluster ? prefix : "";
-    let check = this.#checks.get(name);
-    if (check === undefined) {
-      check = new CachedCheck((own) => this.#check(prefix, own), VALID_MS);
-      this.#checks.set(name, check);
-    }
+    const check = getOrCreate(
+      this.#checks,
+      name,
+      () => new CachedCheck((own) => this.#check(prefix, own), VALID_MS),
+    );
     if (this.#access.connection !== this.#connection) check.reset();
     return check.ensure(request);
   }

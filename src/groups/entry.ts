@@ -17,7 +17,7 @@ const MAX_ARRAY_SIZE = 8;
 export const MEMBER_BYTES = 128;
 
 /** Fields that consecutively joining members usually have in common. Their entries share one such object to save memory. */
-export interface SharedFields {
+interface SharedFields {
   readonly owner: NodeMemberships;
   readonly meta: Value;
   readonly joins: number;

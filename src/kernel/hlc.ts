@@ -27,7 +27,7 @@ const LOW_COUNTER = 2 ** 21;
 /**
  * A timestamp as two numbers, for tables that hold a million of them. Until 2039 both are small integers, which V8 stores inline.
  */
-export interface PackedStamp {
+interface PackedStamp {
   readonly high: number;
   readonly low: number;
 }

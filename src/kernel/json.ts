@@ -34,7 +34,7 @@ export function readJson(text: string, root = ""): unknown {
 }
 
 /** Like `JSON.parse`, whose error repeats the text around an unexpected token. @throws SyntaxError */
-export function parseJson(text: string): unknown {
+function parseJson(text: string): unknown {
   try {
     return JSON.parse(text);
   } catch (error) {

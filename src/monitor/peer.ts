@@ -84,7 +84,7 @@ export function newPeer(id: NodeId, hello: Hello, version: number, connection: n
   };
 }
 
-export interface ReplyDeadline {
+interface ReplyDeadline {
   /** `suspectAfterMs` and `deadAfterMs` count from here, without scaling. */
   readonly silentFromMs: number;
   /** The peer is not suspected before this time. */

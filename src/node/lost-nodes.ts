@@ -9,7 +9,7 @@ const RECENT_MS = 10_000;
 export const SAME_OUTAGE_MS = 2_500;
 const MAX_NODES = 4_096;
 
-export interface Outage {
+interface Outage {
   readonly atMs: number;
   /** How many peers this node lost in it. */
   readonly nodes: number;

@@ -21,7 +21,7 @@ const STAGES = {
   saves: 0.05,
 } as const;
 
-export type DrainStage = keyof typeof STAGES;
+type DrainStage = keyof typeof STAGES;
 
 /** Shortens a node's internal waits during a drain, so that states are handed over before `deadlineMs` has passed. */
 export class DrainDeadline {

@@ -269,7 +269,7 @@ export function callError(callee: Pid, failure: Failure): RollcallError {
 }
 
 /** Returns the error for a call that was refused before it started. @param callee a pid, or a description of an object */
-export function refusalError(callee: string, limit: string, allowed: number): LimitExceededError {
+function refusalError(callee: string, limit: string, allowed: number): LimitExceededError {
   const what =
     limit === "timeoutMs"
       ? `The call has not begun: ${callee} is too busy to answer it in time`

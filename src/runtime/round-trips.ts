@@ -39,7 +39,7 @@ export class RoundTrips {
 }
 
 /** The limit of a wait for other nodes. */
-export interface PeerWait {
+interface PeerWait {
   readonly minMs: number;
   readonly roundTrips: number;
 }

@@ -188,7 +188,7 @@ export interface Messages<M> {
 }
 
 /** A fast path for some messages of a table, with the same results as their shapes. Returns undefined for other messages. */
-export interface FastPath<M> {
+interface FastPath<M> {
   read(wire: readonly unknown[]): M | undefined;
   write(message: M): readonly unknown[] | undefined;
 }

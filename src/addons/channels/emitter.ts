@@ -7,7 +7,7 @@ import { andThen, validate } from "./schema.ts";
 import type { Counts } from "./stats.ts";
 import { checkFrameSize } from "./wire.ts";
 
-export interface EmitterParts {
+interface EmitterParts {
   readonly outboundBytes: number;
   readonly logger: Logger;
   readonly counts: Counts;

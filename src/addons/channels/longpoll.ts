@@ -6,7 +6,7 @@ import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
 import { clock, monotonicMs } from "./system.ts";
 
-export interface PollAnswer {
+interface PollAnswer {
   readonly status: 200 | 204 | 410;
   readonly messages: readonly string[];
 }

@@ -28,7 +28,7 @@ export type PollEffect =
   | { readonly kind: "flushSoon" }
   | { readonly kind: "ended"; readonly cause: "ended" | "silent" | "slow" };
 
-export interface PollRules {
+interface PollRules {
   /** How long a poll waits for messages. */
   readonly pollMs: number;
   readonly outboundBytes: number;

@@ -7,7 +7,7 @@ import { PresenceTexts } from "./presence-texts.ts";
 import { encodeBroadcast } from "./wire.ts";
 
 /** A client that follows the presences of a topic. Its methods must not throw. */
-export interface Follower {
+interface Follower {
   /** Gets the payload of `presence_state`: first, and again whenever a diff cannot be sent. */
   state(json: string): void;
   /** Gets a `presence_diff` frame, which all followers share. */

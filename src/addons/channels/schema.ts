@@ -12,7 +12,7 @@ export function andThen<T, R>(value: T | PromiseLike<T>, next: (value: T) => R |
 }
 
 /** The schema's output, or the error that describes its first issue. */
-export type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
+type Validated = { readonly value: unknown } | { readonly error: InvalidArgumentError };
 
 type Root = "input" | "payload";
 

@@ -7,7 +7,7 @@ import type { Frame } from "./messages.ts";
 import { encodeBroadcast } from "./wire.ts";
 
 /** A client's connection, as a topic sees it. */
-export interface Receiver {
+interface Receiver {
   send(frame: Frame): void;
 }
 
@@ -20,7 +20,7 @@ interface Topic {
   ready: Promise<void> | undefined;
 }
 
-export interface TopicsParts {
+interface TopicsParts {
   readonly node: ClusterNode;
   readonly pubsub: PubSub;
   /** A private process. HTTP sessions refuse its messages. */

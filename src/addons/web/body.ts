@@ -9,7 +9,7 @@ export type Body =
   /** The connection closed before the body ended, or the signal aborted. */
   | { readonly kind: "aborted" };
 
-export interface BodyOptions {
+interface BodyOptions {
   readonly maxBytes: number;
   readonly signal?: AbortSignal;
   /** Called with the length so far, before each chunk is stored. Returns false to stop reading. */

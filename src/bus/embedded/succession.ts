@@ -28,7 +28,7 @@ export interface HostHandover {
   readonly ageMs: number;
 }
 
-export interface HandoverMessages {
+interface HandoverMessages {
   readonly subject: string;
   readonly data: Uint8Array;
   /** The announcement of the successor, to publish on `SUCCESSION_SUBJECT`. */

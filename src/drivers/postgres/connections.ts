@@ -33,7 +33,7 @@ interface PooledClient {
   release(destroy: boolean): void;
 }
 
-export interface Statement {
+interface Statement {
   readonly text: string;
   readonly values?: unknown[];
 }

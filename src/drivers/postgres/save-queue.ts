@@ -20,7 +20,7 @@ export interface Save {
 export type SaveResult = "saved" | "superseded" | typeof LOCKED;
 
 /** Sends a batch of saves in one statement, and returns a result for each. */
-export type SendSaves = (saves: readonly Save[], request: StoreRequest) => Promise<readonly SaveResult[]>;
+type SendSaves = (saves: readonly Save[], request: StoreRequest) => Promise<readonly SaveResult[]>;
 
 /**
  * Limits on concurrent statements. More would mean smaller batches, and other code needs the pool too. A statement that takes

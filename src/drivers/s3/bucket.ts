@@ -29,13 +29,13 @@ const PLAIN_PREFIX = /^([\w-][\w.-]*\/)*[\w.-]*$/;
 const EMPTY = new Uint8Array();
 const WRONG_ETAG = `"${"0".repeat(32)}"`;
 
-export interface StoredFile {
+interface StoredFile {
   readonly etag: string;
   readonly body: Uint8Array;
 }
 
 /** The result of a conditional write. */
-export type WriteResult =
+type WriteResult =
   | { readonly kind: "written"; readonly etag: string }
   /**
    * Another client has written the file. If `isCertain`, this write was never applied. Otherwise it was sent more than once, and
@@ -43,7 +43,7 @@ export type WriteResult =
    */
   | { readonly kind: "changed"; readonly isCertain: boolean };
 
-export interface ListOptions {
+interface ListOptions {
   /** Only names that sort after this one. */
   readonly after?: string | undefined;
   /** `next` of the previous page. */

@@ -28,7 +28,7 @@ export interface ObjectTypeStats {
   readonly mailboxBytes: number;
 }
 
-export class MethodMetrics {
+class MethodMetrics {
   readonly calls: Counter;
   readonly failures: CountersByLabel;
   readonly latency: Durations;

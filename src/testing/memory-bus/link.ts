@@ -13,7 +13,7 @@ export interface LinkSettings {
 }
 
 /** The active faults of a link. */
-export class LinkFaults {
+class LinkFaults {
   /** The loss rate of each fault that drops frames. */
   readonly lossRates: number[] = [];
   /** The number of faults that duplicate frames. */

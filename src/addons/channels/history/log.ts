@@ -36,7 +36,7 @@ export interface Page<B = Batch> {
   readonly hasMore: boolean;
 }
 
-export interface LogSettings {
+interface LogSettings {
   readonly name: string;
   readonly historyBytes: number;
   readonly historyMs: number;

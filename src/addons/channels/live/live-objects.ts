@@ -14,7 +14,7 @@ const MAX_ID_LENGTH = 128;
 const ARGS_LIMIT = { name: "args", bytes: 65_536 } as const;
 
 /** The object, read and calls that one join gives access to. */
-export interface LiveTarget {
+interface LiveTarget {
   readonly type: AnyObjectType;
   readonly key: string;
   readonly read: string;

@@ -6,7 +6,7 @@ import { type RedisConnection, toResult } from "./connection.ts";
 const ARGUMENTS = /, with args beginning with:.*/s;
 
 /** The problems found during a login, each with advice for the operator. */
-export interface LoginResult {
+interface LoginResult {
   readonly userError: string | undefined;
   readonly databaseError: string | undefined;
   readonly warning: string | undefined;

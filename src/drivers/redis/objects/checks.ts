@@ -67,7 +67,7 @@ function unlessForbidden(error: unknown): undefined {
 /** The oldest supported Redis version. The scripts need effects replication. */
 const OLDEST_VERSION = 6;
 
-export interface ServerAssessment {
+interface ServerAssessment {
   /** Why the server must not be used for states. Undefined if it is acceptable. */
   readonly refusal: string | undefined;
   readonly warnings: readonly string[];

@@ -52,7 +52,7 @@ export interface WatchState {
   readonly bytes: Uint8Array | undefined;
 }
 
-export interface WatchLoopParts {
+interface WatchLoopParts {
   readonly cluster: Cluster;
   /** Unique in the cluster. */
   readonly id: string;

@@ -39,7 +39,7 @@ interface HeldShard {
   readonly lease: ShardLease | undefined;
 }
 /** A request that is waiting for this node to acquire a shard. */
-export interface ShardWaiter {
+interface ShardWaiter {
   /** True if the caller is still waiting. */
   isAwaited(): boolean;
   /** True for a call, which can go to whichever host owns the shard. */
@@ -54,7 +54,7 @@ interface RequestedShard {
   readonly sinceMs: number;
 }
 
-export interface OwnershipOptions {
+interface OwnershipOptions {
   readonly cluster: Cluster;
   readonly type: string;
   readonly strict: boolean;

@@ -6,7 +6,7 @@ import { HEADER_BYTES, pack, readLength, skipValue, unpack } from "../../../kern
 /** The first byte of a `Value` that is encoded as a graph. */
 export const GRAPH_PREFIX = 0xc1;
 
-export type PackedKind = "array" | "map" | "text" | "other";
+type PackedKind = "array" | "map" | "text" | "other";
 
 /** For each kind: the first byte of its short form, the sizes that fit into that, and the first byte of its 16-bit form. */
 const HEADERS = { map: [0x80, 16, 0xde], array: [0x90, 16, 0xdc], text: [0xa0, 32, 0xda] } as const;

@@ -25,7 +25,7 @@ export function encodeState(state: unknown): Value {
 }
 
 /** The state and the remembered results, as views into a record's bytes. */
-export interface StateParts {
+interface StateParts {
   readonly state: Uint8Array;
   readonly answers: Answers;
 }

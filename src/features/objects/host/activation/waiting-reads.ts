@@ -6,7 +6,7 @@ import { isOlder, isSameVersion, type Version } from "../../version.ts";
 import type { Saver } from "./saver.ts";
 
 /** The request of a watch on another node, or on this one. */
-export interface WatchingRead {
+interface WatchingRead {
   /** Runs the read soon, and replies with its value. */
   readSoon(): void;
   /** Replies without running the read. */

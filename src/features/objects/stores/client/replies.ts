@@ -45,7 +45,7 @@ export function readSave(reply: unknown): "saved" | "superseded" {
   );
 }
 
-export interface DueKeys {
+interface DueKeys {
   readonly keys: readonly Key[];
   /** Set if an entry was malformed. The other alarms still fire. */
   readonly error: Error | undefined;

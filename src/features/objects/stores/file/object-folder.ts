@@ -27,7 +27,7 @@ export interface Listing {
 }
 
 /** A state file: type, key and version as a line of JSON, then the state. */
-export interface StateFile {
+interface StateFile {
   /** The key as JSON, from `encodeId`. */
   readonly key: string;
   readonly version: number;

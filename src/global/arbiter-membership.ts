@@ -1,6 +1,7 @@
-import { hashText, rendezvousWeight } from "../kernel/hash.ts";
-import { compareText, incarnationOf, type NodeId } from "../kernel/ids.ts";
+import { hashText } from "../kernel/hash.ts";
+import { incarnationOf, type NodeId } from "../kernel/ids.ts";
 import { retryDelayMs } from "../kernel/retry-delay.ts";
+import { type Candidate, chooseArbiters } from "./arbiter-choice.ts";
 import { ArbiterHandover } from "./arbiter-handover.ts";
 import type { NameContext } from "./context.ts";
 import { LOST_NODE_NOTICE_MS } from "./limits.ts";
@@ -11,14 +12,7 @@ import { NodeSetCheck } from "./node-set-check.ts";
 
 type MessageOfKind<Kind> = Extract<ArbiterMembershipMessage, { kind: Kind }>;
 
-type ArbiterStatus = "joining" | "active" | "leaving";
-
-/** State of the join and leave handshakes with one peer in this scope. */
-interface Peer {
-  readonly id: NodeId;
-  readonly hash: number;
-  /** A joining peer may not yet know the names granted without it, so it is never the only arbiter asked. */
-  status: ArbiterStatus;
+interface Peer extends Candidate {
   /** The view in which the peer joined or began to leave. Claims from older views do not take that into account. */
   view: number;
   /** The peer's last `joinAsk`. */
@@ -155,56 +149,15 @@ export class ArbiterMembership {
     return this.#handover?.isComplete === true;
   }
 
-  /**
-   * Returns a name's arbiters in the order to ask them, down to the first that is neither joining nor leaving. All nodes sort by
-   * the same weight, so claimers with different views of the membership still share an arbiter.
-   */
+  /** Returns a name's arbiters in the order to ask them. */
   arbitersOf(name: string, skipped: ReadonlySet<NodeId>): readonly NodeId[] {
-    const nameHash = hashText(name);
-    if (skipped.size === 0 && this.#everyoneIsActive()) return [this.#highestWeightNode(nameHash)];
-    const candidates: { id: NodeId; weight: number; active: boolean }[] = [
-      {
-        id: this.#context.node.self,
-        weight: rendezvousWeight(nameHash, this.#selfHash),
-        active: !this.leaving,
-      },
-    ];
-    let best = candidates[0];
-    if (best?.active === false) best = undefined;
-    for (const peer of this.#peers.values()) {
-      if (skipped.has(peer.id)) continue;
-      const weight = rendezvousWeight(nameHash, peer.hash);
-      const active = peer.status === "active";
-      const candidate = { id: peer.id, weight, active };
-      if (active && (best === undefined || precedes(candidate, best))) best = candidate;
-      candidates.push(candidate);
-    }
-    const last = best;
-    return candidates
-      .filter((candidate) => last === undefined || candidate === last || precedes(candidate, last))
-      .sort((left, right) => right.weight - left.weight || compareText(left.id, right.id))
-      .map((candidate) => candidate.id);
-  }
-
-  /** True if no node is joining or leaving. This is the usual case, in which a name has a single arbiter. */
-  #everyoneIsActive(): boolean {
-    if (this.leaving) return false;
-    for (const peer of this.#peers.values()) {
-      if (peer.status !== "active") return false;
-    }
-    return true;
-  }
-
-  #highestWeightNode(nameHash: number): NodeId {
-    let heaviest = this.#context.node.self;
-    let maxWeight = rendezvousWeight(nameHash, this.#selfHash);
-    for (const peer of this.#peers.values()) {
-      const weight = rendezvousWeight(nameHash, peer.hash);
-      if (weight < maxWeight || (weight === maxWeight && peer.id > heaviest)) continue;
-      heaviest = peer.id;
-      maxWeight = weight;
-    }
-    return heaviest;
+    const status = this.leaving ? "leaving" : "active";
+    return chooseArbiters(
+      name,
+      { id: this.#context.node.self, hash: this.#selfHash, status },
+      this.#peers,
+      skipped,
+    );
   }
 
   /** Starts the join handshake with a new or returning peer, and discards any earlier state for it. */
@@ -489,8 +442,4 @@ export class ArbiterMembership {
     peer.leaveSyncPositions = positions;
     this.#owed.add(peer);
   }
-}
-
-function precedes(left: { id: NodeId; weight: number }, right: { id: NodeId; weight: number }): boolean {
-  return left.weight > right.weight || (left.weight === right.weight && left.id < right.id);
 }

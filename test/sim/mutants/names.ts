@@ -146,9 +146,9 @@ export const NAMES: readonly Mutant[] = [
     name: "a leaver is asked alone",
     edits: [
       {
-        file: "src/global/arbiter-membership.ts",
+        file: "src/global/arbiter-choice.ts",
         find: 'const active = peer.status === "active";',
-        replace: 'const active = peer.status !== "joining";',
+        replace: 'const active = peer.status === "active" || (peer !== self && peer.status === "leaving");',
       },
     ],
     by: TWO_HOLD,

@@ -1,9 +1,8 @@
 import { MalformedError } from "../kernel/malformed.ts";
 import { pack, unpack } from "../kernel/msgpack.ts";
-import { finite, integer, list, text } from "./codec/fields.ts";
-import { queueFields, readQueue, readVote, voteFields } from "./codec/snapshot.ts";
+import { finite, list, text } from "./codec/fields.ts";
+import { queueFields, readData, voteFields } from "./codec/snapshot.ts";
 import type { DataDump } from "./memory/data.ts";
-import type { SessionId } from "./requests.ts";
 
 /** The lease state that the host of the embedded bus hands over to the next host. */
 interface LeaseHandover {
@@ -36,19 +35,6 @@ export function decodeLeaseHandover(data: Uint8Array): LeaseHandover | undefined
 }
 
 function readCluster(fields: unknown): readonly [string, DataDump] {
-  const [cluster, configuration, floor, maxToken, seenMs, sweepAt, sessions, votes, queues] = list(fields);
-  const dump = {
-    configuration: configuration === null ? undefined : text(configuration),
-    floor: integer(floor),
-    maxToken: integer(maxToken),
-    seenMs: finite(seenMs),
-    sweepAt: integer(sweepAt),
-    sessions: list(sessions).map((session) => {
-      const [id, connection, expiresMs] = list(session);
-      return [text(id) as SessionId, integer(connection), finite(expiresMs)] as const;
-    }),
-    votes: list(votes).map(readVote),
-    queues: list(queues).map(readQueue),
-  };
-  return [text(cluster), dump];
+  const [cluster, ...data] = list(fields);
+  return [text(cluster), readData(data, finite)];
 }

@@ -114,12 +114,7 @@ export type NodeEffect =
   | { readonly kind: "ready" }
   /** This node must close, because another node keeps its name or no peer supports its protocol version. */
   | { readonly kind: "fatal"; readonly error: RollcallError }
-  | {
-      readonly kind: "log";
-      readonly level: "debug" | "info" | "warn" | "error";
-      readonly message: string;
-      readonly details: object;
-    };
+  | Extract<MembershipEffect, { kind: "log" }>;
 
 export type Answer = NameAnswer | { readonly kind: "done" };
 

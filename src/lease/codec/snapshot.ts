@@ -108,28 +108,37 @@ function readSnapshot(at: number, fields: readonly unknown[]): Snapshot {
         number: integer(number),
       };
     }),
-    data: {
-      configuration: configuration === null ? undefined : text(configuration),
-      floor: integer(floor),
-      maxToken: integer(maxToken),
-      seenMs: finite(seenMs),
-      sweepAt: integer(sweepAt),
-      sessions: list(sessions).map((session) => {
-        const [id, connection] = list(session);
-        return [text(id) as SessionId, integer(connection), Number.POSITIVE_INFINITY] as const;
-      }),
-      votes: list(votes).map(readVote),
-      queues: list(queues).map(readQueue),
-    },
+    data: readData(
+      [configuration, floor, maxToken, seenMs, sweepAt, sessions, votes, queues],
+      () => Infinity,
+    ),
   };
   return { at, mark: readMark(mark), dump };
+}
+
+/** @param readExpiry reads when a session expires. A snapshot does not store that */
+export function readData(fields: readonly unknown[], readExpiry: (field: unknown) => number): DataDump {
+  const [configuration, floor, maxToken, seenMs, sweepAt, sessions, votes, queues] = fields;
+  return {
+    configuration: configuration === null ? undefined : text(configuration),
+    floor: integer(floor),
+    maxToken: integer(maxToken),
+    seenMs: finite(seenMs),
+    sweepAt: integer(sweepAt),
+    sessions: list(sessions).map((session) => {
+      const [id, connection, expiresMs] = list(session);
+      return [text(id) as SessionId, integer(connection), readExpiry(expiresMs)] as const;
+    }),
+    votes: list(votes).map(readVote),
+    queues: list(queues).map(readQueue),
+  };
 }
 
 export function voteFields([name, { claim, session, token, value }]: readonly [string, Vote]): unknown[] {
   return [name, session, claim, token, value];
 }
 
-export function readVote(item: unknown): readonly [string, Vote] {
+function readVote(item: unknown): readonly [string, Vote] {
   const [name, session, claim, token, value] = list(item);
   const vote = {
     session: text(session) as SessionId,
@@ -145,7 +154,7 @@ export function queueFields([name, { reservation, waiters }]: readonly [string, 
   return [name, reservation?.index ?? null, reservation?.untilMs ?? null, waiterRows];
 }
 
-export function readQueue(item: unknown): readonly [string, QueueDump] {
+function readQueue(item: unknown): readonly [string, QueueDump] {
   const [name, index, untilMs, waiters] = list(item);
   const reservation = index === null ? undefined : { index: integer(index), untilMs: finite(untilMs) };
   const read = list(waiters).map((waiter) => {

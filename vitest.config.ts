@@ -6,12 +6,13 @@ import { SkippedReporter } from "./scripts/skipped.ts";
 import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
 import { CROWDED } from "./test/support/node-flags.ts";
 
-// `unit` needs nothing but Node and stays fast: it is what `npm run check` runs. `real` starts servers and OS processes.
+// The `unit` project needs only Node.js and stays fast, so `npm run check` runs it. The `real` project starts servers
+// and OS processes.
 const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
 
 /**
- * What takes half a minute and more. Begun last, they would run alone at the end, one beside an idle processor. So would those that
- * mostly wait, for an election or for a lease to run out, if they all began together: they take turns with those that work.
+ * Test files that take 30 s or more start first, so that none runs alone at the end. Files that mostly wait, for an
+ * election or a lease expiry, alternate with CPU-heavy files to keep all CPUs busy.
  */
 const WAITING = [
   "real/drivers/s3/contract",
@@ -42,7 +43,7 @@ const WORKING = [
   "real/changed-intrinsics",
 ];
 
-/** These follow all files of `real`, because a worker is replaced whenever the project changes. */
+/** Slow unit tests. They run after all files of `real`, because vitest replaces a worker whenever the project changes. */
 const LONG_UNIT = [
   "unit/sim/",
   "unit/features/objects/store-overload",
@@ -86,7 +87,7 @@ const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\
 
 const setupFiles = ["test/support/leak-hooks.ts"];
 
-/** Ends what hangs, and proves nothing: far above what any test takes on a busy machine. */
+/** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
 const PATIENCE = { testTimeout: 600_000, hookTimeout: 600_000 };
 
 export default defineConfig({
@@ -106,7 +107,7 @@ export default defineConfig({
           include: unit,
           pool: "forks",
           execArgv: [...CROWDED],
-          // Loading the library anew for each file costs more than the tests do, and no module of it keeps anything.
+          // Reloading the library for each file would take longer than the tests, and its modules have no global state.
           isolate: false,
           ...PATIENCE,
         },
@@ -125,9 +126,10 @@ export default defineConfig({
           execArgv: [...CROWDED],
           isolate: false,
           env: {
-            // Debian puts servers where the PATH of an ordinary user does not look.
+            // Debian installs servers in folders that are not on an ordinary user's PATH.
             PATH: `${process.env["PATH"] ?? ""}:/usr/sbin:/usr/local/bin:/usr/local/sbin`,
-            // Each Node.js process would parse these at its start, for 70 ms. Tests bring their own certificates.
+            // Each Node.js process would spend 70 ms parsing the extra CA certificates at startup. Tests use their own
+            // certificates.
             NODE_EXTRA_CA_CERTS: "",
           },
           ...PATIENCE,

@@ -2,17 +2,17 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { BusPeer } from "../support/bus-peer.ts";
 import { eventually } from "../support/eventually.ts";
 
-/** What the suite needs of a bus: connections, and a way to break one of them. */
+/** What the bus contract tests need from an adapter: connections, and a way to break one. */
 export interface BusHarness extends AsyncDisposable {
   connect(name: string, options?: { signal?: AbortSignal }): Promise<BusPeer>;
-  /** Drops the connection of one peer and keeps it down. */
+  /** Drops one peer's connection and blocks reconnects. */
   cut(name: string): void | Promise<void>;
   heal(name: string): void | Promise<void>;
-  /** Whether a connection gets what it published itself. */
+  /** Whether a connection receives the messages that it publishes. */
   readonly echoes: boolean;
 }
 
-/** The rules of the bus port, for every adapter alike. */
+/** Defines the contract tests that every bus adapter must pass. */
 export function describeBus(name: string, makeHarness: () => Promise<BusHarness>): void {
   describe(name, () => {
     let harness: BusHarness;
@@ -38,7 +38,7 @@ type Pair = () => Promise<[BusPeer, BusPeer]>;
 type Get = () => BusHarness;
 
 function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
-  test("messages of one connection arrive in the order in which they were published, across subscriptions", async () => {
+  test("bus delivers a connection's messages in publish order, across subscriptions", async () => {
     const [a, b] = await pair();
     await b.listen("t.one", "t.two", "u.*");
     const subjects = ["t.one", "u.x", "t.two", "u.y"];
@@ -55,7 +55,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     ).toBe(true);
   });
 
-  test("a message reaches every subscriber", async () => {
+  test("bus delivers a message to every subscriber", async () => {
     const [a, b] = await pair();
     const c = await connect("c");
     await Promise.all([b.listen("t.all"), c.listen("t.*")]);
@@ -64,7 +64,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect([b.texts, c.texts]).toEqual([["hello"], ["hello"]]);
   });
 
-  test("a wildcard stands for exactly one token", async () => {
+  test("a wildcard in a bus subject matches exactly one token", async () => {
     const [a, b] = await pair();
     await b.listen("w.*.z", "end");
     for (const subject of ["w.z", "w.a.z", "w.a.b.z", "w.a.y", "w.b.z", "end"]) a.publish(subject, subject);
@@ -72,7 +72,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["w.a.z", "w.b.z", "end"]);
   });
 
-  test("a message comes once for each subscription that matches, and once for a subject subscribed twice", async () => {
+  test("bus delivers a message once per matching subscription, and ignores a duplicate subscribe", async () => {
     const [a, b] = await pair();
     await b.listen("o.x", "o.*", "o.x", "end");
     a.publish("o.x", "x");
@@ -82,7 +82,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["x", "x", "y", "end"]);
   });
 
-  test("own messages come back only from a connection that echoes", async () => {
+  test("a bus connection receives its own messages only if the adapter echoes", async () => {
     const [a, b] = await pair();
     await Promise.all([a.listen("t.own", "t.back"), b.listen("t.own")]);
     a.publish("t.own", "mine");
@@ -92,7 +92,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(a.texts).toEqual(get().echoes ? ["mine", "back"] : ["back"]);
   });
 
-  test("any bytes pass unchanged", async () => {
+  test("bus delivers binary payloads unchanged", async () => {
     const [a, b] = await pair();
     await b.listen("bytes");
     const all = Uint8Array.from({ length: 256 * 3 }, (_, index) => (index * 7) & 0xff);
@@ -106,7 +106,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     ]);
   });
 
-  test("a message of maxPayload bytes passes, one byte more is refused, and the connection lives on", async () => {
+  test("bus accepts a message of maxPayload bytes, and rejects a larger one without disconnecting", async () => {
     const [a, b] = await pair();
     await b.listen("big");
     const limit = a.connection.maxPayload;
@@ -122,7 +122,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(a.connection.epoch).toBe(1);
   });
 
-  test("after unsubscribe nothing more comes on that subject", async () => {
+  test("bus delivers no messages on a subject after unsubscribe", async () => {
     const [a, b] = await pair();
     await b.listen("t.off", "end");
     a.publish("t.off", "one");
@@ -135,7 +135,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["one", "end"]);
   });
 
-  test("what is published after a subscriber's flush reaches it", async () => {
+  test("a subscriber receives all messages published after it has flushed its subscription", async () => {
     const [a, b] = await pair();
     for (let round = 0; round < 20; round += 1) {
       await b.listen(`f.${round}`);
@@ -146,14 +146,14 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
 }
 
 function describeProbes(connect: Connect, pair: Pair, get: Get): void {
-  test("a probe of a subject that nobody subscribed is answered, with that subject", async () => {
+  test('probing a subject without subscribers reports "no responders" for that subject', async () => {
     const a = await connect("a");
     expect(a.connection.probe("p.nobody")).toBe(true);
     await eventually(() => a.noResponders.length === 1);
     expect(a.noResponders).toEqual(["p.nobody"]);
   });
 
-  test("a probe of a subject that somebody subscribed is not answered, and the subscriber is not told", async () => {
+  test("probing a subject with a subscriber gets no reply and delivers no message", async () => {
     const [a, b] = await pair();
     await b.listen("p.b", "p.*");
     a.connection.probe("p.b");
@@ -164,7 +164,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["after", "after"]);
   });
 
-  test("probes that overlap are answered each for its own subject", async () => {
+  test('concurrent probes each report "no responders" for their own subject', async () => {
     const [a, b] = await pair();
     await b.listen("p.7");
     for (let index = 0; index < 50; index += 1) a.connection.probe(`p.${index}`);
@@ -176,7 +176,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     );
   });
 
-  test("a peer whose connection is gone has no responders", async () => {
+  test('probing a disconnected peer\'s subject reports "no responders"', async () => {
     const [a, b] = await pair();
     await b.listen("p.b");
     await get().cut("b");
@@ -198,7 +198,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     await eventually(() => peer.connection.connected);
   };
 
-  test("while it is disconnected a connection takes nothing, and says so", async () => {
+  test("a disconnected bus connection refuses publish, probe and flush", async () => {
     const [a] = await pair();
     await drop(a);
     expect(a.publish("t.x", "lost")).toBe(false);
@@ -207,7 +207,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     expect(a.statusKinds).toEqual(["disconnected"]);
   });
 
-  test("a flush under way when the connection drops is rejected", async () => {
+  test("a pending flush rejects when the bus connection drops", async () => {
     const [a] = await pair();
     const outcome = await new Promise<unknown>((resolve) => {
       const again = (): void => {
@@ -219,7 +219,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     expect(outcome).toMatchObject({ code: "BUS_CLOSED" });
   });
 
-  test("a reconnect raises the epoch by one, and keeps the subscriptions, also one made meanwhile", async () => {
+  test("a reconnect increments the connection epoch and restores subscriptions, including those added offline", async () => {
     const [a, b] = await pair();
     await b.listen("t.kept");
     await drop(b);
@@ -236,7 +236,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     ]);
   });
 
-  test("the new epoch is told before any message of the new connection, and what was missed does not come late", async () => {
+  test("bus reports a reconnect before delivering new messages, and never delivers missed ones", async () => {
     const [a, b] = await pair();
     await b.listen("t.n");
     for (let round = 1; round <= 2; round += 1) {
@@ -259,7 +259,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     expect(b.connection.epoch).toBe(3);
   });
 
-  test("a receiver never sees the epoch of a sender, or its count, go back", async () => {
+  test("bus keeps a sender's messages in order across the sender's reconnects", async () => {
     const [a, b] = await pair();
     await b.listen("t.seq");
     let count = 0;
@@ -273,7 +273,7 @@ function describeReconnects(pair: Pair, get: Get): void {
         send();
         return b.messages.length >= target;
       });
-      // Sent in the very turn of the drop, and on until it is noticed, and through the reconnect.
+      // Send in the same tick as the disconnect, then keep sending until the connection is back.
       for (let extra = 0; extra < 20; extra += 1) send();
       void get().cut("a");
       await eventually(() => {
@@ -297,7 +297,7 @@ function describeReconnects(pair: Pair, get: Get): void {
 }
 
 function describeEnds(connect: Connect, pair: Pair, get: Get): void {
-  test("close sends what is pending, is idempotent, and after it nothing is called back", async () => {
+  test("closing a bus connection sends pending messages, is idempotent and stops all callbacks", async () => {
     const [a, b] = await pair();
     await Promise.all([b.listen("t.last"), a.listen("t.to-a")]);
     for (let index = 0; index < 200; index += 1) a.publish("t.last", `${index}`);
@@ -312,7 +312,7 @@ function describeEnds(connect: Connect, pair: Pair, get: Get): void {
     expect(a.calls.length).toBe(before);
   });
 
-  test("after close nothing is taken", async () => {
+  test("a closed bus connection refuses publish, probe and flush", async () => {
     const [a] = await pair();
     await a.connection.close();
     expect(a.connection.connected).toBe(false);
@@ -323,7 +323,7 @@ function describeEnds(connect: Connect, pair: Pair, get: Get): void {
     await expect(a.connection.flush()).rejects.toMatchObject({ code: "BUS_CLOSED" });
   });
 
-  test("after close a peer has no responders", async () => {
+  test('probing a closed peer\'s subject reports "no responders"', async () => {
     const [a, b] = await pair();
     await b.listen("p.b");
     await b.connection.close();
@@ -333,7 +333,7 @@ function describeEnds(connect: Connect, pair: Pair, get: Get): void {
     });
   });
 
-  test("a connection that is down can be closed at once", async () => {
+  test("a disconnected bus connection closes without waiting for a reconnect", async () => {
     const [a] = await pair();
     await get().cut("a");
     await eventually(() => !a.connection.connected);
@@ -345,12 +345,12 @@ function describeEnds(connect: Connect, pair: Pair, get: Get): void {
     expect(a.calls.length).toBe(calls);
   });
 
-  test("connect rejects with the reason of a signal that has aborted", async () => {
+  test("bus connect rejects with the abort reason if its signal is already aborted", async () => {
     const reason = new Error("no longer wanted");
     await expect(get().connect("late", { signal: AbortSignal.abort(reason) })).rejects.toBe(reason);
   });
 
-  test("peers of one server see the same server id", async () => {
+  test("bus connections to the same server report the same server id", async () => {
     const [a, b] = await pair();
     expect(a.connection.serverId).toBe(b.connection.serverId);
     expect(a.connection.serverId).not.toBe("");

@@ -8,7 +8,10 @@ import { describeTokens, describeVotes } from "./lease/votes.ts";
 
 export type { LeaseHarness } from "./lease/stage.ts";
 
-/** The rules of the lease port, for every store alike. Each server is for itself, so one of them is enough to look at. */
+/**
+ * Defines the contract tests that every lease store must pass. Lease servers are independent, so the tests use only
+ * one.
+ */
 export function describeLeases(name: string, makeHarness: () => Promise<LeaseHarness>): void {
   describe(name, () => {
     const get = perTest(async () => makeStage(await makeHarness()));

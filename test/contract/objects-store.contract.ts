@@ -10,9 +10,9 @@ import { describeTurns } from "./objects-store/turns.ts";
 export type { ObjectStoreHarness } from "./objects-store/stage.ts";
 
 /**
- * What every store of objects has to do, alike.
+ * Defines the contract tests that every object store must pass.
  *
- * @param makeHarness gives a store without anything in it, for each test
+ * @param makeHarness creates an empty store for each test
  */
 export function describeObjectStore(name: string, makeHarness: () => Promise<ObjectStoreHarness>): void {
   describe(name, () => {

@@ -4,12 +4,12 @@ import { inject } from "vitest";
 
 const ROOT = fileURLToPath(new URL("../..", import.meta.url));
 
-/** What a source of a program was compiled to: `tsconfig.json` here names it. */
+/** Returns the path of a test program's compiled file. The source must be listed in this folder's `tsconfig.json`. */
 export function programOf(source: URL): string {
   return `${inject("programs")}/${relative(ROOT, fileURLToPath(source)).replace(/\.ts$/, ".js")}`;
 }
 
-/** The bundled copy of a program in `dist`, such as `cli/main.js`. It starts in half the time. */
+/** Returns the bundled copy of a program in `dist`, such as `cli/main.js`. The bundle starts in half the time. */
 export function shippedProgram(path: string): string {
   return `${inject("programs")}/dist/${path}`;
 }

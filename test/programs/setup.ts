@@ -8,9 +8,9 @@ import { IS_BUILT, isPublicOnly } from "../../scripts/test-target.ts";
 
 declare module "vitest" {
   interface ProvidedContext {
-    /** Where the programs are that tests start as OS processes. */
+    /** The folder of the compiled programs that tests start as OS processes. */
     readonly programs: string;
-    /** True with `--mode built`. */
+    /** True if vitest runs with `--mode built`. */
     readonly isBuilt: boolean;
   }
 }
@@ -32,13 +32,16 @@ const STARTED_OFTEN = [
   "examples/todo-lists/site",
 ];
 
-/** The programs in `dist`. `package.test.ts` runs them unbundled. */
+/** The programs in `dist` that are bundled for tests. `package.test.ts` runs them unbundled. */
 const SHIPPED = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/main", "tools/demo/node"];
 
-/** Compiles these programs once for all tests: a process that has to compile its sources first takes three times as long to start. */
+/**
+ * Compiles the test programs once for all tests. A process that compiles its own sources takes three times as long to
+ * start.
+ */
 export default async function setup(project: TestProject): Promise<() => void> {
   const compiled = compile("test/programs/tsconfig.json");
-  // Whoever imports the package by its name finds what was compiled here.
+  // Make imports of the package by its name resolve to the code compiled here.
   const manifest = readFileSync(new URL("../../package.json", import.meta.url), "utf8");
   writeFileSync(join(compiled.folder, "package.json"), manifest.replaceAll("./dist/", "./src/"));
   for (const page of ["examples/phoenix-like-pubsub/page", "examples/todo-lists/page"])
@@ -54,7 +57,7 @@ export default async function setup(project: TestProject): Promise<() => void> {
   return () => compiled[Symbol.dispose]();
 }
 
-/** Bundles programs with all that they import: hundreds of modules take longer to find than to run. */
+/** Bundles programs with their imports, because resolving hundreds of modules takes longer than running them. */
 async function bundle(programs: readonly string[], from: string, to: string, plugin?: Plugin): Promise<void> {
   if (programs.length === 0) return;
   const input = Object.fromEntries(programs.map((program) => [program, join(from, `${program}.js`)]));
@@ -77,7 +80,7 @@ function entryPointsFromDist(compiled: string): Plugin {
   };
 }
 
-/** Modules find files and other programs relative to their own URL, which must not become that of a chunk. */
+/** Keeps each module's original URL in the bundle, because modules locate files and other programs relative to it. */
 function keepModuleUrls(from: string, to: string): Plugin {
   const urlOf = (id: string): string => JSON.stringify(pathToFileURL(join(to, relative(from, id))).href);
   return {

@@ -1,4 +1,4 @@
-/** A file that may do what a rule bans, and why nothing else will do. An entry that is not needed any more fails the test. */
+/** An exception to a style rule for one file, with its reason. An exception that is no longer needed fails the test. */
 export interface Allowance {
   readonly file: string;
   readonly what: string;

@@ -11,7 +11,7 @@ interface Place {
   isOpen: boolean;
 }
 
-/** The files that import each other, directly or in a circle, each group once: Tarjan's strongly connected components. */
+/** Returns the groups of files that form import cycles, using Tarjan's algorithm for strongly connected components. */
 export function importCircles(sources: readonly Source[]): readonly (readonly string[])[] {
   const imports = new Map(sources.map(({ file, source }) => [file, importsOf(file, source)]));
   const places = new Map<string, Place>();

@@ -4,7 +4,10 @@ import { fileURLToPath } from "node:url";
 import { expect, test } from "vitest";
 import { CORE, LAYERS } from "./layers.ts";
 
-/** Never meet this limit by cutting reasons, checks or blank lines. Move what is not needed by every node out of the core. */
+/**
+ * Do not meet this limit by removing comments, checks or blank lines. Move code that not every node needs out of the
+ * core.
+ */
 const MAX_CORE_LINES = 50_000;
 
 function linesIn(folder: string): number {
@@ -15,7 +18,7 @@ function linesIn(folder: string): number {
     .reduce((sum, lines) => sum + lines, 0);
 }
 
-test("the core is within its line limit", () => {
+test("the library's core folders stay within their line limit", () => {
   const folders = [...LAYERS].filter(([, layer]) => layer <= CORE);
   expect(folders.reduce((sum, [folder]) => sum + linesIn(folder), 0)).toBeLessThanOrEqual(MAX_CORE_LINES);
 });

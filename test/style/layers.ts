@@ -1,4 +1,4 @@
-/** The files directly in `src`: the package's entry points. */
+/** The layer name of the files directly in `src`, which are the package's entry points. */
 export const TOP = "(top)";
 
 /** The highest layer of the core. */
@@ -7,10 +7,10 @@ export const CORE = 8;
 /** The lowest layer that uses the library through its entry points, as users do. */
 export const ADDONS = 13;
 
-/** Folders whose sub-folders each have a layer. */
+/** Folders that only group others: each of their sub-folders has its own layer. */
 export const GROUPING_FOLDERS: readonly string[] = ["features", "drivers", "addons"];
 
-/** The layer of each folder of `src`. Imports go downward only. */
+/** The layer of each folder of `src`. A folder may import only from lower layers. */
 export const LAYERS: ReadonlyMap<string, number> = new Map([
   ["kernel", 0],
   ["clients", 1],
@@ -52,19 +52,19 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
   },
 ];
 
-/** The list of what add-ons may use beyond the public API. */
+/** The file that lists the internals that add-ons may use beyond the public API. */
 export const INSIDE = "src/api/inside.ts";
 
-/** Never meet this limit by putting names into an object. Use a public name, or move a general helper to `kernel`. */
+/** Do not meet this limit by grouping exports into an object. Use a public export, or move a general helper to `kernel`. */
 export const MAX_INSIDE_NAMES = 30;
 
 /** What add-ons and the command line may import from outside their own folder. Both paths are prefixes. */
 export const ADDON_IMPORTS: readonly { readonly from: string; readonly to: readonly string[] }[] = [
   { from: "src/", to: ["src/index.ts", INSIDE, "src/kernel/", "src/addons/web/"] },
   { from: "src/cli/", to: ["src/http.ts", "src/jetstream.ts", "src/redis.ts"] },
-  // The doctor examines servers with the code that connects to them.
+  // `rollcall doctor` checks servers with the same drivers and clients that nodes use.
   { from: "src/cli/doctor/", to: ["src/drivers/", "src/clients/"] },
-  // Variables are checked before a driver is loaded, whose package may be missing.
+  // Environment variables are validated before a driver is loaded, because the driver's package may be missing.
   {
     from: "src/cli/environment.ts",
     to: ["src/drivers/jetstream/limits.ts", "src/drivers/redis/client/address.ts"],

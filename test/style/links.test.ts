@@ -2,7 +2,7 @@ import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
-/** What the package holds of the docs: README and license come along with every package. */
+/** The docs that ship in the npm package. npm always includes the README and the license. */
 const INSTALLED = /^(docs\/[^/]+\.(md|png|svg)|docs\/guides\/[^/]+\.md|README\.md|SECURITY\.md|LICENSE)$/;
 
 const PAGES = [
@@ -22,7 +22,7 @@ function withoutCode(text: string): string {
   return text.replace(/^```[\s\S]*?^```/gm, "");
 }
 
-/** As GitHub makes them: a page can be jumped to by them. */
+/** Returns the anchors of a page's headings, as GitHub generates them. */
 function headingsOf(page: string): readonly string[] {
   const headings = withoutCode(readFileSync(page, "utf8")).matchAll(/^#+ (.*)$/gm);
   return [...headings].map(([, text = ""]) =>
@@ -44,7 +44,7 @@ function linksOf(page: string): readonly Link[] {
 
 const LINKS = PAGES.flatMap(linksOf);
 
-test("every link between pages leads to a file, and to a heading if it names one", () => {
+test("every link in the docs points to an existing file and heading", () => {
   expect(LINKS.length).toBeGreaterThan(100);
   const broken = LINKS.filter(({ path, heading }) => {
     if (!existsSync(path)) return true;
@@ -53,7 +53,7 @@ test("every link between pages leads to a file, and to a heading if it names one
   expect(broken).toEqual([]);
 });
 
-test("the docs that are installed link to nothing that is not", () => {
+test("docs shipped in the npm package link only to files that are also shipped", () => {
   const { files } = JSON.parse(readFileSync("package.json", "utf8"));
   expect(files.filter((pattern: string) => !pattern.includes("dist"))).toEqual([
     "docs/*.md",
@@ -67,7 +67,7 @@ test("the docs that are installed link to nothing that is not", () => {
   expect(installed.filter(({ path }) => !INSTALLED.test(path))).toEqual([]);
 });
 
-test("the README links to every installed page", () => {
+test("the README links to every doc page shipped in the npm package", () => {
   const linked = new Set(LINKS.filter(({ page }) => page === "README.md").map(({ path }) => path));
   expect(PAGES.filter((page) => INSTALLED.test(page) && !linked.has(page))).toEqual(["README.md"]);
 });

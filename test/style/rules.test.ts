@@ -26,25 +26,25 @@ const breaches = [
   ...around.flatMap(({ file, source }) => findBreaches(file, source, "around")),
 ];
 
-describe("the code keeps its rules", () => {
-  test("there is code to look at", () => {
+describe("the repository follows its style rules", () => {
+  test("the style check finds source files to check", () => {
     expect(library.length).toBeGreaterThan(20);
     expect(around.length).toBeGreaterThan(5);
   });
 
-  test("nothing does what a rule bans, but for what the allow-list gives a reason for", () => {
+  test("no file breaks a style rule, except as listed in the allow-list", () => {
     const isAllowed = (breach: Breach) =>
       ALLOWED.some(({ file, what }) => file === breach.file && what === breach.what);
     expect(breaches.filter((breach) => !isAllowed(breach)).map(written)).toEqual([]);
   });
 
-  test("every entry of the allow-list is needed, and has a reason", () => {
+  test("every entry of the style allow-list is needed and has a reason", () => {
     const isNeeded = (file: string, what: string) =>
       breaches.some((breach) => breach.file === file && breach.what === what);
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
   });
 
-  test("api/inside.ts offers add-ons a limited number of names, and each is in use", () => {
+  test("api/inside.ts exports a limited number of internals, and add-ons use each of them", () => {
     const { staticExports } = parseSync(INSIDE, readFileSync(join(root, INSIDE), "utf8")).module;
     const names = staticExports.flatMap(({ entries }) => entries.map(({ exportName }) => exportName.name));
     const importing = library.filter(({ source }) => source.includes("/api/inside.ts"));
@@ -53,12 +53,12 @@ describe("the code keeps its rules", () => {
     expect(names.length).toBeLessThanOrEqual(MAX_INSIDE_NAMES);
   });
 
-  // Types as well: files that need each other are read together.
-  test("no more than two files import each other", () => {
+  // Type imports count too, because files that depend on each other must be read together.
+  test("no import cycle has more than two files", () => {
     expect(importCircles(library).filter(({ length }) => length > 2)).toEqual([]);
   });
 
-  // A stack trace, a heap snapshot and a search show only the name.
+  // Stack traces, heap snapshots and searches show only the class name, so it must be unique.
   test("no two classes in src have the same name", () => {
     const names = sourcesIn("src").flatMap(
       ({ source }) => source.match(/(?<=^ *(?:export )?(?:abstract )?class )\w+/gm) ?? [],
@@ -67,13 +67,13 @@ describe("the code keeps its rules", () => {
     expect(names.filter((name, index) => names.indexOf(name) !== index)).toEqual([]);
   });
 
-  test("every sideways import that is allowed is needed, and has a reason", () => {
+  test("every allowed import between folders of the same layer is used and has a reason", () => {
     const isNeeded = (from: string, to: string) =>
       library.some(({ file, source }) => file.startsWith(`src/${from}/`) && source.includes(`/${to}/`));
     expect(SIDEWAYS.filter(({ from, to, reason }) => !isNeeded(from, to) || reason === "")).toEqual([]);
   });
 
-  test("the library imports no package but those that are installed with it, and its programs the optional ones too", () => {
+  test("the library imports only required dependencies, and only its programs import optional ones", () => {
     const manifest = JSON.parse(readFileSync(join(root, "package.json"), "utf8")) as Partial<
       Record<"dependencies" | "peerDependencies" | "optionalDependencies", Record<string, string>>
     >;
@@ -91,7 +91,7 @@ describe("the code keeps its rules", () => {
     [
       "ioredis",
       ["src/drivers/redis/client/connection.ts"],
-      // How an address is written is known without it. The command line loads the rest when it is to use Redis, and not before.
+      // Parsing a Redis address does not need the Redis package. The CLI loads the rest only when it uses Redis.
       /(?<!await import\()"[^"]*\/redis(?:\/(?!client\/(?:address|info)\.ts)|\.ts)/,
       "src/redis.ts",
     ],
@@ -102,7 +102,7 @@ describe("the code keeps its rules", () => {
       "src/s3.ts",
     ],
   ])(
-    "%s is optional: it is loaded by the sub-path that needs it, and by nothing else",
+    "the optional package %s is loaded only by the entry point that needs it",
     (name, files, reaches, entrance) => {
       const needing = importers.filter(({ packages }) => packages.includes(name));
       expect(needing.map(({ file }) => file)).toEqual(files);
@@ -114,7 +114,7 @@ describe("the code keeps its rules", () => {
   );
 });
 
-describe("the check sees what it should", () => {
+describe("style checker", () => {
   const lines = (count: number) => "\n".repeat(count - 1);
 
   test.each<[string, string]>([
@@ -150,7 +150,7 @@ describe("the check sees what it should", () => {
     ["file length", `${lines(FILE_LINES + 1)}f();`],
     ["function length", `const f = () => {${lines(FUNCTION_LINES + 1)}};`],
     ["function length", `class A { method() {${lines(FUNCTION_LINES + 1)}} }`],
-  ])("%s (%#)", (what, source) => {
+  ])("style checker reports %s (case %#)", (what, source) => {
     expect(findBreaches("src/kernel/planted.ts", source, "library").map((breach) => breach.what)).toContain(
       what,
     );
@@ -193,21 +193,21 @@ describe("the check sees what it should", () => {
     ["import of internals, cli -> lease", "src/cli/doctor/a.ts", 'import { a } from "../../lease/a.ts";'],
     ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
-  ])("%s", (what, file, source) => {
+  ])('layer check reports "%s"', (what, file, source) => {
     expect(findBreaches(file, source, "library")).toEqual([{ file, what, line: 1 }]);
   });
 
   test.each<[string, string]>([
     [
-      "text and comments",
+      "banned words in strings and comments",
       '// no setTimeout, nor any!\nconst text = "Date.now() Math.random() any";\nconst note = `setInterval`;',
     ],
-    ["a regular expression", "const pattern = /setTimeout|Math.random/;"],
-    ["a date that is given", "const at = new Date(wallMs);"],
-    ["a negation", "if (!list[0]) f(list[0] !== list[1]);"],
-    ["a function of the full length", `const f = () => {${lines(FUNCTION_LINES)}};`],
-    ["a file of the full length", `${lines(FILE_LINES)}f();`],
-  ])("nothing in %s", (_what, source) => {
+    ["banned words in a regular expression", "const pattern = /setTimeout|Math.random/;"],
+    ["new Date() with an argument", "const at = new Date(wallMs);"],
+    ["the ! and !== operators", "if (!list[0]) f(list[0] !== list[1]);"],
+    ["a function of exactly the maximum length", `const f = () => {${lines(FUNCTION_LINES)}};`],
+    ["a file of exactly the maximum length", `${lines(FILE_LINES)}f();`],
+  ])("style checker reports nothing for %s", (_what, source) => {
     expect(findBreaches("src/kernel/planted.ts", source, "library")).toEqual([]);
   });
 
@@ -218,24 +218,24 @@ describe("the check sees what it should", () => {
     ["src/index.ts", "./node/a.ts"],
     ["src/cli/a.ts", "../index.ts"],
     ["tools/sim/a.ts", "../../src/node/a.ts"],
-  ])("nothing in %s importing %s", (file, imported) => {
+  ])("layer check allows %s to import %s", (file, imported) => {
     expect(findBreaches(file, `import { a } from "${imported}";`, "library")).toEqual([]);
   });
 
-  test("time may be used around the library, but no chance that cannot be repeated", () => {
+  test("style checker allows timers outside the library, but not Math.random", () => {
     const source = "setTimeout(f, Math.random());";
     expect(findBreaches("test/a.test.ts", source, "around").map((breach) => breach.what)).toEqual([
       "Math.random",
     ]);
   });
 
-  test("the line is that of the breach", () => {
+  test("style checker reports the line number of a violation", () => {
     expect(findBreaches("src/kernel/a.ts", "f();\n\nconst a = b!;\n", "library")).toEqual([
       { file: "src/kernel/a.ts", what: "non-null !", line: 3 },
     ]);
   });
 
-  test("circles of imports, of whatever length", () => {
+  test("import cycle detection finds a cycle of three files and ignores acyclic imports", () => {
     const file = (name: string, imported: string) => ({
       file: `src/${name}.ts`,
       source: `import "./${imported}.ts";`,
@@ -251,7 +251,7 @@ describe("the check sees what it should", () => {
     expect(importCircles(sources)).toEqual([["src/a.ts", "src/b.ts", "src/c.ts"]]);
   });
 
-  test("packages are named without their sub-paths", () => {
+  test("packagesImported returns package names without their sub-paths", () => {
     const source =
       'import a from "@nats-io/kv/x"; import "zod/mini"; import "node:fs"; import "./a.ts"; export { b } from "nats";';
     expect(packagesImported("src/a.ts", source)).toEqual(["@nats-io/kv", "zod", "nats"]);

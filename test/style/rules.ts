@@ -2,20 +2,23 @@ import { dirname, join } from "node:path/posix";
 import { parseSync } from "vite";
 import { ADDON_IMPORTS, ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
 
-/** One place that breaks one rule. */
+/** One violation of a style rule, with its location. */
 export interface Breach {
   readonly file: string;
   readonly what: string;
   readonly line: number;
 }
 
-/** `library`: all rules. `around`: those that also suit tests, benchmarks and examples. */
+/** `library` applies all style rules. `around` applies only those that also suit tests, benchmarks and examples. */
 export type Strictness = "library" | "around";
 
 export const FILE_LINES = 500;
 export const FUNCTION_LINES = 70;
 
-/** Any mention of these, other than in text and comments: time, chance and order that a machine must be given, or must not use. */
+/**
+ * Identifiers that are banned outside strings and comments. Timers, randomness and locale-dependent order would make
+ * the state machines nondeterministic.
+ */
 const BANNED_WORDS = new Set([
   "setTimeout",
   "setInterval",
@@ -34,10 +37,13 @@ const BANNED_MODULES = new Map([
   ["timers/promises", "node:timers"],
   ["perf_hooks", "node:perf_hooks"],
 ]);
-/** A user's bundler may remove a call of these whose result is unused, and with it the error that the call was there to throw. */
+/**
+ * A user's bundler may remove a call to one of these globals if its result is unused, even if the call exists to throw
+ * on bad input.
+ */
 const PURE_GLOBALS =
   /^((de|en)codeURI(Component)?|atob|btoa|structuredClone|URL|URLSearchParams|RegExp|JSON|BigInt|Number|String|Date|Intl|Buffer|TextDecoder|\w*Array)$/;
-/** Split, so that this file does not break its own rule. */
+/** The strings are split so that this file does not break its own rule. */
 const BANNED_NOTES = [
   "TO" + "DO",
   "FIX" + "ME",
@@ -45,7 +51,7 @@ const BANNED_NOTES = [
   "@ts-" + "nocheck",
   "@ts-" + "expect-error",
 ];
-/** Of what is above, what tests, benchmarks and examples must do without too. */
+/** The style rules that also apply to tests, benchmarks and examples. */
 const BANNED_EVERYWHERE = new Set([
   "Math.random",
   "any",
@@ -79,7 +85,7 @@ export function findBreaches(file: string, source: string, strictness: Strictnes
   return breaches;
 }
 
-/** The packages that a file imports, by name, without Node's own. */
+/** Returns the names of the packages that a file imports, without Node.js built-ins. */
 export function packagesImported(file: string, source: string): readonly string[] {
   const names: string[] = [];
   visit(parseSync(file, source).program as unknown as SyntaxNode, (node) => {
@@ -148,7 +154,7 @@ function breachesOfImport(specifier: string | undefined, file: string): readonly
   return banned === undefined ? [] : [banned];
 }
 
-/** Imports go downward, from folder to folder of `src`. Within a folder they go where they like. */
+/** A folder of `src` may import only from lower layers. Imports within a folder are unrestricted. */
 function breachesOfLayers(file: string, imported: string): readonly string[] {
   const from = folderOf(file);
   const to = folderOf(imported);
@@ -177,7 +183,7 @@ export function folderOf(file: string): string | undefined {
   return parts.slice(1, GROUPING_FOLDERS.includes(parts[1] ?? "") ? 3 : 2).join("/");
 }
 
-/** The module that an import, a re-export, an `import()` or an import type names. */
+/** Returns the module specifier of an import, a re-export, an `import()` call or an import type. */
 function moduleOf(node: SyntaxNode): string | undefined {
   const source = node["source"] as SyntaxNode | null | undefined;
   const value: unknown = source?.["value"];

@@ -4,7 +4,7 @@ import { expect, test } from "vitest";
 
 const MAX_WORDS = { page: 3_000, total: 30_000 } as const;
 
-/** The users' pages, with their words as `wc -w` counts them: code and the bars of tables count too. */
+/** The user-facing doc pages. Words are counted like `wc -w` does, including code and table separators. */
 const PAGES = [
   "README.md",
   "SECURITY.md",
@@ -13,11 +13,11 @@ const PAGES = [
   .filter((page) => page.endsWith(".md"))
   .map((page) => ({ page, words: readFileSync(page, "utf8").match(/\S+/g)?.length ?? 0 }));
 
-test("no users' page exceeds its word limit", () => {
+test("no user-facing doc page exceeds its word limit", () => {
   expect(PAGES.length).toBeGreaterThan(20);
   expect(PAGES.filter(({ words }) => words > MAX_WORDS.page)).toEqual([]);
 });
 
-test("the users' pages together stay within their word limit", () => {
+test("the user-facing docs stay within their total word limit", () => {
   expect(PAGES.reduce((sum, { words }) => sum + words, 0)).toBeLessThanOrEqual(MAX_WORDS.total);
 });

@@ -6,9 +6,9 @@ export interface BusMessage {
 }
 
 /**
- * A plain client of the same nats-server, which sees all that the nodes say, and can say anything. While it is there, the server
- * finds somebody on the private subjects: "no responders", by which nodes know that another was killed, does not come. On the
- * subjects for node names, which a starting node waits for, it does not listen.
+ * A plain NATS client that records the nodes' traffic and can publish arbitrary messages. It subscribes to the nodes'
+ * private subjects, so the server sends no "no responders" replies, which nodes use to detect a killed peer. It does
+ * not subscribe to the node name subjects, because a starting node waits for that reply there.
  */
 export class BusObserver implements AsyncDisposable {
   readonly messages: BusMessage[] = [];
@@ -33,12 +33,12 @@ export class BusObserver implements AsyncDisposable {
     return observer;
   }
 
-  /** Of the nats-server. Nodes tell it in their greetings, and nowhere else. */
+  /** The id of the nats-server. Nodes send it only in their greeting messages. */
   get serverId(): string {
     return this.#connection.info?.server_id ?? "";
   }
 
-  /** Those that carry this text somewhere. */
+  /** Returns the recorded messages that contain this text. */
   carrying(text: string): readonly BusMessage[] {
     return this.messages.filter(({ data }) => Buffer.from(data).includes(text));
   }

@@ -8,11 +8,11 @@ export type BusCall =
   | { readonly kind: "noResponders"; readonly subject: string }
   | { readonly kind: "status"; readonly status: BusStatus };
 
-/** One bus connection that writes down everything it is told, in order. */
+/** A bus connection that records every callback it gets, in order. */
 export class BusPeer {
   readonly name: string;
   readonly calls: BusCall[] = [];
-  /** Called for each message after it is written down. */
+  /** Called for each message after it is recorded. */
   onMessage: ((subject: string, data: Uint8Array) => void) | undefined;
   #connection: BusConnection | undefined;
 
@@ -45,7 +45,7 @@ export class BusPeer {
     };
   }
 
-  /** For buses that connect without a promise. */
+  /** Sets the connection, for buses that connect synchronously. */
   attach(connection: BusConnection): this {
     this.#connection = connection;
     return this;
@@ -60,7 +60,7 @@ export class BusPeer {
     return this.connection.publish(subject, Buffer.from(text));
   }
 
-  /** Subscribes, and waits until the bus knows. */
+  /** Subscribes, and waits until the bus has registered the subscriptions. */
   async listen(...subjects: readonly string[]): Promise<void> {
     for (const subject of subjects) this.connection.subscribe(subject);
     await this.connection.flush();

@@ -1,9 +1,12 @@
 import type { Cancel, Clock, Now } from "../../src/kernel/clock.ts";
 import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
 
-/** A virtual clock for a node whose callbacks use the CPU: `work` advances it, and the next turn of the event loop begins that much later. */
+/**
+ * A virtual clock that simulates CPU-bound callbacks: `work` advances the time, and delays the next event loop turn by
+ * the same amount.
+ */
 export class BusyClock implements Clock {
-  /** The most work that one turn has done. */
+  /** The longest simulated CPU time of a single event loop turn. */
   longestTurnMs = 0;
   readonly #base: VirtualClock;
   #busyUntilMs = 0;

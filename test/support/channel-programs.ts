@@ -1,4 +1,7 @@
-/** A chat and a todo list, each a server and a page, as a user of the package writes them. */
+/**
+ * Source code of two sample apps, a chat and a todo list. Each has a server and a browser page, written as a user
+ * would.
+ */
 export const CHANNEL_PROGRAMS = {
   "chat.ts": `import {createServer} from "node:http";
 import {startNode} from "rollcall";
@@ -105,5 +108,5 @@ const MISUSES = [
   'channels.channel("room:*", {join, accepts: {say: z.object({})}, emits: {}, on: {}})',
 ];
 
-/** Compiles only if the correct uses do, and no misuse does. */
+/** A TypeScript program that compiles only if the types accept the correct uses and reject every misuse. */
 export const CHANNEL_MISUSES = PRELUDE + MISUSES.map((line) => `// @ts-expect-error\n${line};\n`).join("");

@@ -11,7 +11,7 @@ import { addRooms, connectByName } from "./rooms.ts";
 
 type ParsedFrame = readonly [joinRef: unknown, ref: unknown, topic: string, event: string, payload: unknown];
 
-/** Records what a client would see. */
+/** A fake transport that records the frames sent to a client. */
 export class RecordingTransport implements Transport {
   readonly hasUnsent = false;
   readonly unreadBytes = 0;
@@ -47,7 +47,7 @@ export class RecordingTransport implements Transport {
   }
 }
 
-/** An application with the channels of `addRooms`, whose clients need no sockets. */
+/** Creates a channels app with the test rooms, whose clients connect in memory instead of over sockets. */
 export function serveWithoutSockets(node: ClusterNode, options: Partial<ChannelsOptions<User>> = {}) {
   const complaints: string[] = [];
   const settings = parseOptions(node, { connect: connectByName, logger: loggerTo(complaints), ...options });
@@ -57,7 +57,7 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
   const connect = (user: User = { id: "ann" }) => {
     const transport = new RecordingTransport();
     const connection = new ClientConnection(services, transport, user, { onClosed() {}, onEnded() {} });
-    // The server does not know this connection, so it would not close it.
+    // The server does not track this connection, so the test must close it.
     pendingStops.push(async () => connection.closed());
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };

@@ -7,15 +7,15 @@ export const LEDGER = "ledger:main";
 
 export type FaultsApp = ReturnType<typeof serveFaultsApp>["app"];
 
-/** What a server reports about itself. */
+/** The status that the test server reports over HTTP. */
 export interface ServerReport {
   readonly ownsHistory: boolean;
   readonly ownsLedger: boolean;
-  /** The saved ledger, read without a watch. */
+  /** The ledger's saved entries, read directly instead of through a subscription. */
   readonly entries: readonly string[];
 }
 
-/** One room with history and one live ledger. */
+/** The app for fault tests: one chat room with history, and one ledger object that clients watch live. */
 export function serveFaultsApp(node: ClusterNode, store: ObjectStore) {
   const Ledger = defineObject("ledger", {
     state: () => ({ entries: [] as string[] }),
@@ -42,7 +42,7 @@ export function serveFaultsApp(node: ClusterNode, store: ObjectStore) {
     const ledger = node.object(Ledger, "main");
     const [owner, entries] = await Promise.all([ledger.owner(), ledger.entries()]);
     const ownsLedger = owner === process.pid;
-    // The room's log is the only other object.
+    // The room's history is the only active object besides the ledger.
     return { ownsLedger, ownsHistory: node.stats().objects.active > Number(ownsLedger), entries };
   };
   return { app, report };

@@ -6,26 +6,26 @@ import { type FaultsApp, LEDGER, ROOM } from "./channels-faults-app.ts";
 import { pause } from "./eventually.ts";
 import { PhoenixClient } from "./phoenix-client.ts";
 
-/** Between two rounds of a client's requests. It bounds the test's processor time. */
+/** The interval between a client's rounds of requests. It limits the test's CPU time. */
 const PACE_MS = 400;
 
 export interface Request {
   readonly text: string;
   outcome: "pending" | "ok" | "none" | "unsaved" | "unknown";
-  /** Of a successful call: its position in the ledger. */
+  /** For a successful call, the entry's index in the ledger. */
   index?: unknown;
-  /** Of a successful call: the value at that moment, if it was live. */
+  /** For a successful call, the ledger value that the client showed at that moment, unless it was stale. */
   shown?: readonly string[] | undefined;
 }
 
-/** A client of the room and the ledger, which records all that it sends and receives. */
+/** A client of the chat room and the ledger that records everything it sends and receives. */
 export abstract class RecordingClient implements Disposable {
   readonly lines: string[] = [];
   readonly values: (readonly string[])[] = [];
   readonly says: Request[] = [];
   readonly calls: Request[] = [];
   resets = 0;
-  /** Undefined while the value is stale. */
+  /** The ledger value that the client shows. Undefined while it is stale. */
   live: readonly string[] | undefined;
 
   constructor(readonly name: string) {}
@@ -64,7 +64,7 @@ export abstract class RecordingClient implements Disposable {
   }
 }
 
-/** Uses `rollcall/channels/client`. */
+/** A recording client built on `rollcall/channels/client`. */
 export class OwnClient extends RecordingClient {
   readonly #client;
 
@@ -92,7 +92,7 @@ export class OwnClient extends RecordingClient {
   }
 }
 
-/** Uses the `phoenix` package. It never repeats a call. */
+/** A recording client built on the `phoenix` package. It never retries a call. */
 export class StockClient extends RecordingClient {
   readonly #client: PhoenixClient;
   readonly #room: Channel;
@@ -134,7 +134,7 @@ export class StockClient extends RecordingClient {
   }
 }
 
-/** Fails as soon as the connection does. `phoenix` would wait for its timeout. */
+/** Pushes an event, and rejects as soon as the connection fails. `phoenix` alone would wait for its timeout. */
 function push(channel: Channel, event: string, payload: object): Promise<unknown> {
   if (channel.state !== "joined") return Promise.reject({ outcome: "none" });
   return new Promise((resolve, reject) => {

@@ -4,7 +4,8 @@ import { createChannels } from "../../src/channels.ts";
 import { embeddedBus, startNode } from "../../src/index.ts";
 import { addRooms, connectByName } from "./rooms.ts";
 
-// A node that serves channels in an OS process of its own, so that it can be killed. Its parameters: the port of the bus, its name.
+// A channels server that runs as a separate OS process, so that tests can kill it. Arguments: the bus port and the node
+// name.
 const [busPort, name = "server"] = process.argv.slice(2);
 const node = await startNode({
   cluster: "channels",

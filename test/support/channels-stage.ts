@@ -16,21 +16,21 @@ import { addRooms, connectByName } from "./rooms.ts";
 /** One node that serves channels. */
 export interface StagedServer {
   readonly node: ClusterNode;
-  /** Has the channels of `addRooms`. */
+  /** The channels app, with the test rooms of `addRooms`. */
   readonly app: ReturnType<typeof addRooms>;
-  /** The topics of the rooms that have ended. */
+  /** The topics of the room subscriptions that have ended. */
   readonly ended: string[];
   readonly presence: Presence;
   readonly server: Server;
   readonly port: number;
-  /** What a `Socket` of the client is given. */
+  /** The WebSocket URL that clients connect to. */
   readonly url: string;
   readonly http: string;
-  /** What was logged, warnings and errors. */
+  /** The logged warnings and errors. */
   readonly complaints: string[];
 }
 
-/** Nodes of one cluster on an embedded bus, each with an HTTP server. */
+/** A test cluster on an embedded bus. Each node serves channels on its own HTTP server. */
 export class ChannelsStage implements AsyncDisposable {
   readonly busPort: number;
   readonly #servers: StagedServer[] = [];
@@ -44,7 +44,7 @@ export class ChannelsStage implements AsyncDisposable {
     return new ChannelsStage(await freePort());
   }
 
-  /** @param port that of a server which is not there any more; default: any */
+  /** @param port the port of a stopped server, to reuse it. Default: any free port */
   async start(options: Partial<ChannelsOptions<User>> = {}, port = 0): Promise<StagedServer> {
     const complaints: string[] = [];
     const logger = loggerTo(complaints);
@@ -87,7 +87,10 @@ export class ChannelsStage implements AsyncDisposable {
   }
 }
 
-/** Resolves with the response to the next request. Listeners would not do: they never see the requests of channels. */
+/**
+ * Resolves with the response to the next HTTP request. It patches `emit`, because listeners never see requests that
+ * channels handle.
+ */
 export function nextResponse(server: Server): Promise<ServerResponse> {
   return new Promise((resolve) => {
     const { emit } = server;
@@ -98,14 +101,14 @@ export function nextResponse(server: Server): Promise<ServerResponse> {
   });
 }
 
-/** How many TCP connections a server has. */
+/** Returns the number of open TCP connections of a server. */
 export function connectionsOf(server: Server): Promise<number> {
   return new Promise((resolve, reject) =>
     server.getConnections((error, count) => (error === null ? resolve(count) : reject(error))),
   );
 }
 
-/** Keeps warnings and errors, with what was thrown. */
+/** Returns a logger that collects warnings and errors, including the messages of thrown errors. */
 export function loggerTo(complaints: string[]): Logger {
   const keep = (details: object, message: string): void => {
     const { error } = details as { readonly error?: unknown };

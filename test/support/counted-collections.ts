@@ -3,8 +3,8 @@ const SET_METHODS = ["add", "has", "delete"] as const;
 const ITERATIONS = ["entries", "keys", "values", "forEach", Symbol.iterator] as const;
 
 /**
- * Counts what happens to all Maps and Sets of this process while `run` runs: each look-up and change is one, and a walk counts
- * every item that there is to walk over, whether it gets that far or not. Machine work that does not depend on the machine.
+ * Counts the operations on all Maps and Sets while `run` runs, as a measure of work that does not depend on hardware. A
+ * lookup or update counts 1. An iteration counts the collection's size, even if it stops early.
  */
 export function countCollectionWork(run: () => void): number {
   let work = 0;

@@ -8,7 +8,7 @@ export type Workload = (sim: Simulation, nodes: Nodes) => Promise<unknown>;
 /** One-way delays for round trips of almost 2 s. */
 export const FAR = [900, 1_000] as const;
 
-/** Runs a workload on three idle nodes in virtual time, by default `FAR` apart. */
+/** Runs a workload on three idle nodes in virtual time. The default network delay is `FAR`. */
 export async function run(workload: Workload, options: Partial<SimulateOptions> = {}): Promise<void> {
   await simulate({
     seeds: 1,

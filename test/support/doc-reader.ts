@@ -6,7 +6,10 @@ import { SHORT_LIVED } from "./node-flags.ts";
 import { OsProcess } from "./os-process.ts";
 import type { PackedArchive } from "./packed-archive.ts";
 
-/** Both use `exec`, so that a signal reaches the program itself. package.test.ts covers the real `npx`. */
+/**
+ * Shell wrappers for `node` and `npx`. Both use `exec`, so that signals reach the program itself. package.test.ts
+ * covers the real `npx`.
+ */
 const SHIMS = {
   node: `exec "${process.execPath}" ${SHORT_LIVED.join(" ")} "$@"`,
   npx: `name=$1; shift
@@ -14,7 +17,7 @@ const SHIMS = {
 exec "${resolve("node_modules/.bin")}/$name" "$@"`,
 };
 
-/** Splits a page's code blocks into files, and the single commands of `sh` blocks. */
+/** Extracts a doc page's code blocks: `sh` blocks as single commands, and the others as files. */
 export function codeOf(text: string): { files: readonly string[]; commands: readonly string[] } {
   const blocks = [...text.matchAll(/^ *```(\w*)\n(.*?)^ *```/gms)].map(([, language, code = ""]) => ({
     isShell: language === "sh",
@@ -27,8 +30,8 @@ export function codeOf(text: string): { files: readonly string[]; commands: read
 }
 
 /**
- * Follows a page of the docs in a project that has the packed archive installed. It saves files and runs commands as they are
- * printed, except that it replaces ports by free ones.
+ * Executes a doc page in a project that has the npm package installed. It saves files and runs commands exactly as
+ * documented, except that it replaces ports with free ones.
  */
 export class DocReader implements AsyncDisposable {
   readonly folder: string;
@@ -73,14 +76,14 @@ export class DocReader implements AsyncDisposable {
     return [...this.#code.files, ...this.#code.commands].filter((code) => !this.#used.has(code));
   }
 
-  /** Returns the free port that replaces a printed one in commands from now on. */
+  /** Returns the free port that replaces a documented port in all later commands. */
   async port(printed: number): Promise<number> {
     const port = this.#ports.get(printed) ?? (await freePort());
     this.#ports.set(printed, port);
     return port;
   }
 
-  /** Saves the block whose first line names this file, or else the first unused one. */
+  /** Saves a code block as a file: the block whose first line names the file, or else the first unused one. */
   async save(name: string): Promise<void> {
     const { files } = this.#code;
     const code =
@@ -91,7 +94,7 @@ export class DocReader implements AsyncDisposable {
     await writeFile(join(this.folder, name), code);
   }
 
-  /** Returns the printed command that starts with these words, from a block or from the text, and counts it as used. */
+  /** Returns the documented command with this prefix, from a code block or inline code, and marks it as used. */
   command(start: string): string {
     const inline = [...this.#text.matchAll(/(?<!`)`([^`\n]+)`/g)].map(([, code = ""]) => code);
     const command = [...this.#code.commands, ...inline].find((each) => each.startsWith(start));
@@ -100,7 +103,7 @@ export class DocReader implements AsyncDisposable {
     return command;
   }
 
-  /** Starts a printed command, as in a terminal of its own. */
+  /** Starts a documented command in its own process. */
   start(start: string, placeholders: Readonly<Record<string, string>> = {}): OsProcess {
     return this.shell(
       this.command(start).replace(
@@ -110,7 +113,7 @@ export class DocReader implements AsyncDisposable {
     );
   }
 
-  /** Runs a printed command to its successful end, and returns its output. */
+  /** Runs a documented command and returns its output. Throws if the command fails. */
   async run(start: string, placeholders: Readonly<Record<string, string>> = {}): Promise<string> {
     const program = this.start(start, placeholders);
     const code = await program.ended();
@@ -118,7 +121,7 @@ export class DocReader implements AsyncDisposable {
     return program.output;
   }
 
-  /** Starts a command that the page need not print. */
+  /** Starts any shell command, whether or not the page documents it. */
   shell(command: string): OsProcess {
     // A minimal system has `kill` only as a builtin of the shell.
     const line = command.startsWith("kill ") ? command : `exec env ${command}`;

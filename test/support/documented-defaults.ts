@@ -6,7 +6,7 @@ const UNITS: ReadonlyMap<string, number> = new Map([
   [" MiB", 1024 * 1024],
 ]);
 
-/** The settings of a table of the docs whose rows begin with a name and a number. */
+/** Parses default settings from a table in the docs whose rows start with a name and a number. */
 export function defaultsIn(text: string): Record<string, number> {
   const rows = text.matchAll(/^\| `(\w+)` \| ([\d,]+)( \w+)? \|/gm);
   const unset = text.matchAll(/^\| `(\w+)` \| none \|/gm);

@@ -1,13 +1,13 @@
 import { type ChildProcess, spawn } from "node:child_process";
 
 /**
- * Ends a child when this process ends, however that happens: a shell waits for the end of a pipe that this process holds. Killed
- * processes run no handlers, and a child that is stopped hears of nothing.
+ * Kills a child process when this process exits, even by SIGKILL: a helper shell waits for a pipe from this process to
+ * close. Exit handlers do not run after SIGKILL, and a suspended child cannot notice that its parent is gone.
  *
- * @param directory removed with it
+ * @param directory a directory to remove at the same time
  */
 export function endWithUs(child: ChildProcess, directory?: string): void {
-  // It could not be started, which its user is told by an event.
+  // The spawn failed. The caller gets an "error" event.
   if (child.pid === undefined) return;
   const script = `read -r _; kill -9 "$0"${directory === undefined ? "" : '; rm -rf "$1"'}`;
   const watcher = spawn(
@@ -15,11 +15,11 @@ export function endWithUs(child: ChildProcess, directory?: string): void {
     ["-c", script, `${child.pid}`, ...(directory === undefined ? [] : [directory])],
     {
       stdio: ["pipe", "ignore", "ignore"],
-      // Ctrl-C is for the whole group of processes, and must not end the one that cleans up.
+      // Ctrl-C signals the whole process group, and must not kill the cleanup shell.
       detached: true,
     },
   );
-  // Else this process would wait for it.
+  // Otherwise the cleanup shell would keep this process alive.
   watcher.unref();
   child.once("exit", () => watcher.kill("SIGKILL"));
 }

@@ -1,9 +1,12 @@
-/** Nothing is proven by it: it ends a test that would wait for ever, and lets it say for what. */
+/** The timeout for waits in tests. It is not an assertion: it only fails a hanging test with a useful message. */
 export const PATIENCE_MS = 120_000;
-/** Between two looks: a part of what has been waited already. Whoever looks takes time from those who are waited for. */
+/**
+ * The polling interval is a fraction of the time waited so far, because polling takes CPU time from the processes under
+ * test.
+ */
 const POLL = { part: 1 / 20, leastMs: 2, mostMs: 100 } as const;
 
-/** Waits until the condition holds, by looking again and again. Rejects, saying what it saw, when it does not come to hold. */
+/** Polls until the condition is true. On timeout, it rejects with the condition and the last observed state. */
 export async function eventually(
   condition: () => boolean | Promise<boolean>,
   options: { what?: () => string } = {},
@@ -19,7 +22,7 @@ export async function eventually(
   }
 }
 
-/** Only for looking again later, and for things that must NOT happen within a time. Never to wait for something. */
+/** Sleeps. Use it only between polls, or to check that something does NOT happen. Never use it to wait for an event. */
 export function pause(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms));
 }

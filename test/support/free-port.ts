@@ -2,17 +2,17 @@ import { randomInt } from "node:crypto";
 import { createServer } from "node:net";
 
 /**
- * Below the ports that Linux gives to whoever asks for any: those may be taken, by a connection that somebody makes, between
- * this look and the start of the server that is to have it.
+ * The range is below Linux's ephemeral ports. An outgoing connection could take one of those between this check and the
+ * server's start.
  */
 const FIRST = 12_000;
 const END = 32_000;
 const TRIES = 100;
 
-/** Ports that this process has drawn. Their servers may not listen yet, so none is drawn twice. */
+/** Ports that this process has already picked. Their servers may not be listening yet, so no port is picked twice. */
 const drawn = new Set<number>();
 
-/** A loopback port that nobody listens on now. */
+/** Returns a loopback port that is currently free. */
 export async function freePort(): Promise<number> {
   for (let tries = 0; tries < TRIES; tries += 1) {
     const port = randomInt(FIRST, END);

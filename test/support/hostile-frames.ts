@@ -1,40 +1,40 @@
 import { fraction, type SeededRandom } from "../../src/kernel/random.ts";
 import type { BusMessage } from "./bus-observer.ts";
 
-/** Where these stand in a frame. */
+/** Byte offsets of header fields in a frame. */
 export const VERSION_BYTE = 2;
 export const CLUSTER_BYTE = 4;
 const SEQUENCE_BYTE = 16;
 const SENDER_BYTE = 38;
-/** `@` and the incarnation. */
+/** The length of a node id's suffix: `@` and the incarnation number. */
 const INCARNATION_BYTES = 18;
 
-/** Whether every node of the cluster listens there. */
+/** Whether the message was sent on a subject that all nodes subscribe to. */
 export function isToAll({ subject }: BusMessage): boolean {
   return subject.split(".").at(-2) === "all";
 }
 
-/** Some of them, evenly. */
+/** Returns up to `count` evenly spaced items. */
 export function sample<T>(from: readonly T[], count: number): readonly T[] {
   const step = Math.max(1, Math.floor(from.length / count));
   return from.filter((_, index) => index % step === 0).slice(0, count);
 }
 
-/** The same frame with one byte changed. */
+/** Returns a copy of the frame with one byte changed. */
 export function changed(data: Uint8Array, at: number, by: number): Buffer {
   const copy = Buffer.from(data);
   copy[at] = ((copy[at] ?? 0) + by) & 0xff;
   return copy;
 }
 
-/** The same frame with a sequence number that has not been seen. */
+/** Returns a copy of the frame with a much higher sequence number. */
 export function later(data: Uint8Array): Buffer {
   const copy = Buffer.from(data);
   copy.writeUInt32BE(copy.readUInt32BE(SEQUENCE_BYTE + 4) + 1_000_000, SEQUENCE_BYTE + 4);
   return copy;
 }
 
-/** The frame as a node named `evil` would send it, with some of its bytes changed. */
+/** Returns a copy of the frame with the sender `evil` and up to three random bytes corrupted. */
 export function asStranger(data: Uint8Array, sequence: number, random: SeededRandom): Buffer {
   const copy = Buffer.from(data);
   copy.writeUInt32BE(sequence, SEQUENCE_BYTE + 4);

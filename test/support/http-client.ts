@@ -6,7 +6,7 @@ export interface Answer {
   readonly headers: Headers;
 }
 
-/** A client of the service: JSON there and back. */
+/** A JSON client for Rollcall's HTTP service. */
 export class HttpClient {
   readonly url: string;
   readonly #headers: Readonly<Record<string, string>>;
@@ -109,7 +109,7 @@ export class EventReader implements Disposable {
   }
 }
 
-/** Takes a stream apart, however it is cut into pieces. */
+/** Parses server-sent events from text chunks with arbitrary boundaries. */
 export class SseText {
   readonly #give: (event: SseEvent) => void;
   #rest = "";

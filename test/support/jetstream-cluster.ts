@@ -7,12 +7,15 @@ import { leasesOf } from "./worker/leases.ts";
 import type { WorkerCluster } from "./worker-cluster.ts";
 
 const STREAM = "rollcall-lease-default";
-/** What a server that stands still, or one that nobody leads, is given to answer. */
+/** The request timeout, for servers that are suspended or have no leader. */
 const ASK_MS = 1_000;
-/** Between two looks: each is a connection of its own. */
+/** The polling interval. Each poll opens a new connection. */
 const LOOK_EVERY_MS = 50;
 
-/** A cluster of three real nats-servers that keeps the lease log three times, and workers on a server of their own. */
+/**
+ * Three real nats-servers that replicate the lease stream, plus worker processes that use a separate server as their
+ * bus.
+ */
 export class JetstreamCluster<N extends number> implements LeaseStage {
   readonly servers: readonly NatsServer[];
   readonly cluster: WorkerCluster<N>;
@@ -39,7 +42,7 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
     }
   }
 
-  /** Waits until somebody leads the stream, and all copies of it are up and have all that the leader has. */
+  /** Waits until the stream has a leader, and all replicas are online and up to date. */
   async whole(): Promise<{ readonly leader: NatsServer }> {
     let leader: NatsServer | undefined;
     let last = "nothing";
@@ -63,7 +66,7 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
     await this.#nats[Symbol.asyncDispose]();
   }
 
-  /** What the leader says of the stream, asked by way of the first server that answers. */
+  /** Fetches the stream info through the first server that answers. */
   async #ask(): Promise<StreamInfo | undefined> {
     for (const { url } of this.servers) {
       const client = await connect({ servers: url, timeout: ASK_MS, reconnect: false }).catch(
@@ -74,7 +77,7 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
         const manager = await client.jetstreamManager({ checkAPI: false, timeout: ASK_MS });
         return await manager.streams.info(STREAM);
       } catch {
-        // It may be cut short by a fault, or nobody leads now.
+        // A fault interrupted the request, or the stream has no leader. Try the next server.
       } finally {
         await client.close();
       }

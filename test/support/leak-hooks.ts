@@ -2,7 +2,7 @@ import { subscribe, unsubscribe } from "node:diagnostics_channel";
 import { aroundAll, aroundEach } from "vitest";
 import { LeakCheck, leftovers, pendingStops } from "./leaks.ts";
 
-// Vitest runs this before each test file. Its hooks enclose all of that file's own.
+// Vitest runs this setup file before each test file, so these hooks wrap all hooks of the test file.
 const CHANNEL = "rollcall:gauges";
 const check = new LeakCheck();
 subscribe(CHANNEL, check.onEvent);

@@ -1,11 +1,11 @@
 import { setTimeout as sleep } from "node:timers/promises";
 import type { GaugeEvent, GaugeReader } from "../../src/kernel/gauges.ts";
 
-/** How long after a stop sockets may still close, and requests end. Only a test with a leak waits this long. */
+/** How long to wait after a stop for sockets to close and requests to end. Only a test with a leak waits this long. */
 const SETTLE_MS = 10_000;
 const POLL_MS = 5;
 
-/** A simulation starts thousands of nodes. Beyond this many, the oldest is checked early and let go. */
+/** A simulation starts thousands of nodes. Above this count, the oldest node is checked early and no longer tracked. */
 const MAX_OWNERS = 200;
 
 interface Owner {
@@ -14,7 +14,7 @@ interface Owner {
   phase: "running" | "stopping" | "stopped";
 }
 
-/** Checks the gauges of all nodes and apps that it hears of. `src/kernel/gauges.ts` has the rules. */
+/** Detects leaks by checking the resource gauges of all nodes and apps. `src/kernel/gauges.ts` has the rules. */
 export class LeakCheck {
   readonly #owners = new Map<object, Owner>();
   readonly #found = new Set<string>();
@@ -34,13 +34,13 @@ export class LeakCheck {
     if (event.kind === "part") owner.readers.push(event.read);
     else if (event.kind === "stopped") owner.phase = "stopped";
     else if (event.kind === "stopping" && owner.phase === "running") {
-      // The last moment for a recount: a stop may reset counters and drop tables.
+      // Verify the counters now, because stopping may reset them and clear the tables.
       this.#record(owner);
       owner.phase = "stopping";
     }
   };
 
-  /** Returns the leaks since the last call, and forgets the owners that have stopped. */
+  /** Returns the leaks found since the last call, and stops tracking nodes and apps that have stopped. */
   async leaks(allowed: readonly string[], settleMs = SETTLE_MS): Promise<readonly string[]> {
     const stopped = [...this.#owners].filter(([, { phase }]) => phase === "stopped");
     for (const [key] of stopped) this.#owners.delete(key);
@@ -85,12 +85,15 @@ class Totals extends Map<string, number> {
   }
 }
 
-/** Each stops nodes that tests leave running. `leak-hooks.ts` calls it after the test, or the file, in which it was added. */
+/**
+ * Cleanup functions for nodes that tests leave running. `leak-hooks.ts` calls each after the test, or the file, that
+ * added it.
+ */
 export const pendingStops: (() => Promise<void>)[] = [];
 
 export const leftovers: string[] = [];
 
-/** Lets these gauges stay above zero after the calling test, whose own code holds something for ever. */
+/** Exempts these gauges from the leak check, for a test whose own code never releases a resource. */
 export function allowLeftovers(...gauges: readonly string[]): void {
   leftovers.push(...gauges);
 }

@@ -4,7 +4,7 @@ import type { LeaseReply, LeaseRequest } from "../../src/lease/requests.ts";
 import { eventually } from "./eventually.ts";
 import { RealClock } from "./real-clock.ts";
 
-/** A client of lease servers that does as it is told. */
+/** A low-level client that sends raw requests to lease servers. */
 export class LeasePeer {
   readonly name: string;
   readonly calls: string[] = [];
@@ -50,12 +50,12 @@ export class LeasePeer {
     });
   }
 
-  /** Sends now: requests of one turn go out in the order of these calls. Never settles if the connection is lost. */
+  /** Sends a request immediately, so requests go out in call order. The promise never settles if the connection is lost. */
   ask(server: number, request: LeaseRequest): Promise<LeaseReply> {
     return this.#send(server, request).then((reply) => reply ?? new Promise<never>(() => undefined));
   }
 
-  /** As `ask`, and again on the next connection until there is an answer: for requests that may be carried out twice. */
+  /** Like `ask`, but retries after each reconnect until it gets a reply. Only for idempotent requests. */
   async askAgain(server: number, request: LeaseRequest): Promise<LeaseReply> {
     for (;;) {
       await this.connected(server);
@@ -68,7 +68,7 @@ export class LeasePeer {
     return this.#links.close();
   }
 
-  /** @returns undefined when the connection is lost before there is an answer */
+  /** @returns undefined if the connection is lost before the reply arrives */
   #send(server: number, request: LeaseRequest): Promise<LeaseReply | undefined> {
     this.#lastId += 1;
     const id = this.#lastId;

@@ -15,7 +15,7 @@ const acquireItem = fc.record({ name, claim, proposal: token, value, ticket });
 const confirmItem = fc.record({ name, claim, token, value });
 const releaseItem = fc.record({ name, claim, leave: fc.boolean() });
 
-/** Anything that may be asked once the sessions of all owners are open; nothing that ends one. */
+/** Generates any lease request that is valid once all sessions are open, except for closing a session. */
 export const leaseRequest: fc.Arbitrary<LeaseRequest> = fc.oneof(
   fc.record({ kind: fc.constant("status" as const) }),
   fc.record({ kind: fc.constantFrom("open" as const, "renew" as const), session, connection }),
@@ -42,7 +42,7 @@ export const leaseRequest: fc.Arbitrary<LeaseRequest> = fc.oneof(
   },
 );
 
-/** Without what says how late it is. */
+/** Returns the reply with its time fields masked, so that replies can be compared. */
 export function timeless(reply: LeaseReply | undefined): unknown {
   const text = JSON.stringify(reply, (key, each: unknown) =>
     key === "leftMs" || key === "serverMs" ? "(time)" : each instanceof Uint8Array ? [...each] : each,

@@ -4,7 +4,7 @@ import { postgresObjects } from "../../src/postgres.ts";
 import { redisObjects } from "../../src/redis.ts";
 import { Ledger } from "./ledger.ts";
 
-// One process of those that run the ledgers. SIGTERM: it leaves in good order.
+// A node process that hosts ledger objects. It drains on SIGTERM.
 const [name = "", servers = "", storeUrl = ""] = process.argv.slice(2);
 
 function open(url: string): ObjectStore {

@@ -1,10 +1,10 @@
 import { defineObject } from "../../src/index.ts";
 
-/** Keeps what it was given, in order: whatever is lost, doubled or overtaken shows in it. */
+/** An append-only list. Any lost, duplicated or reordered call is visible in its entries. */
 export const Ledger = defineObject("ledger", {
   state: () => ({ entries: [] as string[] }),
   calls: {
-    /** Gives the place that the entry has. */
+    /** Appends an entry and returns its index. */
     add(self, entry: string): number {
       return self.state.entries.push(entry) - 1;
     },

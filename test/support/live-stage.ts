@@ -9,17 +9,17 @@ const NORTH = ["oslo", "cairo", "lima"] as const;
 const SOUTH = ["delhi", "perth"] as const;
 type City = (typeof NORTH)[number] | (typeof SOUTH)[number];
 
-/** Names that would do harm to a page that makes markup of them, or shows them as they are. */
+/** Hostile names: they would break a page that renders them as HTML, or shows their control characters unescaped. */
 export const MARKUP = `<img src="x" onerror="document.title='owned'">`;
 export const TURNED = "pay\u202egnillib\u202c/\u200bdue";
 const METADATA_BYTES = 16 * 1024;
 const LARGE = { note: `<script>document.title='owned'</script>${"long ".repeat(2_000)}` };
 
 const TTL_MS = 3_000;
-/** Enough to see the stages of a partition, and no more. */
+/** Short failure detection timeouts, just long enough to observe each phase of a partition. */
 const DETECTION = { heartbeatMs: 200, suspectAfterMs: 800, deadAfterMs: 2_500, disconnectGraceMs: 400 };
 
-/** Five nodes in this program, each with a bus that can be cut, and a service in front of one. */
+/** Five in-process nodes whose bus can be partitioned. One of them runs the HTTP service. */
 export class LiveStage {
   readonly #nodes: ReadonlyMap<City, ClusterNode>;
   readonly #buses: ReadonlyMap<City, PartitionableBus>;
@@ -61,7 +61,7 @@ export class LiveStage {
     return nodeOf(this.#nodes, name);
   }
 
-  /** The two sides do not hear each other, and the south reaches no majority of the lease servers. */
+  /** Partitions north from south, and cuts the southern nodes off from a majority of the lease servers. */
   split(): void {
     for (const name of NORTH) this.#buses.get(name)?.blockNodes(SOUTH);
     for (const name of SOUTH) this.#buses.get(name)?.blockNodes(NORTH);
@@ -100,7 +100,7 @@ export class LiveStage {
     this.node("delhi").groups.join("alarms", this.node("delhi").spawn());
     await this.node("perth").strictNames.register("ledger", this.node("perth").spawn());
     await this.node("oslo").strictNames.register("scheduler", this.node("oslo").spawn());
-    // It hears of holders elsewhere by asking.
+    // A node learns about a remote holder of a strict name only through a lookup.
     await this.node("oslo").strictNames.lookup("ledger");
     await Promise.all(Array.from(this.#nodes.values(), (node) => node.settled()));
   }

@@ -18,21 +18,24 @@ type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
 export interface ClusterOptions {
   readonly seed: string;
-  /** Each frame takes this long at least and at most, drawn for each frame, but never overtakes one of its own link. */
+  /** The minimum and maximum network delay. Each frame gets a random delay, but frames on one link stay in order. */
   readonly delayMs?: readonly [number, number];
   readonly times?: Partial<FailureDetection>;
-  /** How long a turn lasts, at least and at most: what is sent in one leaves together. Each input is a turn when left out. */
+  /**
+   * The minimum and maximum length of an event loop turn. Messages of one turn are sent together. Default: one turn per
+   * input.
+   */
   readonly turnMs?: readonly [number, number];
-  /** Answers at once when left out. */
+  /** Picks the winner of a name conflict. Default: the oldest registration. */
   readonly resolver?: (clash: Clash) => { readonly winner: Pid | "none"; readonly losers: "exit" | "notify" };
-  /** How long it takes to answer, at least and at most. At once when left out. */
+  /** The minimum and maximum time that the conflict resolver takes. Default: 0. */
   readonly resolverMs?: readonly [number, number];
 }
 
-/** Nodes that are started, told what to do and parted by a test, in the world of the simulator. */
+/** A cluster of node state machines on the simulator's network. The test starts, drives and partitions them. */
 export class MachineCluster {
   readonly nodes = new Map<NodeId, MachineNode>();
-  /** Probes across a partition vanish without a word: nodes that hang, rather than connections that are gone. */
+  /** If true, probes across a partition get no reply, so remote nodes appear hung instead of disconnected. */
   silent = false;
   readonly random: Random;
   readonly #world: TestWorld;
@@ -71,7 +74,7 @@ export class MachineCluster {
     return this.#world.resolverCalls.map(({ clash }) => clash);
   }
 
-  /** The same, with when each was shown to a resolver, and what it says. */
+  /** The name conflicts, each with the time of the resolver call and its result. */
   get resolverCalls(): readonly ResolverCall[] {
     return this.#world.resolverCalls;
   }
@@ -110,7 +113,7 @@ export class MachineCluster {
     }
   }
 
-  /** Frames between sides vanish; both stay connected to their part of the bus. Those not mentioned are a side of their own. */
+  /** Drops frames between the sides, while each side stays connected to its bus. Unlisted nodes form one more side. */
   partition(...sides: readonly (readonly MachineNode[])[]): void {
     this.heal();
     const { network } = this.#world;
@@ -126,14 +129,14 @@ export class MachineCluster {
     this.#healing = undefined;
   }
 
-  /** Frames from one node to another take this much longer from now on. They overtake those of others, never each other. */
+  /** Adds a delay to all later frames from one node to another. Frames on that link stay in order. */
   slow(from: MachineNode, to: MachineNode, byMs: number): void {
     const link = `${from.id}>${to.id}`;
     this.#world.network.delayFrames(from.sim.place, to.sim.place, byMs - (this.#slowedMs.get(link) ?? 0));
     this.#slowedMs.set(link, byMs);
   }
 
-  /** The first thing that is wrong with the tables, or left to be done, when all should have come to rest. */
+  /** Describes the first inconsistency or unfinished operation, if any. Read it once the cluster should have converged. */
   get wrongAtRest(): string | undefined {
     try {
       new NodesConverge(this.#world).atQuiescence();
@@ -163,7 +166,7 @@ export class MachineCluster {
   }
 }
 
-/** Nobody but the test does anything. */
+/** A simulation plan without operations or faults, so that only the test drives the nodes. */
 const EMPTY = {
   format: 1,
   nodes: 1,
@@ -175,7 +178,7 @@ const EMPTY = {
   faults: [],
 } as const satisfies Partial<Plan>;
 
-/** Messages pass through their wire form, and the nodes do nothing of themselves. */
+/** A simulated cluster that encodes and decodes every message, and whose nodes run no workload of their own. */
 class TestWorld extends World {
   frames = 0;
   bytes = 0;
@@ -193,18 +196,18 @@ class TestWorld extends World {
     super.transmit(from, to, scope, clusterMessages.decodeAll(body));
   }
 
-  /** Neither spawns processes nor watches. */
+  /** Overridden so that a ready node starts no processes or watches. */
   override ready(): void {}
 }
 
-/** One machine, and what came of it. */
+/** One node's state machine, and the effects that it has produced. */
 export class MachineNode {
   readonly answers = new Map<number, Answer>();
   readonly exits: Effect<"exit">[] = [];
   readonly notices: Effect<"notify">[] = [];
   readonly nodeEvents: Effect<"nodeEvent">["event"][] = [];
   readonly nameEvents: Effect<"nameEvent">["event"][] = [];
-  /** Called after each step: what holds at every instant is checked here. */
+  /** Called after each step of the state machine, for tests to check invariants. */
   afterStep: () => void = () => {};
   readonly #gone: () => void;
   #requests = 0;
@@ -238,7 +241,7 @@ export class MachineNode {
 
   spawn(): Pid {
     const pid = this.sim.spawn();
-    // The processes of a plan are replaced when they end.
+    // Hide the process from the simulator, which would replace it when it exits.
     this.sim.pids.pop();
     return pid;
   }
@@ -274,7 +277,7 @@ export class MachineNode {
     return this.request((request) => ({ kind: "unregister", request, scope: "default", name, pid }));
   }
 
-  /** Asks, and waits for as long as the test does. */
+  /** Submits a request without a timeout, and returns its id. */
   request(make: (request: number) => NodeInput): number {
     this.#requests += 1;
     this.feed(make(this.#requests));
@@ -285,13 +288,13 @@ export class MachineNode {
     return this.machine.names("default")?.whereis(name)?.pid;
   }
 
-  /** Says goodbye, after all that it had to say besides. */
+  /** Leaves the cluster gracefully, after sending all pending messages. */
   leave(): void {
     this.sim.depart();
     this.#gone();
   }
 
-  /** SIGKILL: nothing is said. */
+  /** Simulates SIGKILL: the node stops without sending anything. */
   kill(): void {
     this.sim.kill();
     this.#gone();

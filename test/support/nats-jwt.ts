@@ -9,7 +9,7 @@ export interface OperatorSetup {
   readonly creds: string;
 }
 
-/** A server configuration in operator mode with one account, and credentials of a user of it, all made up now. */
+/** Generates a NATS operator-mode configuration with one account, and credentials for one user of that account. */
 export function makeOperatorSetup(): OperatorSetup {
   const [operator, account, user] = [nkeys.createOperator(), nkeys.createAccount(), nkeys.createUser()];
   const operatorJwt = signJwt(operator, operator, "test-operator", { type: "operator", version: 2 });

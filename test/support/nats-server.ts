@@ -4,14 +4,14 @@ import { firstWord, placeFor, type ServerPlace, ServerProcess } from "./server-p
 import { TcpProxy } from "./tcp-proxy.ts";
 
 export interface NatsServerOptions {
-  /** More lines of the server's configuration. */
+  /** Extra lines for the server's configuration file. */
   readonly config?: string;
   readonly port?: number;
-  /** With JetStream, on disk, in the directory of the server: it is there again after a restart. */
+  /** Enables JetStream with file storage in the server's directory, so that data survives a restart. */
   readonly jetstream?: boolean;
 }
 
-/** One real nats-server on a loopback port. `signal("SIGHUP")` makes a new configuration count, too. */
+/** A real nats-server on a loopback port. `signal("SIGHUP")` reloads its configuration. */
 export class NatsServer extends ServerProcess {
   readonly #jetstream: boolean;
 
@@ -46,14 +46,18 @@ export class NatsServer extends ServerProcess {
 
 export interface NatsCluster extends AsyncDisposable {
   readonly servers: readonly NatsServer[];
-  /** Cuts every route between two servers, by index. With `stall`, silently: neither server is told. Needs `proxied`. */
+  /**
+   * Cuts every route between two servers, given by index. With `stall`, traffic stops but the connections stay open.
+   * Requires `proxied`.
+   */
   cut(left: number, right: number, how?: "reset" | "stall"): void;
   heal(left: number, right: number): void;
 }
 
 /**
- * A cluster on loopback ports. With `proxied`, each route goes through a proxy of its own that can be cut: the servers are told
- * a cluster address that leads nowhere, else they would find each other's real ports by gossip and go round the proxies.
+ * Starts a NATS cluster on loopback ports. With `proxied`, each route goes through its own proxy, which tests can cut.
+ * The servers then advertise an unused address, because they would otherwise learn the real ports by gossip and bypass
+ * the proxies.
  */
 export async function startNatsCluster(options: {
   size: number;

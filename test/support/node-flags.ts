@@ -2,8 +2,8 @@
 const OPTIMISE_LATER = process.versions.node.startsWith("20.") ? ["--interrupt-budget=400000"] : [];
 
 /**
- * For Node.js in a test run, in which no processor is idle. Threads that help to collect garbage only add to the work. So does most
- * of the optimising compiler's effort, because each test runs other code for a moment: without it, tests take a fifth less CPU time.
+ * Node.js flags for test workers, which keep all CPUs busy. Parallel garbage collection then only adds work. So does
+ * most JIT optimisation, because each test runs different code briefly: without it, tests use a fifth less CPU time.
  */
 export const CROWDED: readonly string[] = [
   "--single-threaded-gc",
@@ -12,10 +12,13 @@ export const CROWDED: readonly string[] = [
   ...OPTIMISE_LATER,
 ];
 
-/** For programs that tests start. They end before optimised code has paid for its making. */
+/** Node.js flags for programs that tests start. These exit before JIT optimisation would pay off. */
 export const SHORT_LIVED: readonly string[] = ["--single-threaded-gc", "--no-opt"];
 
-/** Makes the simulator report progress after its first seeds, as on a terminal. On a pipe it first works for five seconds. */
+/**
+ * Makes stderr look like a terminal, so that the simulator reports progress early. On a pipe, the first report takes
+ * five seconds.
+ */
 export const STDERR_AS_TERMINAL: readonly string[] = [
   "--import=data:text/javascript,process.stderr.isTTY=true",
 ];

@@ -2,7 +2,7 @@ import { programOf } from "../programs/program.ts";
 import { eventually } from "./eventually.ts";
 import { OsProcess } from "./os-process.ts";
 
-/** Other fields than these depend on the kind. */
+/** An event that a child process prints as a JSON line. Further fields depend on its kind. */
 export interface ProcessEvent {
   readonly kind: string;
   readonly serverId?: string;
@@ -24,7 +24,7 @@ export class NodeProcess extends OsProcess {
     return this.lines.map((line) => JSON.parse(line) as ProcessEvent);
   }
 
-  /** Waits for an event of this kind whose other fields are as given, and returns it. */
+  /** Waits for an event with this kind and these field values, and returns it. */
   async saw(kind: string, fields: Readonly<Record<string, unknown>> = {}): Promise<ProcessEvent> {
     let found: ProcessEvent | undefined;
     await eventually(

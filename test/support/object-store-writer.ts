@@ -1,7 +1,8 @@
-// Adds entries to the lists that are the states of objects in a folder, and says `saved <key> <entry>` of each that was
-// acknowledged. Its words: the folder, its own name, the keys, how often it takes an object, and optionally a number of steps on the disk.
-// With that number it runs one writer per step, named after the step and in a folder of that name, halts each before its step,
-// and then ends as by `kill -9`. That leaves on the disk what one killed process per step would, at the cost of one process.
+// Appends entries to objects in a file store, and prints `saved <key> <entry>` for each acknowledged save. Arguments:
+// the folder, the writer's name, the keys, the number of claims, and optionally a number of crash points. With crash
+// points, it runs one writer per file system operation, in a folder named after the operation's number. It halts each
+// writer before its operation, then kills itself with SIGKILL. One process thus leaves the same files as one crash per
+// operation would.
 import { AsyncLocalStorage } from "node:async_hooks";
 import fs from "node:fs/promises";
 import { syncBuiltinESMExports } from "node:module";
@@ -13,13 +14,16 @@ const SAVES = 2;
 
 interface Run {
   steps: number;
-  /** From this step on, none is carried out, nor does it return. */
+  /** The number of the file system operation at which the writer hangs for ever. */
   readonly haltsAt: number;
   onHalted(): void;
 }
 
 const runs = new AsyncLocalStorage<Run>();
-/** Never called. They keep halted steps reachable, so that the garbage collector closes no file. */
+/**
+ * These callbacks are never called. They keep halted writers reachable, so that the garbage collector does not close
+ * their files.
+ */
 const halted: unknown[] = [];
 
 function halt(run: Run): Promise<unknown> {
@@ -62,7 +66,10 @@ async function write(place: string, who: string): Promise<void> {
   }
 }
 
-/** Rejects if the writer ends before that step. What it says after it was halted, such as a timeout, is ignored. */
+/**
+ * Runs a writer until it halts at this operation, and rejects if it finishes earlier. Later errors, such as a timeout,
+ * are ignored.
+ */
 function writeUntil(haltsAt: number): Promise<void> {
   return new Promise((onHalted, reject) => {
     runs

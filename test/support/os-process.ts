@@ -4,16 +4,16 @@ import { endWithUs } from "./end-with-us.ts";
 import { eventually } from "./eventually.ts";
 import { SHORT_LIVED } from "./node-flags.ts";
 
-/** A program in an OS process of its own, and all that it writes. It ends with its disposal, or with this process. */
+/** A child process with its captured output. It is killed on disposal, or when this process exits. */
 export class OsProcess implements AsyncDisposable {
   stdout = "";
   stderr = "";
-  /** Both, as they came. */
+  /** Standard output and standard error, interleaved in arrival order. */
   output = "";
   readonly child: ChildProcess;
   readonly #closed: Promise<unknown>;
 
-  /** @param command the program that gets the words. Default: Node.js */
+  /** @param command the program to run with the arguments. Default: Node.js */
   constructor(
     words: readonly string[],
     options: Pick<SpawnOptions, "cwd" | "detached" | "env"> = {},
@@ -33,7 +33,7 @@ export class OsProcess implements AsyncDisposable {
     return this.child.pid ?? 0;
   }
 
-  /** Of standard output, those that are whole. */
+  /** The complete lines of standard output so far. */
   get lines(): readonly string[] {
     return this.stdout.split("\n").slice(0, -1);
   }
@@ -46,13 +46,13 @@ export class OsProcess implements AsyncDisposable {
     this.child.kill(signal);
   }
 
-  /** The exit code, or the signal that ended it, when nobody holds its output any more, and all of that has been read. */
+  /** Resolves with the exit code or signal, once the output streams have closed and been read to the end. */
   async ended(): Promise<number | NodeJS.Signals | null> {
     await this.#closed;
     return this.child.exitCode ?? this.child.signalCode;
   }
 
-  /** Rejects when it ends without having said so. */
+  /** Waits until the output contains this text. Rejects if the process exits first. */
   async says(words: string | RegExp): Promise<void> {
     const isSaid = (): boolean =>
       typeof words === "string" ? this.output.includes(words) : words.test(this.output);
@@ -68,7 +68,7 @@ export class OsProcess implements AsyncDisposable {
     this.child.stdin?.write(`${line}\n`);
   }
 
-  /** As the operating system does it. Resolves when it is gone. */
+  /** Sends SIGKILL, and resolves when the process has exited. */
   async kill(): Promise<void> {
     if (this.hasEnded) return;
     const exited = once(this.child, "exit");

@@ -6,23 +6,23 @@ export const DESKTOP = { viewport: { width: 1280, height: 900 } };
 
 export interface Visit {
   readonly page: Page;
-  /** What went wrong in the page, and what it asked of other hosts. */
+  /** The page's errors, and its requests to other hosts. */
   readonly complaints: readonly string[];
 }
 
-/** Opens a page, and keeps what it complains of. */
+/** Opens a page in a new browser context, and records its errors. */
 export async function visit(
   browser: Browser,
   url: string,
   options: BrowserContextOptions = {},
 ): Promise<Visit> {
-  // What moves all the time is drawn by the processor here.
+  // Disable animations, because without a GPU they use a lot of CPU time.
   const context = await browser.newContext({ reducedMotion: "reduce", ...options });
   context.setDefaultTimeout(PATIENCE_MS);
   const page = await context.newPage();
   const complaints: string[] = [];
   page.on("console", (message) => {
-    // A browser says so of each answer that is a refusal; what becomes of it the page shows.
+    // Browsers log every HTTP error response. Ignore those: tests check how the page handles them.
     if (message.type() === "error" && !/Failed to load resource/.test(message.text()))
       complaints.push(message.text());
   });
@@ -35,12 +35,12 @@ export async function visit(
   return { page, complaints };
 }
 
-/** What a part of the page says, in one line. */
+/** Returns an element's text, with whitespace collapsed. */
 export async function textOf(page: Page, where: string): Promise<string> {
   return (await page.locator(where).innerText()).replace(/\s+/g, " ").trim();
 }
 
-/** Waits until a part of the page says this. */
+/** Waits until an element contains this text. */
 export async function says(page: Page, where: string, expected: string | RegExp): Promise<void> {
   let seen = "";
   await eventually(

@@ -3,28 +3,28 @@ import { WebSocket } from "ws";
 
 export type PhoenixTransport = "websocket" | "longpoll";
 
-/** What a push came to. */
+/** The reply to a channel push. */
 export interface Outcome {
   readonly status: string;
   readonly response: unknown;
 }
 
-/** As much of the client's own `Push` as its types leave out. */
+/** The part of the Phoenix client's `Push` API that its type declarations omit. */
 interface AnyPush {
   receive(status: string, callback: (response: unknown) => void): AnyPush;
 }
 
-/** The official client, as an application would use it. */
+/** Wraps the official Phoenix client, and uses it as an application would. */
 export class PhoenixClient implements Disposable {
   readonly socket: Socket;
-  /** Of its connections: how they were closed. */
+  /** The close code and reason of each closed connection. */
   readonly closed: { readonly code: number; readonly reason: string }[] = [];
   opened = 0;
 
   constructor(url: string, transport: PhoenixTransport, options: Partial<SocketConnectOption> = {}) {
     this.socket = new Socket(url, {
       transport: (transport === "websocket" ? WebSocket : LongPoll) as SocketConnectOption["transport"],
-      // As by default, only sooner.
+      // Rejoin and reconnect as by default, but with shorter delays.
       rejoinAfterMs: () => 30,
       reconnectAfterMs: () => 30,
       ...options,
@@ -48,11 +48,11 @@ export class PhoenixClient implements Disposable {
   }
 }
 
-/** A channel of the client, and all that it was told. */
+/** A Phoenix channel, and the events that it has received. */
 export class JoinedChannel {
   readonly channel: Channel;
   readonly events: { readonly event: string; readonly payload: unknown }[] = [];
-  /** How often it was let in. */
+  /** The number of successful joins. */
   joins = 0;
   errors = 0;
   closes = 0;
@@ -69,7 +69,7 @@ export class JoinedChannel {
     });
   }
 
-  /** Rejects with what it was refused with. */
+  /** Joins the channel. Rejects with the server's response if the join is refused. */
   whenJoined(): Promise<this> {
     return new Promise((resolve, reject) => {
       const push = this.channel.join() as unknown as AnyPush;
@@ -97,7 +97,7 @@ export class JoinedChannel {
   }
 }
 
-/** Who is there, as the client sees it: key by key, what the field `as` of its metas says. */
+/** The presence list as the Phoenix client sees it: for each key, the `as` field of its metadata entries. */
 export class PresenceView {
   readonly log: string[] = [];
   readonly #presence: Presence;

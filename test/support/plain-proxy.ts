@@ -3,13 +3,13 @@ import type { AddressInfo } from "node:net";
 import type { Duplex } from "node:stream";
 
 /**
- * A proxy as some networks have it: browsers get plain HTTP through, and no WebSockets. Each of these begins with a tunnel, which
- * is refused, or kept waiting for ever.
+ * An HTTP proxy that blocks WebSockets, as some networks do. A WebSocket starts with a CONNECT request, which the proxy
+ * refuses or never answers.
  */
 export class PlainProxy implements AsyncDisposable {
-  /** Tunnels that were asked for. */
+  /** The number of CONNECT requests received. */
   tunnels = 0;
-  /** Requests for long polls that went through. */
+  /** The number of long-poll requests forwarded. */
   polls = 0;
   readonly #server: Server;
 

@@ -8,12 +8,12 @@ import { placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 
 const run = promisify(execFile);
 
-/** Where Debian puts the programs of each version. */
+/** Where Debian installs the programs of each PostgreSQL version. */
 const VERSIONS = "/usr/lib/postgresql";
-/** The server refuses to run as root. Debian's package makes this user. */
+/** PostgreSQL refuses to run as root, so run it as the user that Debian's package creates. */
 const AS_OTHER_USER = ["setpriv", "--reuid=postgres", "--regid=postgres", "--clear-groups"];
 
-/** One real PostgreSQL on a loopback port, with data of its own. */
+/** A real PostgreSQL server on a loopback port, with its own data directory. */
 export class PostgresServer extends ServerProcess {
   static async start(config?: string): Promise<PostgresServer> {
     const server = new PostgresServer(await placeFor("postgres"));
@@ -34,7 +34,7 @@ export class PostgresServer extends ServerProcess {
     return `postgres://rollcall@127.0.0.1:${this.port}/postgres`;
   }
 
-  /** On a connection of its own. */
+  /** Runs a query on a new connection. */
   async ask(text: string, values: unknown[] = []): Promise<readonly Readonly<Record<string, unknown>>[]> {
     const client = new Client({ connectionString: this.url });
     client.on("error", () => undefined);
@@ -46,7 +46,10 @@ export class PostgresServer extends ServerProcess {
     }
   }
 
-  /** At once, but in order: a killed server leaves shared memory behind until the machine is restarted. `run()` starts it again. */
+  /**
+   * Stops the server with SIGQUIT, because SIGKILL would leak shared memory until the next reboot. `run()` starts it
+   * again.
+   */
   async stop(): Promise<void> {
     const { pid } = this;
     this.signal("SIGQUIT");
@@ -67,7 +70,7 @@ export class PostgresServer extends ServerProcess {
       "listen_addresses = '127.0.0.1'",
       `port = ${this.port}`,
       "unix_socket_directories = ''",
-      // A server that is killed loses nothing without it: only a machine does.
+      // Without fsync, only a machine crash loses data. Killing the server does not.
       "fsync = off",
       config,
     ];

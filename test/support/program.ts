@@ -3,8 +3,8 @@ import { join } from "node:path";
 import { OsProcess } from "./os-process.ts";
 
 /**
- * Programs as a reader would run them: in OS processes of their own, importing the built package by its name. They are in a folder
- * inside the package, where that name resolves to what was built.
+ * Runs code samples as a user would: in separate OS processes that import the built package by name. The files are
+ * written inside the package, where that name resolves to the build.
  */
 export class Programs {
   readonly folder: string;

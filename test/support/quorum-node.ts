@@ -7,7 +7,7 @@ import { RealClock } from "./real-clock.ts";
 
 export type Outcome = Extract<LeaseEffect, { readonly command: number }>;
 
-/** The quorum machine of one node, over a real store. */
+/** Runs one node's lease quorum state machine against a real lease store. */
 export class QuorumNode implements AsyncDisposable {
   readonly owner: string;
   readonly lost: string[] = [];
@@ -52,7 +52,7 @@ export class QuorumNode implements AsyncDisposable {
     return this.#ask((command) => ({ kind: "acquire", command, name, value, wait, timeoutMs }));
   }
 
-  /** Acquires, and must succeed. */
+  /** Acquires a lease, and throws if it is not granted. */
   async take(name: string, options?: { wait?: boolean }): Promise<Extract<Outcome, { kind: "granted" }>> {
     const outcome = await this.acquire(name, options);
     if (outcome.kind !== "granted") throw new Error(`not granted: ${JSON.stringify(outcome)}`);
@@ -63,7 +63,7 @@ export class QuorumNode implements AsyncDisposable {
     return this.#ask((command) => ({ kind: "release", command, name, claim }));
   }
 
-  /** The owner that a lookup tells of. */
+  /** Looks up a name and returns its holder. */
   async holder(name: string): Promise<string | undefined> {
     const outcome = await this.#ask((command) => ({ kind: "lookup", command, name, timeoutMs: 10_000 }));
     if (outcome.kind !== "found") throw new Error(`not found: ${JSON.stringify(outcome)}`);
@@ -74,7 +74,7 @@ export class QuorumNode implements AsyncDisposable {
     return this.#machine.remainingMs(name, claim, this.#clock.now()) > 0;
   }
 
-  /** Ends without a word to the servers. */
+  /** Disconnects without releasing any leases. */
   async [Symbol.asyncDispose](): Promise<void> {
     this.#cancel();
     await this.#links.close();

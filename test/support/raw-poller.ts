@@ -1,11 +1,11 @@
-/** What a poll is answered, in its body. */
+/** The JSON body of a long-poll response. */
 export interface PollBody {
   readonly status: number;
   readonly token?: string | null;
   readonly messages?: readonly string[];
 }
 
-/** A client that long-polls, and says exactly what it is told to. */
+/** A low-level long-polling client that sends only what the test gives it. */
 export class RawPoller {
   readonly #base: string;
   readonly #query: string;
@@ -32,14 +32,14 @@ export class RawPoller {
     return read(await fetch(this.#url(), init));
   }
 
-  /** The frames of the next answer. */
+  /** Polls once and returns the received frames. */
   async take(): Promise<readonly unknown[]> {
     const { messages = [], status } = await this.poll();
     if (status !== 200) throw new Error(`the poll was answered ${status}`);
     return messages.map((text) => JSON.parse(text) as unknown);
   }
 
-  /** Text frames are arrays; bytes are sent as base64. */
+  /** Posts frames: arrays as JSON text, and bytes as base64. */
   async post(...frames: readonly (readonly unknown[] | Uint8Array)[]): Promise<PollBody> {
     const lines = frames.map((frame) =>
       frame instanceof Uint8Array ? Buffer.from(frame).toString("base64") : JSON.stringify(frame),
@@ -57,7 +57,7 @@ export class RawPoller {
   }
 }
 
-/** All answers are 200 to HTTP. */
+/** The HTTP status is always 200. The real status is in the body. */
 async function read(response: Response): Promise<PollBody> {
   if (response.status !== 200) throw new Error(`HTTP ${response.status}`);
   return (await response.json()) as PollBody;

@@ -1,10 +1,10 @@
 import { WebSocket } from "ws";
 import { eventually } from "./eventually.ts";
 
-/** What a server sent: a text frame, taken apart, or bytes. */
+/** A frame from the server: a parsed text frame, or bytes. */
 export type RawFrame = readonly unknown[] | Buffer;
 
-/** A WebSocket that says exactly what it is told to. */
+/** A low-level WebSocket client that sends only what the test gives it. */
 export class RawSocket implements AsyncDisposable {
   readonly frames: RawFrame[] = [];
   readonly socket: WebSocket;
@@ -25,7 +25,7 @@ export class RawSocket implements AsyncDisposable {
     socket.on("error", () => {});
   }
 
-  /** Rejects with `HTTP <status>` when it is refused. */
+  /** Connects, and rejects with `HTTP <status>` if the server refuses the upgrade. */
   static open(
     url: string,
     {
@@ -39,7 +39,7 @@ export class RawSocket implements AsyncDisposable {
     });
   }
 
-  /** With a query of your own. */
+  /** Like `open`, but takes the full URL, including the query string. */
   static openUrl(url: string, headers: Record<string, string> = {}): Promise<RawSocket> {
     return new Promise((resolve, reject) =>
       RawSocket.#settle(new WebSocket(url, { headers }), resolve, reject),
@@ -64,7 +64,7 @@ export class RawSocket implements AsyncDisposable {
     this.socket.send(JSON.stringify(frame));
   }
 
-  /** Waits for the frames that follow those which were taken before. */
+  /** Waits for the next `count` frames, and removes them from the buffer. */
   async take(count = 1): Promise<readonly RawFrame[]> {
     await eventually(() => this.frames.length >= count, {
       what: () => `there are ${JSON.stringify(this.frames)}, closed ${JSON.stringify(this.closed)}`,
@@ -72,7 +72,10 @@ export class RawSocket implements AsyncDisposable {
     return this.frames.splice(0, count);
   }
 
-  /** What a heartbeat is answered comes after the answers to all that was sent before. */
+  /**
+   * Sends a heartbeat and returns the other frames received by the time of its reply. The server answers all earlier
+   * requests first.
+   */
   async quiet(): Promise<readonly RawFrame[]> {
     this.send(null, "quiet", "phoenix", "heartbeat", {});
     const isAnswer = (frame: RawFrame): boolean => Array.isArray(frame) && frame[1] === "quiet";

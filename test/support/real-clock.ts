@@ -1,6 +1,6 @@
 import type { Cancel, Clock, Now } from "../../src/kernel/clock.ts";
 
-/** The machine's clock, for adapters under test. */
+/** A clock that uses real time, for adapters under test. */
 export class RealClock implements Clock {
   now(): Now {
     return { monotonicMs: performance.now(), wallMs: Date.now() };

@@ -48,7 +48,7 @@ export class RecordedSpans {
     return `${root?.name}: ${span.name}`;
   }
 
-  /** The place of the parent of each span with this name. */
+  /** Returns the root and name of the parent of each span with this name. */
   parentsOf(name: string): readonly string[] {
     return this.all
       .filter((span) => span.name === name)

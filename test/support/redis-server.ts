@@ -2,10 +2,10 @@ import { Redis } from "ioredis";
 import { firstWord, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 
 export interface RedisServerOptions {
-  /** More lines of the server's configuration. The last line of a kind counts. */
+  /** Extra lines for the server's configuration file. The last line for a setting wins. */
   readonly config?: string;
   readonly port?: number;
-  /** For `ask`, when the configuration wants one. */
+  /** The password that `ask` uses, if the configuration requires one. */
   readonly password?: string;
 }
 
@@ -27,7 +27,7 @@ export class RedisServer extends ServerProcess {
     return `redis://127.0.0.1:${this.port}`;
   }
 
-  /** One command, on a connection of its own. */
+  /** Runs one Redis command on a new connection. */
   async ask(command: string, ...args: readonly string[]): Promise<unknown> {
     const client = new Redis({
       host: "127.0.0.1",
@@ -44,7 +44,7 @@ export class RedisServer extends ServerProcess {
     }
   }
 
-  /** Whole seconds since the process started, as the server tells it. */
+  /** The uptime that the Redis server reports, in whole seconds. */
   async uptimeSeconds(): Promise<number> {
     return Number(/uptime_in_seconds:(\d+)/.exec(String(await this.ask("INFO", "server")))?.[1]);
   }
@@ -64,7 +64,7 @@ export class RedisServer extends ServerProcess {
     ];
   }
 
-  /** Also a refusal for want of a password is an answer; that it is still reading its data is none. */
+  /** An authentication error also shows that Redis is ready. A LOADING error does not. */
   protected override async answers(): Promise<boolean> {
     const word = await firstWord(this.port, "PING\r\n");
     return word !== undefined && !word.startsWith("-LOADING");

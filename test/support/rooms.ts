@@ -3,7 +3,10 @@ import type { Channels, User } from "../../src/channels.ts";
 
 const Any = z.looseObject({});
 
-/** Adds `room:*`, whose events exercise the server, and `lobby`, whose presence metadata is `as` of the join's params. */
+/**
+ * Adds the test channels: `room:*`, with events that exercise the server, and `lobby`, which tracks presence with the
+ * join parameter `as`.
+ */
 export function addRooms(app: Channels<User, never>, ended: string[] = []) {
   return app
     .channel("room:*", {
@@ -44,7 +47,10 @@ export function connectByName({ params }: { readonly params: Record<string, stri
   return { id: params["user"] ?? "ann" };
 }
 
-/** Adds `slow`, whose event `do` is answered when the test calls the function that it adds to `running`. */
+/**
+ * Adds the channel `slow`. Each `do` event adds a function to `running`, and gets its reply when the test calls that
+ * function.
+ */
 export function addSlow(app: Channels<User, unknown>, running: (() => void)[]): void {
   app.channel("slow", {
     accepts: { do: Any },

@@ -4,8 +4,9 @@ import type { AddressInfo } from "node:net";
 import { S3Client } from "@aws-sdk/client-s3";
 
 /**
- * What becomes of one request. `lost`: it is carried out, and the connection ends before the reply. `silent`: it gets no reply.
- * `stalled`: the reply stops in the middle of its body. `proxy page`: a web page with status 200. `proxy 404`: one with status 404.
+ * A fault to inject into one S3 request. `lost`: the request is executed, but the connection closes before the reply.
+ * `silent`: no reply. `stalled`: the reply stops in the middle of its body. `proxy page`: an HTML page with status 200.
+ * `proxy 404`: an HTML page with status 404.
  */
 export type S3Fault = "lost" | "conflict" | "throttled" | "silent" | "stalled" | "proxy page" | "proxy 404";
 
@@ -13,23 +14,23 @@ const PAGE = 1_000;
 const BUCKET = "bucket";
 
 /**
- * A small stand-in for S3 on a loopback port: files of one bucket, conditional writes, lists in pages. It has no permissions, no
- * versions and no parts, and believes every signature.
+ * A small fake S3 server on a loopback port, with one bucket, conditional writes and paginated lists. It has no
+ * permissions, versioning or multipart uploads, and accepts any signature.
  */
 export class S3Server implements AsyncDisposable {
   readonly bucket = BUCKET;
   readonly files = new Map<string, Buffer>();
-  /** Awaited before each request is carried out. */
+  /** A hook that the server awaits before it executes each request. */
   before: (method: string, name: string) => Promise<unknown> = async () => undefined;
   ignoresConditions = false;
-  /** As MinIO did until September 2025. */
+  /** Ignores If-Match on a missing file, as MinIO did until September 2025. */
   ignoresIfMatchOfMissing = false;
-  /** What the server makes of the name of a file. The prefix of a list stays as it is. */
+  /** Rewrites file names, to simulate a server that normalizes them. List prefixes are not rewritten. */
   nameOf: (name: string) => string = (name) => name;
   sortsLists = true;
-  /** Requests whose reply has not ended, and whose connection is open. */
+  /** The number of requests in progress on open connections. */
   openRequests = 0;
-  /** Asked for each request. */
+  /** Called for each request, to choose a fault to inject. */
   fault: (method: string, name: string) => S3Fault | undefined = () => undefined;
   readonly requests: string[] = [];
   readonly #server: Server;
@@ -48,13 +49,14 @@ export class S3Server implements AsyncDisposable {
 
   static async start(): Promise<S3Server> {
     const server = createServer();
-    // It would close idle connections just when busy clients use them again, and these try only so often.
+    // Keep idle connections open. Otherwise the server may close one just as a client reuses it, and clients have few
+    // retries.
     server.keepAliveTimeout = 0;
     await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve));
     return new S3Server(server);
   }
 
-  /** A client with the settings that programs have, but for the place. */
+  /** Creates an S3 client for this server, with otherwise default settings. */
   client({ maxAttempts = 3 } = {}): S3Client {
     const client = new S3Client({
       maxAttempts,

@@ -9,7 +9,7 @@ import { freePort } from "./free-port.ts";
 
 const LOG_LENGTH = 20_000;
 
-/** Where a server runs: a loopback port, and a directory that is gone when it is. */
+/** A server's loopback port, and a temporary directory that is removed with the server. */
 export interface ServerPlace {
   readonly port: number;
   readonly directory: string;
@@ -20,7 +20,7 @@ export async function placeFor(program: string, port?: number): Promise<ServerPl
   return { port: port ?? (await freePort()), directory };
 }
 
-/** The OS process of one real server, which may be killed and started again. It ends with its disposal, or with this process. */
+/** A real server's OS process, which tests can kill and restart. It is killed on disposal, or when this process exits. */
 export abstract class ServerProcess implements AsyncDisposable {
   readonly port: number;
   readonly directory: string;
@@ -32,12 +32,12 @@ export abstract class ServerProcess implements AsyncDisposable {
     this.directory = directory;
   }
 
-  /** What starts it. */
+  /** Returns the command line that starts the server. */
   protected abstract command(configFile: string): readonly [program: string, ...args: string[]];
 
   protected abstract configuration(config: string): readonly string[];
 
-  /** One look whether it does what it is there for. */
+  /** Checks once whether the server is ready for requests. */
   protected abstract answers(): Promise<boolean>;
 
   get pid(): number | undefined {
@@ -48,7 +48,7 @@ export abstract class ServerProcess implements AsyncDisposable {
     return this.#log;
   }
 
-  /** Writes the configuration: these lines beside those that it needs. The next `run()` makes it count. */
+  /** Writes the configuration file: the required lines plus these. It takes effect at the next `run()`. */
   async configure(config: string): Promise<void> {
     await writeFile(this.#configFile(), `${this.configuration(config).join("\n")}\n`);
   }
@@ -82,7 +82,7 @@ export abstract class ServerProcess implements AsyncDisposable {
     this.#child?.kill(signal);
   }
 
-  /** Ends the process at once, and waits until it is gone. */
+  /** Sends SIGKILL, and waits until the process has exited. */
   async kill(): Promise<void> {
     const child = this.#child;
     if (child?.pid === undefined || hasEnded(child)) return;
@@ -96,7 +96,7 @@ export abstract class ServerProcess implements AsyncDisposable {
     await rm(this.directory, { recursive: true, force: true });
   }
 
-  /** Configured, and running; or nothing is left of it. */
+  /** Configures and starts the server. On failure, it removes the process and its directory. */
   protected async begin(config = ""): Promise<this> {
     try {
       await this.configure(config);
@@ -113,7 +113,10 @@ export abstract class ServerProcess implements AsyncDisposable {
   }
 }
 
-/** The first thing that a server on a loopback port says; undefined if it takes no connection, or hangs up without a word. */
+/**
+ * Returns the first data that a server on a loopback port sends, or undefined if it refuses the connection or closes it
+ * first.
+ */
 export function firstWord(port: number, say?: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = createConnection({ host: "127.0.0.1", port });

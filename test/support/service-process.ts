@@ -6,7 +6,7 @@ export interface ServeOptions {
   readonly flags?: readonly string[];
 }
 
-/** `rollcall serve`, as it is built, in an OS process of its own. */
+/** Runs the built `rollcall serve` command in its own OS process. */
 export class ServiceProcess extends OsProcess {
   url = "";
 

@@ -9,7 +9,7 @@ export interface Served {
   readonly client: HttpClient;
 }
 
-/** Nodes of this process, each behind a service of its own, on one real nats-server. */
+/** In-process nodes on one real nats-server, each with its own HTTP service. */
 export class ServiceStage implements AsyncDisposable {
   readonly nats: NatsServer;
   readonly #served: Served[] = [];

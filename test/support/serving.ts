@@ -5,7 +5,7 @@ import { agree, holderOf, pidsIn } from "./worker-cluster.ts";
 
 let rounds = 0;
 
-/** A name, a group, a call and a monitor work between these nodes, and everything is gone again afterwards. */
+/** Checks that names, groups, calls and monitors work between these nodes, and that the name is freed afterwards. */
 export async function expectServes(workers: readonly [Worker, Worker, Worker]): Promise<void> {
   const [first, owner, watcher] = workers;
   rounds += 1;
@@ -24,7 +24,7 @@ export async function expectServes(workers: readonly [Worker, Worker, Worker]): 
 
 type Dropped = NodeStats["frames"]["dropped"];
 
-/** Frames that these nodes did not let in, by cause, summed over them. */
+/** Returns the total number of frames that these nodes dropped, by cause. */
 export async function droppedBy(workers: readonly Worker[]): Promise<Dropped> {
   const all = await Promise.all(workers.map(async (worker) => (await worker.node.stats()).frames.dropped));
   const causes = Object.keys(all[0] ?? {}) as (keyof Dropped)[];

@@ -9,14 +9,14 @@ import { MemoryNetwork } from "../../src/testing/memory-bus.ts";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import { pendingStops } from "./leaks.ts";
 
-/** Everything that a node logged. */
+/** One log entry of a node. */
 export interface LogLine {
   readonly level: keyof Logger;
   readonly message: string;
   readonly details: object;
 }
 
-/** Real nodes on a bus in memory, in virtual time: the shell, the codec and the machine, without sockets and without waiting. */
+/** A cluster of complete nodes on an in-memory bus, in virtual time. It needs no sockets and no real waiting. */
 export class Shells {
   readonly clock = new VirtualClock();
   readonly network: MemoryNetwork;
@@ -27,16 +27,16 @@ export class Shells {
   constructor(seed: string, options: { readonly advisories?: boolean } = {}) {
     this.#random = new SeededRandom(seed);
     this.network = new MemoryNetwork({ clock: this.clock, random: this.#random.fork("network"), ...options });
-    // The leak check sees more in a node that has stopped.
+    // Stop the nodes after the test, because the leak check finds more in a stopped node.
     pendingStops.push(() => this.#stopAll());
   }
 
-  /** Starts a node; on the network it is known by its name. Its clock may be a wrong one. */
+  /** Starts a node, whose name is also its network address. Pass a clock to simulate clock errors. */
   async start(name: string, options: Partial<NodeOptions> = {}, clock?: Clock): Promise<ClusterNode> {
     return this.until(this.begin(name, options, clock));
   }
 
-  /** As `start`, for one that may take long, or never succeed. */
+  /** Like `start`, but does not advance time. Use it for a start that may be slow or never finish. */
   begin(name: string, options: Partial<NodeOptions> = {}, clock?: Clock): Promise<ClusterNode> {
     const started = launch(...this.#prepare(name, options, clock));
     started.then(
@@ -46,7 +46,7 @@ export class Shells {
     return started;
   }
 
-  /** A node as it is inside, for tests that make it say what it never would. */
+  /** Starts a node and returns its internals, for tests that make it send messages that it normally never would. */
   async startShell(name: string, options: Partial<NodeOptions> = {}): Promise<Shell> {
     return this.until(launchShell(...this.#prepare(name, options)));
   }
@@ -68,7 +68,7 @@ export class Shells {
     return nodes as { [K in keyof N]: ClusterNode };
   }
 
-  /** Lets time pass until the promise is settled. */
+  /** Advances virtual time until the promise settles. */
   async until<T>(promise: Promise<T>, withinMs = 120_000): Promise<T> {
     let settled = false;
     const mark = (): void => {
@@ -96,7 +96,7 @@ export class Shells {
     await microtasks();
   }
 
-  /** Lets time pass until the condition holds. */
+  /** Advances virtual time until the condition is true. */
   async eventually(condition: () => boolean, withinMs = 60_000): Promise<void> {
     const endsAtMs = this.clock.now().monotonicMs + withinMs;
     while (!condition()) {
@@ -108,7 +108,7 @@ export class Shells {
 
   async #stopAll(): Promise<void> {
     await this.until(Promise.all(this.#nodes.map((node) => node.stop())));
-    // Lets the grace periods of handlers that hang run out.
+    // Let the grace periods of hanging handlers expire.
     await this.run(60_000);
   }
 
@@ -122,7 +122,7 @@ export class Shells {
   }
 }
 
-/** The microtask queue is empty before an immediate runs. */
+/** Waits for all pending microtasks, which run before any `setImmediate` callback. */
 function microtasks(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve));
 }

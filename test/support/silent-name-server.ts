@@ -2,10 +2,10 @@ import { createSocket } from "node:dgram";
 import { getServers, setServers } from "node:dns";
 
 /**
- * Has everything in this OS process that asks name servers by itself ask one that says nothing, while `work` runs. Who looks names
- * up through the system is not concerned.
+ * Points this process's direct DNS queries at a server that never replies, while `work` runs. Lookups through the
+ * operating system's resolver are not affected.
  *
- * @returns how many questions there were
+ * @returns the number of DNS queries received
  */
 export async function withSilentNameServer(work: () => Promise<void>): Promise<number> {
   const silent = createSocket("udp4");

@@ -1,6 +1,6 @@
 import { createServer, type Socket } from "node:net";
 
-/** A listener on a loopback port that says what it is told to, by default nothing, and counts who is there. */
+/** A TCP server on a loopback port that counts connections and sends only scripted replies, by default none. */
 export class SilentServer implements AsyncDisposable {
   readonly port: number;
   readonly #close: () => Promise<void>;
@@ -45,17 +45,17 @@ export class SilentServer implements AsyncDisposable {
     });
   }
 
-  /** To everybody who is connected. */
+  /** Sends the text to all connected clients. */
   say(text: string): void {
     for (const socket of this.#sockets) socket.write(text);
   }
 
-  /** Connections there have been. */
+  /** The total number of connections accepted. */
   get connections(): number {
     return this.#connections;
   }
 
-  /** Connections that are open now. */
+  /** The number of connections that are open now. */
   get open(): number {
     return this.#sockets.size;
   }

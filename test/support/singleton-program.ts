@@ -2,7 +2,7 @@ import { appendFileSync } from "node:fs";
 import { natsBus, startNode } from "../../src/index.ts";
 import { jetstreamLeases } from "../../src/jetstream.ts";
 
-// One process of those that take part in a singleton. What runs writes into a file that all share.
+// A node process that competes to run a singleton. The running instance logs to a file that all processes share.
 const [name = "", servers = "", file = "", kind = "", fault = ""] = process.argv.slice(2);
 const strict = kind === "strict";
 const write = (what: string, done?: number): void =>
@@ -30,6 +30,6 @@ node.singleton<number>(
   },
   { strict },
 );
-// The others know of it: only to those is something handed on.
+// Wait until the other nodes know this candidate, because state is handed over only to known candidates.
 await node.settled();
 write("stands");

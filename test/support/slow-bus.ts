@@ -2,17 +2,17 @@ import type { Bus, BusConnection } from "../../src/bus/port.ts";
 import type { Clock } from "../../src/kernel/clock.ts";
 
 export interface SlowLink {
-  /** Bytes a second, towards the bus and from it. Without one, that direction takes no time. */
+  /** Bandwidth in bytes per second, to the bus (`up`) and from it (`down`). Default: unlimited. */
   readonly up?: number;
   readonly down?: number;
-  /** The node's frames say that it acknowledges nothing, as those of earlier versions do. */
+  /** Clears the flag for acknowledgement support in the node's frames, to imitate an older version. */
   readonly isOld?: boolean;
 }
 
 const FLAGS = 3;
 const ACKNOWLEDGES = 4;
 
-/** One direction of a link: everything passes in order, at a fixed rate. */
+/** Limits one direction of a link to a fixed rate, and keeps the order. */
 function throttle(
   clock: Clock,
   bytesPerSecond: number | undefined,
@@ -28,7 +28,7 @@ function throttle(
   };
 }
 
-/** A bus behind a slow link, in virtual time. As on a socket, pings and their answers wait behind data. */
+/** Wraps a bus in a slow link, in virtual time. As on a real socket, pings and their replies queue behind data. */
 export function slowBus(bus: Bus, link: SlowLink): Bus {
   return {
     kind: bus.kind,

@@ -10,12 +10,12 @@ interface Received {
   readonly error?: Readonly<Record<string, unknown>>;
 }
 
-/** A session over a WebSocket. */
+/** A WebSocket client for a session of Rollcall's HTTP service. */
 export class SocketClient implements Disposable {
   readonly received: Received[] = [];
   readonly closed: Promise<readonly [code: number, reason: string]>;
   readonly #socket: WebSocket;
-  // Far from what tests write by hand.
+  // Start high, so that request ids do not collide with those that tests write by hand.
   #lastId = 1_000;
 
   private constructor(socket: WebSocket) {
@@ -27,7 +27,7 @@ export class SocketClient implements Disposable {
     });
   }
 
-  /** @param protocols what is offered besides the service's own */
+  /** @param protocols WebSocket subprotocols to offer in addition to `rollcall.v1` */
   static async connect(
     url: string,
     path = "/v1/socket",
@@ -61,7 +61,7 @@ export class SocketClient implements Disposable {
     return this.received.find(isAnswer) as Received;
   }
 
-  /** Told of each message as it was written. */
+  /** Calls the listener with the raw text of each message. */
   onText(listener: (text: string) => void): void {
     this.#socket.on("message", (data) => listener(String(data)));
   }
@@ -83,7 +83,7 @@ export class SocketClient implements Disposable {
     this.#socket.close(1_000);
   }
 
-  /** As when the machine is gone. */
+  /** Drops the connection without a close handshake, as if the client had crashed. */
   drop(): void {
     this.#socket.terminate();
   }

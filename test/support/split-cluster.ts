@@ -38,7 +38,7 @@ export class SplitCluster implements AsyncDisposable {
     return cluster;
   }
 
-  /** Resolves when the new node and all that it can reach see each other. */
+  /** Starts a node, and resolves when it and all reachable nodes see each other. */
   async startNode(name: string, side: Side): Promise<ClusterNode> {
     const node = await startNode({
       cluster: this.#name,
@@ -57,11 +57,11 @@ export class SplitCluster implements AsyncDisposable {
     return node;
   }
 
-  /** Resolves when each side has declared the other down. */
+  /** Partitions the cluster, and resolves when each side has declared the other down. */
   async split(options: { readonly withoutLeases?: Side } = {}): Promise<void> {
     this.#isSplit = true;
     this.#nats.cut(0, 1);
-    // Redis also closes the connections of a user that it deletes.
+    // Deleting a Redis user also closes that user's connections.
     if (options.withoutLeases !== undefined)
       await this.#redis.ask("ACL", "DELUSER", this.#userOf(options.withoutLeases));
     await this.#viewsAgree();
@@ -80,7 +80,10 @@ export class SplitCluster implements AsyncDisposable {
     await this.#nats[Symbol.asyncDispose]();
   }
 
-  /** All nodes must name the lease server by the same address, so a side is cut off by its user and not by a proxy. */
+  /**
+   * All nodes must use the same lease server address, so a side is cut off by deleting its Redis user instead of
+   * through a proxy.
+   */
   #userOf(side: Side): string {
     return `${this.#name}-${side}`;
   }

@@ -10,20 +10,20 @@ import type { Worker } from "./worker-client.ts";
 export interface StormPlan {
   readonly seed: string;
   readonly seconds: number;
-  /** With fewer a storm says nothing: it goes on for as many seconds again. */
+  /** The minimum activity for a meaningful run. Fault injection repeats until it is reached. */
   readonly least: { readonly acquisitions: number; readonly takeovers: number };
 }
 
-/** Beyond a ttl, within which everything that somebody dead held is to be had. */
+/** How long, beyond one TTL, it may take to acquire a name that a dead node held. */
 const GRANT_MS = 60_000;
 
-/** What the environment says of `STORM_SEED` and `STORM_SECONDS`; else anything, and for so many seconds. */
+/** Reads the seed and duration from `STORM_SEED` and `STORM_SECONDS`. The defaults are the current time and `seconds`. */
 export function planStorm(seconds: number, least: StormPlan["least"]): StormPlan {
   const { STORM_SECONDS, STORM_SEED } = process.env;
   return { seed: STORM_SEED ?? `${Date.now()}`, seconds: Number(STORM_SECONDS ?? seconds), least };
 }
 
-/** Has the workers contend for names while the storm rages, and judges what they told. */
+/** Makes the workers compete for names under random faults, then checks their recorded history for violations. */
 export async function judgeStorm(stage: StormStage, { least, seconds, seed }: StormPlan): Promise<void> {
   await using witness = await Witness.start();
   const { cluster, settings } = stage;
@@ -44,7 +44,7 @@ export async function judgeStorm(stage: StormStage, { least, seconds, seed }: St
   process.stdout.write(`${figures}\n`);
   expect([...witness.record.violations()].slice(0, 10), figures).toEqual([]);
   await cluster.checkBugs();
-  // All is well again: every name is to be had, from everywhere.
+  // After the faults, every node must be able to acquire every name.
   const wait = { wait: true, timeoutMs: settings.ttlMs + GRANT_MS };
   for (const worker of cluster.running) {
     for (const name of names) {

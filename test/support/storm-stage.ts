@@ -7,13 +7,13 @@ import type { ServerProcess } from "./server-process.ts";
 import { type LeaseStage, StrictCluster } from "./strict-cluster.ts";
 import { leasesOf } from "./worker/leases.ts";
 
-/** Drawn from between the two. */
+/** A range from which a random value is picked. */
 type Span = readonly [least: number, most: number];
 
-/** For how long, in multiples of the ttl. Below 0 is none at all. */
+/** Durations of faults and of the gaps between them, in multiples of the lease TTL. A negative value counts as 0. */
 export interface StormTimes {
   readonly betweenServers: Span;
-  /** From the kill of a server to its start. */
+  /** The time between killing a server and restarting it. */
   readonly serverKilled: Span;
   readonly serverStopped: Span;
   readonly betweenNodes: Span;
@@ -21,34 +21,34 @@ export interface StormTimes {
   readonly nodeStopped: Span;
 }
 
-/** `leader` is of the stream, where there is one. Who is killed is started again. */
+/** `leader` means the leader of the JetStream stream. A killed server is restarted. */
 export type ServerFault = "server killed" | "server stopped" | "leader killed" | "leader stopped";
-/** `stopped` is for longer than a ttl, `paused` for less. */
+/** `stopped` suspends a node for longer than a lease TTL, and `paused` for less. */
 export type NodeFault = "node killed" | "node stopped" | "node paused";
 
-/** What a storm rages on: lease servers of some kind, three workers, and what hurts them. */
+/** The fixture of a random fault test: lease servers, three workers, and the faults to inject. */
 export interface StormStage extends LeaseStage {
   readonly times: StormTimes;
-  /** In any order, but each before the first comes again: also a short run has all of them. */
+  /** The faults are shuffled, and each is used once before any repeats, so that even a short run covers them all. */
   readonly serverFaults: readonly ServerFault[];
   readonly nodeFaults: readonly NodeFault[];
-  /** How many names are contended for. */
+  /** The number of names that the workers compete for. */
   readonly names: number;
-  /** A node is made to hold so many of them at once before it is hurt. */
+  /** The number of names that a node should hold before it is killed or stopped. */
   readonly heldFirst: number;
-  /** The server that is to be hurt next. */
+  /** Picks the server for the next fault. */
   victim(fault: ServerFault, random: Random): Promise<ServerProcess>;
-  /** Waits until this server, which is back, is of use again: the next one may be hurt. */
+  /** Waits until a recovered server is usable again, so that the next fault can start. */
   opened(server: ServerProcess): Promise<void>;
 }
 
 const NODES = 3;
 
-/** Three redis-servers. One that was killed comes back empty. Nothing is lost for ever, as long as the others are there. */
+/** Three Redis servers. A killed server restarts empty, and recovers with the help of the other two. */
 export class RedisStage implements StormStage {
   readonly times: StormTimes = {
     betweenServers: [0, 0.3],
-    // Sometimes it is back before anybody has noticed.
+    // The negative minimum makes some restarts so fast that no node notices the outage.
     serverKilled: [-0.6, 1.4],
     serverStopped: [1.1, 2.1],
     betweenNodes: [0, 0.5],
@@ -85,7 +85,10 @@ export class RedisStage implements StormStage {
     return anyOf(this.servers, random);
   }
 
-  /** It votes again: nobody counts any more on what it has forgotten, and it has learnt how high tokens were. */
+  /**
+   * Waits until the server grants leases again: the leases that it lost have expired, and it has learnt the highest
+   * fencing token.
+   */
   async opened(server: ServerProcess): Promise<void> {
     const index = this.servers.indexOf(server);
     let last = "nothing";
@@ -105,13 +108,17 @@ export class RedisStage implements StormStage {
   }
 }
 
-/** Three nats-servers with one stream. One that was killed comes back with its data: a copy is not expected to forget. */
+/**
+ * Three nats-servers with one replicated stream. A killed server restarts with its data, because JetStream replicas
+ * must be durable.
+ */
 export class JetstreamStage implements StormStage {
   readonly times: StormTimes = {
-    // Nobody is granted anything until another leader is elected: without some time in between little else would happen.
+    // No lease is granted during a leader election, so leave time for progress between server faults.
     betweenServers: [0.2, 0.6],
     serverKilled: [-0.3, 0.7],
-    // Others elect another leader after 4 to 10 s; then it wakes, and believes for a moment that it leads.
+    // The others elect a new leader after 4 to 10 s. The suspended server then resumes, and briefly believes that it
+    // still leads.
     serverStopped: [0.7, 1.3],
     betweenNodes: [0, 0.15],
     nodePaused: [0.1, 0.6],
@@ -123,7 +130,8 @@ export class JetstreamStage implements StormStage {
   readonly nodeFaults: readonly NodeFault[] = [
     ...(["node killed", "node killed", "node killed", "node stopped", "node paused"] as const),
   ];
-  // With so long a ttl there is time for few faults only: each has to free many names, and some must be left to go on with.
+  // The long TTL leaves time for only a few faults. Each must therefore free many names, while other names stay
+  // available.
   readonly names = 16;
   readonly heldFirst = 12;
   readonly settings: LeaseSettings;

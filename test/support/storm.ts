@@ -6,11 +6,11 @@ import type { Worker } from "./worker-client.ts";
 
 export interface StormOptions {
   readonly random: Random;
-  /** The node of a new process runs. */
+  /** Called when the replacement for a killed node has started. */
   onStarted(worker: Worker): Promise<void>;
 }
 
-/** Kills and stops lease servers and nodes, at random: of each kind one at a time, and a server only when all are open. */
+/** Randomly kills and suspends lease servers and nodes. At most one server and one node are down at a time. */
 export class Storm {
   readonly #stage: StormStage;
   readonly #options: StormOptions;
@@ -23,14 +23,14 @@ export class Storm {
     this.#options = options;
   }
 
-  /** How often what was done. */
+  /** The number of injected faults, by kind. */
   get faults(): Readonly<Record<string, number>> {
     return Object.fromEntries([...this.#faults].sort(([left], [right]) => (left < right ? -1 : 1)));
   }
 
   /**
-   * Resolves when it is over, and everything that was stopped or killed is back. No node is hurt near the end, so that all that was
-   * held by those that were has been taken over then.
+   * Injects faults for this long, and resolves when all servers and nodes are back. Node faults stop early, so that the
+   * names of failed nodes are taken over before the end.
    */
   async rage(ms: number): Promise<void> {
     this.#endsAtMs = performance.now() + ms;
@@ -64,7 +64,7 @@ export class Storm {
   async #hurtNodes(random: Random): Promise<void> {
     const { cluster, nodeFaults, settings, times } = this.#stage;
     const faults = shuffledForEver(nodeFaults, random);
-    // What was held by a node that is hurt can be had by others after a ttl and a little more.
+    // Other nodes can take over a failed node's names after slightly more than one TTL.
     const leftMs = (): number => this.#leftMs - 1.2 * settings.ttlMs;
     for (;;) {
       await this.#pause(times.betweenNodes, random);
@@ -72,7 +72,7 @@ export class Storm {
       const worker = workers[random.u32() % workers.length];
       if (worker === undefined) continue;
       const fault: NodeFault = faults.next().value;
-      // Of one that is paused nothing is expected to be taken over.
+      // A short pause is not expected to cause a takeover, so the node need not hold names first.
       if (fault !== "node paused") await this.#holdFirst(worker, leftMs());
       if (leftMs() <= 0) {
         await worker.node.letGoOfStrictWork();
@@ -84,13 +84,16 @@ export class Storm {
         await this.#options.onStarted(await cluster.add(worker.name));
         continue;
       }
-      // Paused, it wakes with what it held; or that has just run out.
+      // After a short pause, the node still holds its leases, or they have only just expired.
       await this.#stop(worker, fault === "node paused" ? times.nodePaused : times.nodeStopped, random);
       await worker.node.letGoOfStrictWork();
     }
   }
 
-  /** Or as many as the others leave it, if what was held by the one that was hurt before does not come free in time. */
+  /**
+   * Makes the worker acquire names before its fault. It may get fewer if the previous failed node's names are not freed
+   * in time.
+   */
   async #holdFirst(worker: Worker, withinMs: number): Promise<void> {
     const { heldFirst, settings } = this.#stage;
     if (heldFirst === 0) return;
@@ -110,7 +113,7 @@ export class Storm {
     }
   }
 
-  /** @param span in multiples of the ttl */
+  /** Sleeps for a random time in this range, which is in multiples of the lease TTL. */
   async #pause([least, most]: readonly [number, number], random: Random): Promise<void> {
     const drawnMs = (least + (most - least) * fraction(random)) * this.#stage.settings.ttlMs;
     await pause(Math.max(0, Math.min(drawnMs, this.#leftMs)));

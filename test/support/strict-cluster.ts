@@ -5,17 +5,17 @@ import type { ServerProcess } from "./server-process.ts";
 import { type LeasesSetup, leasesOf } from "./worker/leases.ts";
 import { type NodeSetup, WorkerCluster } from "./worker-cluster.ts";
 
-/** Workers, and the real servers that keep their leases, of whatever kind. */
+/** Worker processes, and the real Redis or JetStream servers that store their leases. */
 export interface LeaseStage extends AsyncDisposable {
   readonly servers: readonly ServerProcess[];
   readonly cluster: Pick<WorkerCluster<number>, "add" | "checkBugs" | "kill" | "running">;
   readonly settings: LeaseSettings;
 }
 
-/** How long it may take until the first names are granted: servers that have just started keep out for a ttl, or have to elect a leader. */
+/** The timeout for the first lease. New servers first wait for one TTL, or have to elect a leader. */
 const OPEN_MS = 20_000;
 
-/** Workers on one real nats-server that keep their leases on other servers. Returns when every node reaches those. */
+/** Starts workers on one real nats-server, with leases on other servers. Resolves when every node has acquired a lease. */
 export async function startHolders<N extends number>(
   size: N,
   leases: LeasesSetup,
@@ -34,7 +34,7 @@ export async function startHolders<N extends number>(
   }
 }
 
-/** Real redis-servers, three unless told otherwise, and workers that keep their leases there. All of it ends with the disposal. */
+/** Real Redis servers, three by default, and workers that store their leases there. Disposal stops them all. */
 export class StrictCluster<N extends number> implements LeaseStage {
   readonly redis: readonly RedisServer[];
   readonly cluster: WorkerCluster<N>;
@@ -68,7 +68,7 @@ export class StrictCluster<N extends number> implements LeaseStage {
     return this.redis;
   }
 
-  /** How many stand in line for a name of the default scope, on each server. */
+  /** Returns the number of waiters for a name in the default scope, on each Redis server. */
   async inLine(name: string): Promise<readonly number[]> {
     const queue = `rollcall:{default}:queue:${keyOf("default", name)}`;
     return Promise.all(this.redis.map(async (server) => Number(await server.ask("ZCARD", queue))));

@@ -4,15 +4,15 @@ import { fileURLToPath, pathToFileURL } from "node:url";
 import { vi } from "vitest";
 
 const PAGE = new URL("../../examples/phoenix-like-pubsub/page/", import.meta.url);
-/** Where the page's files are copied to, beside a view that shows nothing. */
+/** The folder that the page's scripts are copied to, together with a stub for the view. */
 const PLACE = fileURLToPath(new URL("../../.tmp/", import.meta.url));
 const SHOWING = ["begin", "fly", "isNaming", "showHint", "showNodes", "showPeople", "showSelf", "showStatus"];
 
-/** Of virtual time: longer than the page waits for anything, and how soon the test looks again. */
+/** In virtual time: a timeout longer than any of the page's own, and the polling interval. */
 const WITHIN_MS = 10_000;
 const STEP_MS = 10;
 
-/** `[join reference, reference, topic, event, payload]`. */
+/** A Phoenix frame: `[join reference, reference, topic, event, payload]`. */
 type Frame = readonly [string | null, string, string, string, Readonly<Record<string, unknown>>];
 
 interface Visitor {
@@ -20,7 +20,7 @@ interface Visitor {
   readonly rating: number | null;
 }
 
-/** What the page takes from its visitor. */
+/** The user actions that the page handles. */
 interface Doings {
   rate(rating: number): void;
   rename(name: string): void;
@@ -28,11 +28,11 @@ interface Doings {
 }
 
 /**
- * `talk.js` with the official client and without a browser. The server's side is done by the test: what the page says in the talk
- * stands in `said`, and waits for `answer`.
+ * Runs the example's `talk.js` with the Phoenix client, without a browser. The test plays the server: it reads the
+ * page's frames from `said`, and replies with `answer`.
  */
 export class TalkPage implements Disposable {
-  /** All that it has said in the talk since the test last looked. */
+  /** The frames that the page has sent on the talk channel, and that the test has not read yet. */
   readonly said: Frame[] = [];
   readonly hints: string[] = [];
   shown: Visitor | undefined;
@@ -41,7 +41,7 @@ export class TalkPage implements Disposable {
   readonly #folder: string;
   readonly #kept = new Map<string, string>();
 
-  /** The test has fake timers. */
+  /** Loads the page. The test must use fake timers. */
   static async open(): Promise<TalkPage> {
     const page = new TalkPage();
     await import(pathToFileURL(join(page.#folder, "talk.js")).href);
@@ -54,7 +54,7 @@ export class TalkPage implements Disposable {
     for (const file of ["talk.js", "latest.js", "visitor.js"])
       copyFileSync(new URL(file, PAGE), join(this.#folder, file));
     const client = readFileSync(fileURLToPath(import.meta.resolve("phoenix")), "utf8");
-    // Its source map stays behind, and would be missed.
+    // Remove the source map reference, because the map is not copied.
     writeFileSync(join(this.#folder, "phoenix.mjs"), client.replace(/^\/\/# sourceMappingURL=.*$/m, ""));
     writeFileSync(join(this.#folder, "package.json"), '{ "type": "module" }');
     const lines = SHOWING.map((name) => `export const ${name} = (...all) => talkPageView.${name}?.(...all);`);
@@ -67,12 +67,12 @@ export class TalkPage implements Disposable {
     return this.#doings;
   }
 
-  /** What it would know of its visitor after a reload. */
+  /** The visitor data in session storage, which would survive a reload. */
   get remembered(): Visitor {
     return JSON.parse(this.#kept.get("visitor") ?? "null") as Visitor;
   }
 
-  /** Takes what it has said next, which is to be this. */
+  /** Returns the next frame that the page sends, and throws if it is not this event. */
   async says(event: string): Promise<Frame> {
     for (let passedMs = 0; this.said.length === 0 && passedMs < WITHIN_MS; passedMs += STEP_MS)
       await vi.advanceTimersByTimeAsync(STEP_MS);
@@ -85,18 +85,18 @@ export class TalkPage implements Disposable {
     this.#connection?.tell([joinRef, ref, topic, "phx_reply", { status, response }]);
   }
 
-  /** Admits a join, and sends the name that the server has accepted. */
+  /** Accepts a join, and sends the visitor name that the server has accepted. */
   welcome(join: Frame, payload: { readonly name: unknown; readonly problem?: string }): void {
     this.answer(join, "ok");
     this.#connection?.tell([join[0], null, join[2], "welcome", payload]);
   }
 
-  /** The channel has crashed: the client joins it again. */
+  /** Simulates a channel crash, after which the client rejoins. */
   fail([joinRef, , topic]: Frame): void {
     this.#connection?.tell([joinRef, joinRef, topic, "phx_error", {}]);
   }
 
-  /** The connection breaks: the page goes on at the next node. */
+  /** Breaks the connection, after which the page connects to the next node. */
   breakOff(): void {
     this.#connection?.end();
   }
@@ -145,7 +145,7 @@ export class TalkPage implements Disposable {
   }
 }
 
-/** As much of a WebSocket as the client needs. */
+/** The subset of WebSocket that the Phoenix client uses. */
 class FakeWebSocket {
   readyState = 0;
   onopen: (() => void) | undefined;
@@ -164,7 +164,7 @@ class FakeWebSocket {
 
   send(text: string): void {
     const frame = JSON.parse(text) as Frame;
-    // The client does not expect an answer while it still speaks.
+    // Deliver the frame later, because the client does not expect a reply during `send`.
     setTimeout(() => this.#hear(frame), 1);
   }
 

@@ -1,16 +1,16 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
 import { eventually, PATIENCE_MS } from "./eventually.ts";
 
-/** For whatever is to come about on a page. */
+/** Playwright's timeout option for every wait on a page. */
 export const SOON = { timeout: PATIENCE_MS };
 
-/** What went wrong in any page, and what any asked of other hosts. */
+/** Collects the errors of all watched pages, and their requests to other hosts. */
 export class Complaints {
   readonly all: string[] = [];
 
   watch(page: Page): void {
     page.on("console", (message) => {
-      // A browser says so of each connection that fails; that one does is what the tests are about.
+      // Browsers log every failed connection. Ignore those, because these tests break connections on purpose.
       if (message.type() === "error" && !/WebSocket|ERR_|Failed to load|blocked by CORS/.test(message.text()))
         this.all.push(message.text());
     });
@@ -22,7 +22,10 @@ export class Complaints {
   }
 }
 
-/** What the page says of its connection may be gone before anybody looks. */
+/**
+ * A script that records every connection status that the page shows, because a status may change before the test reads
+ * it.
+ */
 const KEEP_STATUSES = `
   window.statuses = [];
   new MutationObserver(() => {
@@ -33,11 +36,11 @@ const KEEP_STATUSES = `
 
 interface VisitorOptions extends BrowserContextOptions {
   readonly complaints?: Complaints;
-  /** Is told each that the page tries. */
+  /** Collects the URL of every WebSocket that the page opens. */
   readonly webSockets?: string[];
 }
 
-/** Somebody who looks at the page. */
+/** A browser tab that shows the talk example. */
 export class TalkVisitor {
   readonly page: Page;
 
@@ -50,7 +53,7 @@ export class TalkVisitor {
     url: string,
     { complaints, webSockets, ...options }: VisitorOptions = {},
   ): Promise<TalkVisitor> {
-    // What moves all the time is drawn by the processor here.
+    // Disable animations, because without a GPU they use a lot of CPU time.
     const context = await browser.newContext({ reducedMotion: "reduce", ...options });
     context.setDefaultTimeout(PATIENCE_MS);
     const page = await context.newPage();
@@ -61,7 +64,10 @@ export class TalkVisitor {
     return new TalkVisitor(page);
   }
 
-  /** On this node: a page whose first connection was slow has gone on to another, and comes back. */
+  /**
+   * Opens the page connected to this node. It reloads if a slow first connection made the page fail over to another
+   * node.
+   */
   static async openOn(
     browser: Browser,
     { name, url }: { readonly name: string; readonly url: string },
@@ -77,7 +83,7 @@ export class TalkVisitor {
     }
   }
 
-  /** Another tab, as a browser makes it of this one: the same visitor. */
+  /** Duplicates the tab with its session storage, so that both tabs are the same visitor. */
   async copy(url: string): Promise<TalkVisitor> {
     const visitor = await this.page.evaluate("sessionStorage.getItem('visitor')");
     const page = await this.page.context().newPage();
@@ -94,7 +100,7 @@ export class TalkVisitor {
     await this.page.locator(`#status[data-state=${state}]`, { hasText: text }).waitFor(SOON);
   }
 
-  /** It is, or was, the status. */
+  /** Waits until the page shows this status, or has shown it earlier. */
   async hasSaid(text: string): Promise<void> {
     let statuses: readonly string[] = [];
     await eventually(
@@ -132,12 +138,12 @@ export class TalkVisitor {
     await this.page.locator("#hint", { hasText: text }).waitFor(SOON);
   }
 
-  /** A node, as the page shows it: `here`, `reachable` or `gone`. */
+  /** Waits until the page shows a node in this state: `here`, `reachable` or `gone`. */
   async seesNode(name: string, state: string): Promise<void> {
     await this.page.locator(`#nodes [data-state=${state}]`, { hasText: name }).waitFor(SOON);
   }
 
-  /** Who is there, as the page shows it: names with their nodes. */
+  /** Returns the presence list that the page shows: visitor names with their nodes. */
   async people(): Promise<readonly string[]> {
     const names = await this.page.locator("#people .who").allInnerTexts();
     return names.map((each) => each.replace(" (you)", "").replace(/\s+/g, " ").trim());

@@ -6,8 +6,8 @@ interface Pair {
 }
 
 /**
- * A TCP proxy on a loopback port, to hurt a connection with. `cut` resets what goes through and refuses new ones, while it goes
- * on listening; `stall` lets nothing through and tells neither side, as a dead router does; `heal` ends either.
+ * A TCP proxy on a loopback port that injects network faults. `cut` resets open and new connections. `stall` stops all
+ * traffic but keeps connections open, like a dead router. `heal` ends both faults.
  */
 export class TcpProxy implements AsyncDisposable {
   readonly #server: Server;
@@ -38,27 +38,27 @@ export class TcpProxy implements AsyncDisposable {
     return address !== null && typeof address === "object" ? address.port : 0;
   }
 
-  /** Connections that came while it was open, so far. */
+  /** The total number of connections accepted and forwarded. */
   get connections(): number {
     return this.#connections;
   }
 
-  /** Connections that are open now. */
+  /** The number of connections that are open now. */
   get open(): number {
     return this.#pairs.size;
   }
 
-  /** Connections to this target port that are open now. */
+  /** Returns the number of open connections to this target port. */
   openTo(targetPort: number): number {
     return [...this.#pairs].filter(({ far }) => far.remotePort === targetPort).length;
   }
 
-  /** Bytes that went on to the target, so far. */
+  /** The total number of bytes forwarded to the target. */
   get forwarded(): number {
     return this.#forwarded;
   }
 
-  /** New connections go to this port. */
+  /** Forwards new connections to this port. */
   redirect(targetPort: number): void {
     this.#target.port = targetPort;
   }
@@ -76,7 +76,7 @@ export class TcpProxy implements AsyncDisposable {
     this.stallOpen();
   }
 
-  /** As `stall`, for what is open now; new connections pass. */
+  /** Stalls only the connections that are open now. New connections work normally. */
   stallOpen(): void {
     for (const { near, far } of this.#pairs) {
       near.pause();
@@ -84,7 +84,7 @@ export class TcpProxy implements AsyncDisposable {
     }
   }
 
-  /** New connections pass again. Those that were stalled stay silent. */
+  /** Lets new connections work again, while stalled connections stay stalled. */
   acceptNew(): void {
     this.#state = "open";
   }

@@ -4,16 +4,19 @@ import { CreateBucketCommand, S3Client, type S3ClientConfig } from "@aws-sdk/cli
 import { freePort } from "./free-port.ts";
 import { placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 
-/** SeaweedFS is several servers in one process, which talk to each other on ports. */
+/** SeaweedFS runs these servers in one process, and each needs its own ports. */
 const PARTS = ["master", "volume", "filer", "s3"] as const;
 const CREDENTIALS = { accessKeyId: "id", secretAccessKey: "secret" };
 
-/** One real SeaweedFS on loopback ports, which speaks S3 and has one bucket. In its first 20 s, a write may take until these are over. */
+/**
+ * A real SeaweedFS S3 server on loopback ports, with one bucket. A write may block until the server has been up for 20
+ * s.
+ */
 export class WeedServer extends ServerProcess {
   readonly bucket = "states";
   readonly client: S3Client;
   readonly #program: string;
-  /** Of the parts, in their order, for the calls among them. */
+  /** The gRPC ports that SeaweedFS uses internally, in the order of `PARTS`. */
   readonly #innerPorts: readonly number[];
   readonly #ports: readonly number[];
 
@@ -31,7 +34,7 @@ export class WeedServer extends ServerProcess {
     this.client = new S3Client(this.clientSettings);
   }
 
-  /** Complete, so that the SDK looks nowhere else for a region or credentials. */
+  /** Complete client settings, so that the AWS SDK does not look elsewhere for a region or credentials. */
   get clientSettings(): S3ClientConfig {
     const endpoint = `http://127.0.0.1:${this.port}`;
     return { endpoint, forcePathStyle: true, region: "us-east-1", credentials: { ...CREDENTIALS } };
@@ -40,7 +43,7 @@ export class WeedServer extends ServerProcess {
   override async [Symbol.asyncDispose](): Promise<void> {
     this.client.destroy();
     await super[Symbol.asyncDispose]();
-    // It takes no other place for these, and leaves them behind when it is killed.
+    // SeaweedFS always creates these sockets in /tmp, and leaves them behind when it is killed.
     for (const [index, part] of PARTS.entries())
       rmSync(`/tmp/seaweedfs-${part}-grpc-${this.#innerPorts[index]}.sock`, { force: true });
   }
@@ -64,7 +67,7 @@ export class WeedServer extends ServerProcess {
       `-s3.config=${configFile}`,
       `-s3.localSocket=${join(directory, "s3.sock")}`,
       `-filer.localSocket=${join(directory, "filer.sock")}`,
-      // Many small ones: a bucket takes several.
+      // Use many small volumes, because one bucket needs several.
       "-master.volumeSizeLimitMB=64",
       "-volume.max=100",
     ];

@@ -1,7 +1,7 @@
 import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizable.ts";
 import type { Note, Span } from "./worker/witness-client.ts";
 
-/** One registration that was granted, as its process told of it. */
+/** A granted registration, as reported by the process that requested it. */
 interface Holding {
   readonly token: number;
   readonly pid: string;
@@ -9,11 +9,11 @@ interface Holding {
   readonly endedMs: number;
 }
 
-/** What was seen of one token. */
+/** The period in which a fencing token's lease was observed to be held. */
 interface Seen {
-  /** It was held at this moment, or before. */
+  /** The lease was held at this time or earlier. */
   firstMs: number;
-  /** It was held at this moment, or later. */
+  /** The lease was held at this time or later. */
   lastMs: number;
   lastBy: "isHeld" | "signal";
 }
@@ -23,15 +23,15 @@ interface Asked {
   readonly beganMs: number;
 }
 
-/** What processes told of one name. */
+/** The history that processes reported for one name. */
 class NameRecord {
   readonly holdings: Holding[] = [];
   readonly seen = new Map<number, Seen>();
   readonly releases = new Map<number, { readonly beganMs: number; endedMs: number }>();
   readonly complaints: string[] = [];
-  /** By client and id. What is left in the end was never answered: its process was killed. */
+  /** Pending requests, by client and request id. Any that remain at the end belong to killed processes. */
   readonly #asked = new Map<string, Asked>();
-  /** Those who did not get the name, and may have had it for a moment: a majority's votes that they heard of too late. */
+  /** Failed requests that may have held the name briefly, because a majority granted it but the replies came too late. */
   readonly #unsure: Asked[] = [];
   readonly #taken: { readonly by: string; readonly beganMs: number; readonly endedMs: number }[] = [];
   readonly #lookups: (({ readonly kind: "free" } & Span) | (Extract<Note, { kind: "found" }> & Span))[] = [];
@@ -81,12 +81,15 @@ class NameRecord {
     }
   }
 
-  /** Those who were granted the name, in the order of their tokens. */
+  /** Returns the granted registrations, sorted by fencing token. */
   inOrder(): readonly Holding[] {
     return [...this.holdings].sort((left, right) => left.token - right.token);
   }
 
-  /** Two who held it at once, or the later one with the lower token: the same thing, told by what each saw of itself. */
+  /**
+   * Reports violations of mutual exclusion: a token granted twice, or a lease still held after one with a higher token
+   * was.
+   */
   *overlaps(): Iterable<string> {
     let before: { readonly token: number; readonly seen: Seen } | undefined;
     let lastToken = 0;
@@ -103,7 +106,7 @@ class NameRecord {
     }
   }
 
-  /** @returns what no order explains */
+  /** @returns a description of the violation if the history is not linearizable */
   unexplained(): string | undefined {
     const unexplained = findLinearizabilityViolation(this.#history());
     if (unexplained === undefined) return undefined;
@@ -132,7 +135,7 @@ class NameRecord {
     for (const { beganMs, endedMs, token } of this.holdings) {
       operations.push({ kind: "registered", token, beganMs, endedMs });
       const release = this.releases.get(token);
-      // Nobody says when it ended: any time after it was last seen to be held.
+      // Without a reported release, the lease may have ended at any time after it was last seen held.
       const openMs = this.seen.get(token)?.lastMs ?? beganMs;
       operations.push({
         ...{ kind: "released", token, beganMs: release?.beganMs ?? openMs },
@@ -152,20 +155,20 @@ class NameRecord {
   }
 }
 
-/** The token of an attempt that came and went, as `explain` takes it. */
+/** A placeholder for the unknown fencing token of an attempt that held the name briefly. */
 const UNKNOWN = 0;
 
 /**
- * Attempts at a name that others saw, though nothing came of them: they failed, were refused, or their process was killed. One that was granted the
- * name may have had an attempt before, too, which a majority had voted for and which was taken back.
+ * Registration attempts that other nodes observed, although they failed, were refused, or their process was killed. A
+ * successful registration may also have had an earlier attempt that a majority granted and that was then rolled back.
  */
 class Attempts {
-  /** Each may have had the name for a while. */
+  /** History entries for attempts that may have held the name briefly. */
   readonly operations: NameOperation[] = [];
   readonly #granted: ReadonlyMap<string, Holding>;
   readonly #unsure: ReadonlyMap<string, Asked>;
   readonly #tokens = new Set<number>();
-  /** By pid, of those that were found before they were granted the name, or without it. */
+  /** The tokens, by pid, that lookups returned but that were never reported as granted. */
   readonly #found = new Map<string, number[]>();
 
   constructor(granted: readonly Holding[], unsure: readonly Asked[]) {
@@ -174,7 +177,10 @@ class Attempts {
     for (const { token } of granted) this.#tokens.add(token);
   }
 
-  /** @returns the token that must be there: of somebody who never asked, there is no such operation */
+  /**
+   * @returns the token that the history must contain. If the pid never requested the name, no operation is added and
+   * the check fails
+   */
   found({ pid, token }: Extract<Note, { kind: "found" }>): number {
     if (this.#tokens.has(token)) return token;
     this.#attempted(pid, token);
@@ -183,9 +189,9 @@ class Attempts {
   }
 
   /**
-   * Those who are refused the name are told by whom it is held, and not by which token. Until that one has heard that it was granted
-   * the name, it may have held it for long: by then everyone else may have read that in a log. Or it was by an attempt that nobody
-   * knows of.
+   * Returns the tokens that could explain a refusal, which names the holder's pid but not its token. Other nodes can
+   * read a grant from the log long before the holder learns of it. The refusal may also stem from an attempt with an
+   * unknown token.
    */
   refusedFor(pid: string, { beganMs, endedMs }: { beganMs: number; endedMs: number }): readonly number[] {
     const granted = this.#granted.get(pid);
@@ -205,7 +211,7 @@ class Attempts {
   }
 }
 
-/** What the processes of several nodes told of several names. All times are of one clock. */
+/** The history of name operations that the processes of all nodes reported. All times come from one clock. */
 export class WitnessRecord {
   readonly #names = new Map<string, NameRecord>();
 
@@ -215,12 +221,12 @@ export class WitnessRecord {
     record.add(client, note);
   }
 
-  /** Registrations that were granted. */
+  /** The number of granted registrations. */
   get acquisitions(): number {
     return this.#sum((record) => record.holdings.length);
   }
 
-  /** Those of them whose predecessor did not give the name back: it was killed, or lost it. */
+  /** The number of registrations whose previous holder was killed or lost the name, instead of releasing it. */
   get takeovers(): number {
     return this.#sum((record) => {
       const inOrder = record.inOrder();
@@ -231,7 +237,7 @@ export class WitnessRecord {
     });
   }
 
-  /** Everything that must not be. */
+  /** Yields every safety violation in the recorded history. */
   *violations(): Iterable<string> {
     for (const [name, record] of this.#names) {
       for (const complaint of record.complaints) yield `${name}: ${complaint}`;

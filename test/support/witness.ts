@@ -4,8 +4,8 @@ import { WitnessRecord } from "./witness-record.ts";
 import type { Line } from "./worker/witness-client.ts";
 
 /**
- * A resource that strict names protect, as users are told to build one: of each name it takes no lower token than it has seen. And it
- * writes down what the processes that use it tell.
+ * A resource protected by fencing tokens, as the docs recommend: it rejects a write whose token is lower than the
+ * highest seen for that name. It also records the history that its clients report.
  */
 export class Witness implements AsyncDisposable {
   readonly record = new WitnessRecord();
@@ -34,12 +34,12 @@ export class Witness implements AsyncDisposable {
     return address !== null && typeof address === "object" ? address.port : 0;
   }
 
-  /** Writes so far. */
+  /** The number of accepted and rejected writes so far. */
   get counts(): { readonly taken: number; readonly refused: number } {
     return { taken: this.#taken, refused: this.#refused };
   }
 
-  /** Nobody is connected: everything that was said has arrived. */
+  /** True if all clients have disconnected, which means that all their reports have arrived. */
   get isQuiet(): boolean {
     return this.#sockets.size === 0;
   }
@@ -54,7 +54,7 @@ export class Witness implements AsyncDisposable {
     const client = this.#clients;
     this.#sockets.add(socket);
     socket.once("close", () => this.#sockets.delete(socket));
-    // Whoever is killed leaves a connection that is reset, and what it said before is read all the same.
+    // A killed client causes a connection reset. Ignore it: the lines sent before it are still read.
     const ignore = (): void => undefined;
     socket.on("error", ignore);
     createInterface({ input: socket })
@@ -78,7 +78,7 @@ export class Witness implements AsyncDisposable {
   }
 }
 
-/** Who is killed may leave half a line. */
+/** Ignores invalid JSON, because a killed client may leave a partial line. */
 function parsed(line: string): Line | undefined {
   try {
     return JSON.parse(line) as Line;

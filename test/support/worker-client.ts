@@ -13,7 +13,7 @@ const PROGRAM = new URL("./worker.ts", import.meta.url);
 export type SightingKind = TimedSighting["kind"];
 export type SeenAs<K extends SightingKind> = Extract<TimedSighting, { readonly kind: K }>;
 
-/** A worker refused a command: the fields of the error that its node gave are on it. */
+/** A command failed in a worker process. This error carries the fields of the original error. */
 export class Refusal extends Error {
   constructor(told: ToldError) {
     super(told.message);
@@ -27,12 +27,12 @@ interface Pending {
   readonly timer: NodeJS.Timeout;
 }
 
-/** One OS process with one node: the test's end of it. Ends with its disposal, or with this process. */
+/** The test's handle on an OS process that runs one node. The process is killed on disposal, or when this process exits. */
 export class Worker implements AsyncDisposable {
   readonly name: string;
-  /** What it saw, in the order in which it told. */
+  /** The events that the worker has reported, in order. */
   readonly sightings: TimedSighting[] = [];
-  /** Commands to its node, and to the default scope. */
+  /** Remote commands for the worker's node and its default scope. */
   readonly node: Remote<NodeCommands & ScopeCommands & StrictCommands>;
   readonly ended: Promise<{ readonly code: number | null; readonly signal: NodeJS.Signals | null }>;
   readonly #child: ChildProcess;
@@ -49,7 +49,7 @@ export class Worker implements AsyncDisposable {
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     this.#child = child;
-    // It ends by itself when the channel closes, but not while it is stopped.
+    // The worker exits by itself when the IPC channel closes, but not while it is suspended.
     endWithUs(child);
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-10_000);
@@ -70,17 +70,17 @@ export class Worker implements AsyncDisposable {
     return this.#child.pid ?? 0;
   }
 
-  /** What it wrote to its standard error. */
+  /** The worker's recent standard error output. */
   get stderr(): string {
     return this.#stderr;
   }
 
-  /** Resolves when it takes commands. */
+  /** Resolves when the worker accepts commands. */
   get booted(): Promise<void> {
     return this.#booted;
   }
 
-  /** Commands to a scope that it has opened. */
+  /** Returns the remote commands for a scope that the worker has opened. */
   in(scope: string | undefined): Remote<ScopeCommands> {
     return new Proxy({} as Remote<ScopeCommands>, {
       get: (_target, method) =>
@@ -94,7 +94,7 @@ export class Worker implements AsyncDisposable {
     return this.sightings.filter((seen): seen is SeenAs<K> => seen.kind === kind && holds(seen as SeenAs<K>));
   }
 
-  /** Waits until it has seen such a thing, and returns the first. */
+  /** Waits until the worker has reported a matching event, and returns the first one. */
   async saw<K extends SightingKind>(
     kind: K,
     holds: (seen: SeenAs<K>) => boolean = () => true,
@@ -108,7 +108,7 @@ export class Worker implements AsyncDisposable {
     return seen;
   }
 
-  /** Forgets what it saw so far. */
+  /** Clears the events recorded so far. */
   forget(): void {
     this.sightings.length = 0;
   }
@@ -117,7 +117,7 @@ export class Worker implements AsyncDisposable {
     this.#child.kill(signal);
   }
 
-  /** As the operating system does it: no goodbye. Returns the moment of the signal, in wall time. */
+  /** Kills the worker with SIGKILL, and returns the wall clock time of the signal. */
   async kill(): Promise<number> {
     const atMs = Date.now();
     this.signal("SIGKILL");
@@ -125,7 +125,7 @@ export class Worker implements AsyncDisposable {
     return atMs;
   }
 
-  /** Lets go of it: it must end by itself, if nothing keeps it. */
+  /** Makes the worker close its IPC channel. It then exits by itself, unless something keeps its event loop alive. */
   finish(): void {
     this.#child.send({ id: 0, scope: undefined, method: "finish", args: [] } satisfies Ask);
   }
@@ -152,7 +152,7 @@ export class Worker implements AsyncDisposable {
       }, PATIENCE_MS);
       this.#pending.set(id, { resolve, reject, timer });
     });
-    // A test that ends early leaves some of them behind: that is no crash.
+    // A test that ends early leaves commands pending. They must not become unhandled rejections.
     answer.catch(() => {});
     return answer;
   }

@@ -13,8 +13,8 @@ type Tuple<T, N extends number, R extends readonly T[] = []> = R["length"] exten
 export type NodeSetup = Partial<Omit<StartOptions, "servers" | "name">>;
 
 /**
- * Shorter than the defaults, for tests in which somebody must be found to be gone. Long enough that no process of a busy machine
- * is taken for dead because it waits for the processor.
+ * Short failure detection timeouts, for tests that wait for a node to be declared down. They are still long enough that
+ * a process on a busy machine is not declared dead by mistake.
  */
 export const QUICK = {
   heartbeatMs: 300,
@@ -24,21 +24,21 @@ export const QUICK = {
   busGraceMs: 3_500,
 } as const;
 
-/** The first of many errors say the most. */
+/** How many errors to show on failure. The first ones are the most useful. */
 const SHOWN = 2;
 
 export interface ClusterSetup {
-  /** What every node is started with, unless `add` says otherwise. */
+  /** Options for every node. `add` can override them. */
   readonly node?: NodeSetup;
-  /** Each worker's way to the bus goes through a proxy of its own, to be cut. */
+  /** Connects each worker to the bus through its own proxy, which tests can cut. */
   readonly proxied?: boolean;
-  /** Lines of the server's configuration. */
+  /** Extra lines for the nats-server's configuration file. */
   readonly config?: string;
-  /** Servers that run already, for each worker the ones it may use. */
+  /** URLs of NATS servers that are already running, as one list per worker. */
   readonly servers?: readonly (readonly string[])[];
 }
 
-/** Some workers on one real nats-server, or on a server each of one NATS cluster. All of it ends with the disposal. */
+/** Worker processes on one real nats-server, or each on its own server of a NATS cluster. Disposal stops them all. */
 export class WorkerCluster<N extends number> implements AsyncDisposable {
   readonly workers: Tuple<Worker, N>;
   readonly ids = new Map<Worker, NodeId>();
@@ -58,7 +58,7 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     this.workers = [...this.#started] as unknown as Tuple<Worker, N>;
   }
 
-  /** All workers on one server. */
+  /** Starts a cluster whose workers share one nats-server. */
   static async start<N extends number>(size: N, setup: ClusterSetup = {}): Promise<WorkerCluster<N>> {
     const cluster = new WorkerCluster(size, setup);
     return cluster.#orDispose(async () => {
@@ -69,7 +69,7 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     });
   }
 
-  /** Each worker on a server of its own, with routes between them that can be cut. */
+  /** Starts a cluster with one nats-server per worker, so that tests can cut the routes between them. */
   static async startSplittable<N extends number>(
     size: N,
     setup: ClusterSetup = {},
@@ -87,7 +87,7 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     return this.#server;
   }
 
-  /** Those that have not ended. */
+  /** The workers whose nodes are running. */
   get running(): readonly Worker[] {
     return this.#started.filter((worker) => this.ids.has(worker));
   }
@@ -104,21 +104,21 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     return proxy;
   }
 
-  /** Starts one more process, and its node. */
+  /** Starts another worker process and its node. */
   async add(name: string, setup: NodeSetup = {}): Promise<Worker> {
     const worker = this.addWorker(name);
     await this.startNode(worker, setup);
     return worker;
   }
 
-  /** Starts one more process, without a node. */
+  /** Starts another worker process, without starting its node. */
   addWorker(name: string): Worker {
     const worker = new Worker(name);
     this.#started.push(worker);
     return worker;
   }
 
-  /** Starts the node of a worker, or its next incarnation. */
+  /** Starts or restarts a worker's node. */
   async startNode(worker: Worker, setup: NodeSetup = {}): Promise<NodeId> {
     await worker.booted;
     const node = { cluster: this.#name, ...this.#setup.node, ...setup, name: worker.name };
@@ -132,13 +132,13 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     return worker.kill();
   }
 
-  /** Says goodbye. The process stays, for another start. */
+  /** Stops a worker's node gracefully. The process keeps running, so that the node can be restarted. */
   async stopNode(worker: Worker): Promise<void> {
     this.ids.delete(worker);
     await worker.node.stop();
   }
 
-  /** Leaves in good order. The process stays, for another start. */
+  /** Drains a worker's node. The process keeps running, so that the node can be restarted. */
   async drainNode(worker: Worker): Promise<void> {
     this.ids.delete(worker);
     await worker.node.drain();
@@ -154,18 +154,18 @@ export class WorkerCluster<N extends number> implements AsyncDisposable {
     this.#betweenSides(all, (left, right) => this.#servers?.heal(left, right));
   }
 
-  /** Waits until each of these sees exactly these, all up. */
+  /** Waits until these workers see each other as up, and see no other nodes. */
   async allUp(workers: readonly Worker[] = this.running): Promise<void> {
     await this.sees(workers, workers);
   }
 
-  /** Waits until each of the observers sees exactly these nodes, all up. */
+  /** Waits until each observer sees exactly these nodes, all of them up. */
   async sees(observers: readonly Worker[], seen: readonly Worker[]): Promise<void> {
     const expected = seen.map((worker) => `${this.id(worker)} up`).sort();
     await agree(observers, (worker) => upNodes(worker), expected);
   }
 
-  /** Whatever a test did, the rules of the library must have held. */
+  /** Asserts that no running node has reported a violation of an internal invariant. */
   async checkBugs(): Promise<void> {
     for (const worker of this.running) {
       const { bugs } = await worker.node.stats();
@@ -224,7 +224,7 @@ async function upNodes(worker: Worker): Promise<readonly string[]> {
   return (await worker.node.nodes()).map(({ id, state }) => `${id} ${state}`).sort();
 }
 
-/** Waits until all of these workers say the same of something: what is expected. */
+/** Waits until the query returns the expected value on all of these workers. */
 export async function agree<T>(
   workers: readonly Worker[],
   look: (worker: Worker) => Promise<T>,
@@ -241,12 +241,12 @@ export async function agree<T>(
   });
 }
 
-/** The holder of a name as one worker sees it. */
+/** Returns the holder of a name, as one worker sees it. */
 export async function holderOf(worker: Worker, name: string, scope?: string): Promise<Pid | undefined> {
   return (await worker.in(scope).whereis(name))?.pid;
 }
 
-/** The pids in a group as one worker sees it, sorted. */
+/** Returns the sorted pids of a group's members, as one worker sees them. */
 export async function pidsIn(worker: Worker, group: string, scope?: string): Promise<readonly Pid[]> {
   return (await worker.in(scope).members(group)).map(({ pid }) => pid);
 }

@@ -10,14 +10,14 @@ export async function beginLoads(workers: readonly Worker[]): Promise<void> {
   await Promise.all(workers.map((worker) => worker.node.beginLoad(worker.name)));
 }
 
-/** Ends the loads, when all that they wrote is everywhere. */
+/** Stops the background load, and waits until its writes have reached all nodes. */
 export async function endLoads(workers: readonly Worker[]): Promise<LoadReport[]> {
   const reports = await Promise.all(workers.map((worker) => worker.node.endLoad()));
   await Promise.all(workers.map((worker) => worker.node.settled()));
   return reports.filter((report) => report !== undefined);
 }
 
-/** Waits until each has registered so many names more. */
+/** Waits until each worker has registered this many more names. */
 export async function progress(workers: readonly Worker[], names: number): Promise<void> {
   const count = (worker: Worker): Promise<number> => worker.node.loadProgress();
   const before = await Promise.all(workers.map(count));
@@ -28,7 +28,7 @@ export async function progress(workers: readonly Worker[], names: number): Promi
   await eventually(hasGoneOn);
 }
 
-/** Every registration was successful, and stands on all nodes, beside those of `others`. */
+/** Asserts that every registration succeeded, and that all nodes have exactly those names plus `others`. */
 export async function expectAllNames(
   workers: readonly Worker[],
   reports: readonly LoadReport[],
@@ -44,7 +44,7 @@ export async function expectAllNames(
   await agree(workers, async (worker) => difference(wanted, await worker.node.names()), NOTHING_LOST);
 }
 
-/** Every group is on all nodes what its members' own nodes say, no more and no less. */
+/** Asserts that on every node, each group is exactly the union of all nodes' local members. */
 export async function expectUnions(
   workers: readonly Worker[],
   reports: readonly LoadReport[],
@@ -59,7 +59,7 @@ export async function expectUnions(
   }
 }
 
-/** Short, because it is compared again and again. */
+/** Summarizes the difference in a short string, because it is compared on every poll. */
 function difference(
   wanted: Readonly<Record<string, string>>,
   found: Readonly<Record<string, string>>,

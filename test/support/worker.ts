@@ -1,6 +1,6 @@
 /**
- * An OS process that runs one node and does with it what the test that started it says, over Node's IPC channel. It ends when
- * that channel closes, so it does not outlive the test; unless it was told to `finish`: then it must end by itself.
+ * A worker process that runs one node and executes the test's commands, which arrive over IPC. It exits when the IPC
+ * channel closes, so that it never outlives the test. After `finish`, it exits only once its event loop is empty.
  */
 import { NodeCommands } from "./worker/node-commands.ts";
 import { type Ask, type Report, type Sighting, tell } from "./worker/protocol.ts";
@@ -36,7 +36,7 @@ async function answer({ id, scope, method, args }: Ask): Promise<void> {
   }
 }
 
-/** A method of the node if it has one of that name, else of the scope. */
+/** Runs a command on the node if the node has that method, and otherwise on the scope. */
 function run(scope: string | undefined, method: string, args: readonly unknown[]): unknown {
   const isStrict = method in StrictCommands.prototype;
   const ofScope = (): object => (isStrict ? node.strictCommands : node.scopeCommands(scope));

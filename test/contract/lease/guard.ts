@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test.concurrent("a server that nobody asked anything for more than half a ttl keeps out, and then is ready with its data", async () => {
+  test.concurrent("a lease server idle for over half a TTL pauses granting, then resumes with its data", async () => {
     const { ttlMs, harness } = get();
     if (harness.losing === undefined) return;
     const a = await get().member("a");
@@ -31,7 +31,7 @@ export function describeGuard(get: Get): void {
     expect(await (await get().member("b")).take("x")).toBeGreaterThan(token);
   });
 
-  test.concurrent("sessions that are all renewed after a silence keep their votes, and requests go on", async () => {
+  test.concurrent("a lease server keeps its leases and resumes if all sessions renew after an idle period", async () => {
     const { ttlMs, harness } = get();
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
@@ -42,7 +42,7 @@ export function describeGuard(get: Get): void {
     expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a session that is not renewed after a silence blocks grants, but not renewals and releases", async () => {
+  test.concurrent("an unrenewed session after an idle period blocks lease grants, but not renewals or releases", async () => {
     const { ttlMs, harness } = get();
     if (harness.losing === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
@@ -65,11 +65,11 @@ export function describeGuard(get: Get): void {
   const losses = [
     ["restarted with its data", false, ({ losing }: LeaseHarness) => losing?.restart(SERVER, "kept")],
     ["restarted without data", true, ({ losing }: LeaseHarness) => losing?.restart(SERVER, "lost")],
-    ["wiped as it runs", true, ({ losing }: LeaseHarness) => losing?.wipe(SERVER)],
+    ["wiped while running", true, ({ losing }: LeaseHarness) => losing?.wipe(SERVER)],
   ] as const;
 
   test.concurrent.each(losses)(
-    "a server that was %s keeps out, renewals included, until it has a floor",
+    "a lease server that was %s refuses requests until it is given a minimum fencing token",
     async (...[how, empty, lose]) => {
       const { harness } = get();
       if (harness.losing === undefined) return;
@@ -78,8 +78,8 @@ export function describeGuard(get: Get): void {
       await lose(harness);
       await reconnected(a);
       const { guard, upMs, waitMs } = await guarded();
-      // It must not be taken for one that was never used.
-      if (how === "wiped as it runs") expect(upMs).toBe(0);
+      // A wiped server must not be mistaken for one that was never used.
+      if (how === "wiped while running") expect(upMs).toBe(0);
       expect(await guarded()).toMatchObject({ guard, needsFloor: true, empty });
       expect(await a.renew()).toMatchObject({ kind: "guarded", guard });
       const recover = { kind: "recover", guard, floor: 40_000, first: false } as const;
@@ -92,7 +92,7 @@ export function describeGuard(get: Get): void {
     },
   );
 
-  test.concurrent("a floor that was meant for an earlier guard is refused", async () => {
+  test.concurrent("a lease server refuses a recovery request from before its latest restart", async () => {
     const { harness } = get();
     if (harness.losing === undefined) return;
     const a = await get().member("a");

@@ -13,7 +13,7 @@ type Part<K extends Session> = Omit<Extract<LeaseRequest, { kind: K }>, "kind" |
 
 export const VALUE = Uint8Array.of(1, 2, 3);
 
-/** One session on one server, in words. */
+/** A test client for one session on one lease server, with a method per request. */
 export class Member {
   readonly peer: LeasePeer;
   readonly id: SessionId;
@@ -53,7 +53,7 @@ export class Member {
     return only(reply, "acquired");
   }
 
-  /** @returns the token */
+  /** @returns the fencing token of the granted lease */
   async take(name: string, options: Partial<AcquireOptions> = {}): Promise<number> {
     const result = await this.acquire(name, options);
     if (result.kind !== "granted") throw new Error(`${name} was not granted, but ${result.kind}`);

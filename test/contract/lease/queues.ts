@@ -5,7 +5,7 @@ import type { Get } from "./stage.ts";
 export function describeQueues(get: Get): void {
   const waiting = (ticket = 0) => ({ ticket });
 
-  test("those who wait are numbered as they come", async () => {
+  test("lease waiters get queue tickets in arrival order", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
@@ -15,19 +15,19 @@ export function describeQueues(get: Get): void {
     expect(await c.acquire("y", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a ticket can be raised, and then others are ahead", async () => {
+  test("raising a lease waiter's ticket number moves it back in the queue", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
     await c.acquire("x", waiting());
     expect(await b.acquire("x", waiting(9))).toMatchObject({ kind: "held", ticket: 9, ahead: 1 });
     expect(await b.acquire("x", waiting(3))).toMatchObject({ kind: "held", ticket: 9, ahead: 1 });
-    // One that brings its ticket along gets the place that goes with it.
+    // A waiter that presents a ticket gets that ticket's queue position.
     const d = await get().member("d");
     expect(await d.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("a name that is released is kept for who is first in line, and the releaser is told who that is", async () => {
+  test("a released lease is reserved for the first waiter, which the release reply names", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -41,7 +41,7 @@ export function describeQueues(get: Get): void {
     expect(await b.release("x")).toBe(c.id);
   });
 
-  test("it is kept for who waits too when the holder's session ends", async () => {
+  test("a lease is reserved for the first waiter when the holder's session expires", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -50,7 +50,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a waiter that does not come is passed over after its time, also with its session alive", async () => {
+  test("a lease waiter is skipped when its reservation expires, even if its session is alive", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -64,7 +64,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("with a waiter that does not come those of the same session that are next in line are passed over", async () => {
+  test("an expired lease reservation also skips the directly following waiters of the same session", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     for (const claim of [1, 2, 3]) await b.acquire("x", { claim, ticket: 0 });
@@ -73,7 +73,7 @@ export function describeQueues(get: Get): void {
     expect(await a.release("x")).toBe(b.id);
     await get().pass(RESERVATION_MS + 1, [b, c]);
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "reserved", next: c.id, ahead: 2 });
-    // They get their places back by asking.
+    // Skipped waiters regain their queue positions by presenting their tickets.
     expect(await b.acquire("x", { claim: 2, ticket: 2 })).toMatchObject({ kind: "granted" });
     expect(await c.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 4, ahead: 1 });
     expect(await b.acquire("x", { claim: 3, ticket: 3 })).toMatchObject({
@@ -83,7 +83,7 @@ export function describeQueues(get: Get): void {
     });
   });
 
-  test("a waiter that is late, but whom nobody has overtaken, is served", async () => {
+  test("a late waiter still gets the lease if no other client has requested it since", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -93,7 +93,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a waiter whose session has ended, and one that leaves, are not in the queue any more", async () => {
+  test("a lease waiter is removed from the queue when it cancels or its session closes", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const [c, d] = [await get().member("c"), await get().member("d")];
     await a.take("x");
@@ -103,12 +103,12 @@ export function describeQueues(get: Get): void {
     expect(await c.release("x")).toBeUndefined();
     expect(await d.acquire("x", waiting())).toMatchObject({ ahead: 0 });
     expect(await a.release("x")).toBe(d.id);
-    // Leaving passes the turn on.
+    // A waiter that cancels also gives up its reservation.
     expect(await d.release("x")).toBeUndefined();
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "granted" });
   });
 
-  test("the turn of a waiter whose session has ended goes to the next at once", async () => {
+  test("a released lease goes straight to the next waiter if the first one's session has closed", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -117,7 +117,7 @@ export function describeQueues(get: Get): void {
     expect(await a.release("x")).toBe(c.id);
   });
 
-  test("giving a vote back does not cost the place of one that goes on waiting", async () => {
+  test("a client can release a lease server's vote and keep its queue position", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.acquire("x", waiting())).toMatchObject({ kind: "granted" });
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 2 });

@@ -6,7 +6,7 @@ import { Member, only, VALUE } from "./member.ts";
 import { type Get, SERVER } from "./stage.ts";
 
 export function describeFirstUse(get: Get): void {
-  test("a server that was never used keeps out, and says that it is empty", async () => {
+  test("a new lease server refuses requests and reports that it is empty", async () => {
     if (get().harness.losing === undefined) return;
     expect(await get().status()).toMatchObject({ kind: "guarded", empty: true, needsFloor: true });
     const peer = await get().peer("a");
@@ -15,7 +15,7 @@ export function describeFirstUse(get: Get): void {
     expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
   });
 
-  test("a store that is used for the first time is ready at once, with tokens above the floor", async () => {
+  test("a new lease server is ready right after initialization, and issues tokens above the given minimum", async () => {
     if (get().harness.losing === undefined) return;
     const peer = await get().peer("a");
     const first = await get().status();
@@ -23,20 +23,20 @@ export function describeFirstUse(get: Get): void {
     expect(first.upMs).toBeGreaterThan(get().ttlMs);
     const recover = { kind: "recover", guard: first.guard, floor: 5_000, first: true } as const;
     expect(await peer.ask(SERVER, recover)).toEqual({ kind: "ready", maxToken: 5_000 });
-    // Somebody else was about to do the same.
+    // A second client that initializes the server at the same time changes nothing.
     expect(await peer.ask(SERVER, { ...recover, floor: 9_000 })).toEqual({ kind: "ready", maxToken: 5_000 });
     const member = await get().member("b");
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("a guard that is not the present one cannot be ended", async () => {
+  test("a lease server ignores a recovery request with the wrong guard id", async () => {
     if (get().harness.losing === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
     expect(await peer.ask(SERVER, recover)).toMatchObject({ kind: "guarded" });
   });
 
-  test("whoever is configured otherwise is refused, and told how the others are", async () => {
+  test("a lease server refuses a client with different settings and returns the expected ones", async () => {
     await get().member("a");
     const other = new LeasePeer(get().harness.otherwise, "b");
     await other.connected(SERVER);
@@ -52,8 +52,8 @@ export function describeFirstUse(get: Get): void {
 }
 
 export function describeSessions(get: Get): void {
-  // These wait for time to pass, so they run at once.
-  test.concurrent("a session lasts while it is renewed, and not much longer than a ttl after that", async () => {
+  // These tests wait for time to pass, so they run concurrently.
+  test.concurrent("a lease session lives while it is renewed, and expires one TTL after the last renewal", async () => {
     const { ttlMs } = get();
     const a = await get().member("a");
     await a.take("x");
@@ -65,11 +65,11 @@ export function describeSessions(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("a vote lasts for a ttl from when it is given", async () => {
+  test.concurrent("a lease server's grant lasts a full TTL from the time it is made", async () => {
     const { harness, ttlMs } = get();
     if (harness.store.servers.length === 1) return;
     const [a, b] = [await get().member("a"), await get().member("b")];
-    // The ttl of both starts here, however long the second took to connect.
+    // Restart both TTLs here, however long the second client took to connect.
     await Promise.all([a.renew(), b.renew()]);
     await get().pass(0.6 * ttlMs);
     await a.take("x");
@@ -79,7 +79,7 @@ export function describeSessions(get: Get): void {
     expect(await a.read("y")).toMatchObject({ kind: "vote" });
   });
 
-  test.concurrent("the server's clock goes on between two renewals", async () => {
+  test.concurrent("the lease server's reported time advances between two renewals", async () => {
     const a = await get().member("a");
     const first = await a.renew();
     await get().pass(get().ttlMs / 2);
@@ -88,7 +88,7 @@ export function describeSessions(get: Get): void {
     expect(second.serverMs - first.serverMs).toBeGreaterThanOrEqual(get().ttlMs / 2 - 1);
   });
 
-  test.concurrent("votes given to a session do not count for the next one of the same node", async () => {
+  test.concurrent("a node's new lease session does not inherit the leases of its expired session", async () => {
     const a = await get().member("a");
     await a.take("x");
     await get().pass(1.1 * get().ttlMs);
@@ -98,7 +98,7 @@ export function describeSessions(get: Get): void {
     expect(await again.confirm("x", 500)).toBe("lost");
   });
 
-  test("a session that was never opened, or has ended, can do nothing", async () => {
+  test("a lease server answers noSession to every request of an unknown session", async () => {
     const peer = await get().peer("a");
     await get().member("b");
     const member = new Member(peer, SERVER);
@@ -115,7 +115,7 @@ export function describeSessions(get: Get): void {
     expect(kinds).toEqual(requests.map(() => "noSession"));
   });
 
-  test("closing a session frees all that hangs on it, and nobody else's", async () => {
+  test("closing a lease session releases its leases and no others", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x");
     await b.take("y");
@@ -127,7 +127,7 @@ export function describeSessions(get: Get): void {
 }
 
 export function describeConnections(get: Get): void {
-  test("requests are carried out in the order in which they were sent", async () => {
+  test("a lease server executes requests in the order they were sent", async () => {
     const a = await get().member("a");
     const replies: Promise<LeaseReply>[] = [];
     for (let round = 0; round < 50; round += 1) {
@@ -139,7 +139,7 @@ export function describeConnections(get: Get): void {
     expect(kinds.filter((result) => result.kind === "granted")).toHaveLength(50);
   });
 
-  test("what comes late on an earlier connection is refused, whatever the later one asked first", async () => {
+  test("a lease server refuses requests from an old connection after any request on a newer one", async () => {
     for (const first of ["renew", "acquire", "confirm", "attach", "release"] as const) {
       const a = await get().member(`a-${first}`);
       await a.take(`x ${first}`);
@@ -161,7 +161,7 @@ export function describeConnections(get: Get): void {
     }
   });
 
-  test("a connection that breaks is told, and made again", async () => {
+  test("a lease client reports a broken connection and reconnects", async () => {
     const a = await get().member("a");
     await get().harness.cut(SERVER);
     await eventually(() => !a.peer.isConnected(SERVER));
@@ -176,7 +176,7 @@ export function describeConnections(get: Get): void {
     expect(await a.renew()).toMatchObject({ kind: "kept" });
   });
 
-  test("close is idempotent, and after it nothing is called back", async () => {
+  test("closing a lease client is idempotent and stops all callbacks", async () => {
     const a = await get().member("a");
     void a.renew();
     await Promise.all([a.peer.close(), a.peer.close()]);

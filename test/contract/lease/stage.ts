@@ -4,33 +4,36 @@ import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { LeasePeer } from "../../support/lease-peer.ts";
 import { Member } from "./member.ts";
 
-/** What the suite needs of a store: servers that were never used, and have been running for longer than a `ttlMs`. */
+/** What the lease contract tests need from a store: unused servers that have been running for longer than `ttlMs`. */
 export interface LeaseHarness extends AsyncDisposable {
   readonly store: LeaseStore;
-  /** The same servers, for somebody with another configuration. */
+  /** A store for the same servers, with different settings. */
   readonly otherwise: LeaseStore;
-  /** Lets so much time pass by the servers' clocks. Real servers: waits. */
+  /** Advances the servers' clocks. With real servers, it waits. */
   pass(ms: number): Promise<void>;
-  /** Connections to one server break, and cannot be made until `heal`. */
+  /** Breaks the connections to one server and blocks new ones until `heal`. */
   cut(server: number): void | Promise<void>;
   heal(server: number): void | Promise<void>;
-  /** Stores that cannot forget have none of these, and no guard. They may break connections, which are made again. */
+  /**
+   * Faults that lose data. Absent for durable stores, which have no guard period. A fault may break connections, which
+   * then reconnect.
+   */
   readonly losing?: {
     restart(server: number, data: "kept" | "lost"): void | Promise<void>;
-    /** Deletes everything, and the server runs on. */
+    /** Deletes all data while the server keeps running. */
     wipe(server: number): void | Promise<void>;
   };
 }
 
-/** What each test is given. */
+/** The fixture that each lease contract test gets. */
 export interface Stage {
   readonly harness: LeaseHarness;
   readonly ttlMs: number;
   peer(name: string): Promise<LeasePeer>;
-  /** A session on server 0, which is ready. */
+  /** Opens a session on server 0, after initializing that server if needed. */
   member(name: string): Promise<Member>;
   status(): Promise<LeaseReply>;
-  /** Lets time pass in steps, and looks at the server at each, so that it does not seem to have stood still. */
+  /** Advances time in steps and queries the server after each, so that the server does not conclude that it has stalled. */
   pass(ms: number, keeping?: readonly Member[]): Promise<void>;
 }
 

@@ -6,7 +6,7 @@ import { type Get, SERVER } from "./stage.ts";
 const NONE = { ticket: undefined, ahead: 0 };
 
 export function describeVotes(get: Get): void {
-  test("a name has one vote, and whoever comes second is told who has it", async () => {
+  test("a lease server grants a name once, and returns the current holder to a second client", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const token = await a.take("x", { claim: 7 });
     const vote = { session: a.id, claim: 7, token };
@@ -20,7 +20,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("y")).toEqual({ kind: "none" });
   });
 
-  test("another claim of the same session is somebody else", async () => {
+  test("a lease server treats two claims from one session as different holders", async () => {
     const a = await get().member("a");
     await a.take("x", { claim: 1 });
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "held", vote: { claim: 1 } });
@@ -28,7 +28,7 @@ export function describeVotes(get: Get): void {
     expect(await a.read("x")).toMatchObject({ kind: "vote", vote: { claim: 1 } });
   });
 
-  test("only the claim that has a vote can give it back", async () => {
+  test("only the holder of a lease can release it on the server", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x");
     await b.release("x");
@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("a free name, and one whose holder's session has ended, can be attached; one that is held cannot", async () => {
+  test("an existing lease can be attached to a server only if the name is free there", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -47,7 +47,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("x")).toMatchObject({ vote: { session: b.id, token: 300 } });
   });
 
-  test("one request takes as many names as it may, of any text, and answers for each in turn", async () => {
+  test("one lease request handles a full batch of arbitrary names and replies in order", async () => {
     const a = await get().member("a");
     const odd = ["0", "a.b", "{a}", ">", "*", "a b", "\r\n", "\0", "ü😀", "__proto__", "x".repeat(512)];
     const names = Array.from({ length: ITEMS_PER_REQUEST }, (_, index) => odd[index] ?? `name ${index}`);
@@ -71,13 +71,13 @@ export function describeVotes(get: Get): void {
 }
 
 export function describeTokens(get: Get): void {
-  test("the token is the proposal, if that is high enough", async () => {
+  test("a lease server uses the proposed fencing token if it is high enough", async () => {
     const a = await get().member("a");
     expect(await a.take("x", { proposal: 1_795_220_000_123_456 })).toBe(1_795_220_000_123_456);
     expect(await a.read("x")).toMatchObject({ vote: { token: 1_795_220_000_123_456 } });
   });
 
-  test("tokens of a name go up, whoever has it, however it was given up, and if it is the same claim again", async () => {
+  test("a name's fencing token increases with every grant: after release, close, expiry or a repeated claim", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const tokens = [await a.take("x"), await a.take("x")];
     await a.release("x");
@@ -91,7 +91,7 @@ export function describeTokens(get: Get): void {
     expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
   });
 
-  test("a token that is confirmed is stored, and the next is higher", async () => {
+  test("a lease server stores a confirmed fencing token and issues a higher one next", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });
     expect(await a.confirm("x", 900)).toBe("stored");
@@ -102,7 +102,7 @@ export function describeTokens(get: Get): void {
     expect(await b.take("x")).toBeGreaterThan(900);
   });
 
-  test("only whoever has the vote can confirm", async () => {
+  test("only the holder of a lease can confirm its fencing token", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 900)).toBe("lost");
     await a.take("x");
@@ -111,7 +111,7 @@ export function describeTokens(get: Get): void {
     expect((await a.read("x")) as { vote?: object }).toMatchObject({ vote: { claim: 1 } });
   });
 
-  test("a vote that is attached with a low token does not let the next one be lower than what was given before", async () => {
+  test("attaching a lease with a low fencing token does not lower later tokens", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 5_000 });
     await a.release("x");
@@ -125,7 +125,7 @@ export function describeTokens(get: Get): void {
     expect(await (await get().member("c")).take("x")).toBeGreaterThan(5_001);
   });
 
-  test("the highest token ever stored is told", async () => {
+  test("a lease server reports the highest fencing token it has ever stored", async () => {
     const a = await get().member("a");
     await a.take("x", { proposal: 70_000 });
     await a.release("x");
@@ -134,7 +134,7 @@ export function describeTokens(get: Get): void {
     expect(await a.renew()).toMatchObject({ kind: "kept", maxToken: 80_000 });
   });
 
-  test("past the highest token there is none, and nothing is given", async () => {
+  test("a lease server grants nothing once fencing tokens reach their maximum", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.take("x", { proposal: MAX_TOKEN - 1 })).toBe(MAX_TOKEN - 1);
     expect(await a.take("x")).toBe(MAX_TOKEN);

@@ -10,7 +10,7 @@ async function setAlarm(store: ObjectStore, id: ObjectId, atMs: number | undefin
 }
 
 export function describeAlarms(test: StoreTest): void {
-  test("what is due comes with the earliest first, and no more than asked for", async ({ store }) => {
+  test("object store returns due alarms earliest first, up to the limit", async ({ store }) => {
     const times = [30, 10, 1_800_000_000_000, 20, 9, 100];
     for (const atMs of times) await setAlarm(store, idOf(`${atMs}`), atMs);
     const due = [9, 10, 20, 30, 100].map((atMs) => ({ key: `${atMs}`, atMs }));
@@ -19,13 +19,13 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.due("list", 7, EVER, 10)).toHaveLength(6);
   });
 
-  test("an alarm is due after its time, and not at it", async ({ store }) => {
+  test("object store returns an alarm as due only strictly after its time", async ({ store }) => {
     await setAlarm(store, idOf("a"), 1_000);
     expect(await store.due("list", 7, 1_000, 10)).toEqual([]);
     expect(await store.due("list", 7, 1_001, 10)).toEqual([{ key: "a", atMs: 1_000 }]);
   });
 
-  test("each type and each shard has its own", async ({ store }) => {
+  test("object store keeps alarms separate per object type and shard", async ({ store }) => {
     await setAlarm(store, idOf("a", { shard: 1 }), 1);
     await setAlarm(store, idOf("b", { shard: 11 }), 1);
     await setAlarm(store, idOf("c", { shard: 1, type: "room" }), 1);
@@ -35,9 +35,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.due("room", 11, EVER, 10)).toEqual([]);
   });
 
-  test("an object that comes to another shard keeps its state, and its alarm is found until it is cleared", async ({
-    store,
-  }) => {
+  test("an object that moves to another shard keeps its state and its alarm", async ({ store }) => {
     const [former, latter] = [idOf("a", { shard: 1 }), idOf("a", { shard: 2 })];
     const find = async () => [
       ...(await store.due("list", 1, EVER, 10)),
@@ -54,7 +52,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await find()).toEqual([]);
   });
 
-  test("a changed alarm counts once, and a cleared one and that of a deleted object not at all", async ({
+  test("object store lists a rescheduled alarm once, and omits cleared alarms and deleted objects", async ({
     store,
   }) => {
     for (const key of ["changed", "cleared", "deleted"]) await setAlarm(store, idOf(key), 5);
@@ -65,7 +63,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.due("list", 7, EVER, 10)).toEqual([{ key: "changed", atMs: 50 }]);
   });
 
-  test("dueShards names every shard with a due alarm", async ({ skip, store }) => {
+  test("dueShards returns every shard that has a due alarm", async ({ skip, store }) => {
     if (store.dueShards === undefined) return skip("the store has no dueShards");
     expect(await store.dueShards("list", EVER)).toEqual([]);
     const times = new Map([
@@ -79,12 +77,12 @@ export function describeAlarms(test: StoreTest): void {
     await setAlarm(store, idOf("none", { shard: 12 }), undefined);
     await setAlarm(store, idOf("other", { shard: 13, type: "room" }), 1);
     const found = await store.dueShards("list", 100);
-    // It may name a shard whose alarm is not due yet.
+    // The result may include a shard whose alarm is not due yet.
     expect(new Set([...found, 500])).toEqual(new Set(times.keys()));
     expect(await store.dueShards("list", 101)).toContain(500);
   });
 
-  test("claims leave an alarm as it is, and so do saves that are refused", async ({ store }) => {
+  test("claiming an object and rejected saves leave its stored alarm unchanged", async ({ store }) => {
     const former = await take(store, idOf("a"));
     await store.save(idOf("a"), former.turn, 2, recordOf("state", 5));
     await store.save(idOf("a"), former.turn, 1, recordOf("late", 6));

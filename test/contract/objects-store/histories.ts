@@ -8,7 +8,7 @@ const OBJECTS = 80;
 const TURNS = 8;
 const SAVES = 3;
 
-/** Entries that were acknowledged, and refused, to everybody together. */
+/** The entries that the store acknowledged and rejected, across all clients. */
 interface History {
   readonly saved: string[];
   readonly superseded: string[];
@@ -26,7 +26,7 @@ function barrier(count: number): () => Promise<void> {
 }
 
 /**
- * Takes the object again and again, and adds entries to the list that is its state.
+ * Claims the object repeatedly and appends entries to its state, which is a list.
  *
  * @param meet awaited between the first claim and its first save
  */
@@ -58,13 +58,13 @@ function entriesOf(text: string | undefined): string[] {
 }
 
 export function describeHistories(test: StoreTest): void {
-  test("what was acknowledged is in what the next claim reads, and what was refused is not, with clients side by side", async ({
+  test("with concurrent clients, object store keeps every acknowledged save and no rejected one", async ({
     clients,
   }) => {
     const histories = await Promise.all(
       ["one", "two", "three"].map(async (key) => {
         const history: History = { saved: [], superseded: [] };
-        // All clients hold a turn before any of them saves, whatever the timing. From then on they race.
+        // All clients claim the object before any of them saves, whatever the timing. After that they race.
         const meet = barrier(clients.length);
         await Promise.all(
           clients.map((client, who) => addEntries(client, idOf(key), `${who}`, history, meet)),
@@ -77,16 +77,14 @@ export function describeHistories(test: StoreTest): void {
       }),
     );
     for (const { saved } of histories) expect(saved.length).toBeGreaterThan(0);
-    // Only one of the turns that met can be the latest.
+    // Only one of the simultaneous first claims can be the latest, so the others' saves are rejected.
     for (const { superseded } of histories)
       expect(superseded.filter((entry) => entry.endsWith("/0/1")).length).toBeGreaterThanOrEqual(
         clients.length - 1,
       );
   });
 
-  test("many objects are claimed and saved at once, and none gets the state of another", async ({
-    clients,
-  }) => {
+  test("concurrent claims and saves of many objects do not mix up their states", async ({ clients }) => {
     const ids = Array.from({ length: OBJECTS }, (_, index) =>
       idOf(["user", `${index}`], { shard: index % 8 }),
     );

@@ -4,7 +4,7 @@ import { InvalidArgumentError } from "../../../src/index.ts";
 import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 
 const LONG = "x".repeat(1_000);
-/** Pairs and more that some separator, escape, file system or comparison takes for the same. */
+/** Keys that could be confused with each other by a separator, an escape, a file system or a string comparison. */
 const KEYS: readonly Key[] = [
   ...["a", "A", "a ", " a", "a\n", "a\0", "a\0b", "a.", ".", "..", "../a", "a/", "a//b", "%61", "\\u0061"],
   ...["", "null", "undefined", "0", "__proto__", "constructor", "CON", "*", "?", "{a}", "a:b", "a,b", "a/b"],
@@ -40,7 +40,7 @@ const KEYS: readonly Key[] = [
 ];
 
 export function describeKeys(test: StoreTest): void {
-  test("odd keys, and arrays of texts, are objects of their own, and alarms name them as they were", async ({
+  test("object store keeps unusual string and array keys distinct, and returns them unchanged in alarms", async ({
     store,
   }) => {
     await Promise.all(
@@ -56,7 +56,9 @@ export function describeKeys(test: StoreTest): void {
     );
   });
 
-  test("objects of two types are apart, however the names are put together", async ({ store }) => {
+  test("object store keeps types separate even if type and key concatenate to the same string", async ({
+    store,
+  }) => {
     const ids = [
       ...[idOf("b:c", { type: "a" }), idOf("c", { type: "a:b" }), idOf("b/c", { type: "a" })],
       ...[idOf("c", { type: "a/b" }), idOf("c", { type: "A/b" }), idOf("c", { type: "../a/b" })],
@@ -71,7 +73,7 @@ export function describeKeys(test: StoreTest): void {
     expect(states).toEqual(ids.map((_, index) => `${index}`));
   });
 
-  test("a key that is too long, and a type that no store can write, are refused before anything happens", async ({
+  test("object store rejects an overlong key or an invalid type name with InvalidArgumentError", async ({
     store,
   }) => {
     for (const id of [idOf("x".repeat(1_100)), idOf(["é".repeat(600)]), idOf("a", { type: "a\0b" })]) {

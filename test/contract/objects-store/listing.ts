@@ -9,7 +9,10 @@ async function put(store: ObjectStore, key: Key, type = "list"): Promise<bigint>
   return turn;
 }
 
-/** The keys of all pages, as sorted JSON. The clients take turns, as hosts may. */
+/**
+ * Returns the keys of all pages as sorted JSON. Pages are read through the clients in rotation, as different nodes
+ * might read them.
+ */
 async function listAll(
   clients: readonly ObjectStore[],
   limit: number,
@@ -32,8 +35,11 @@ function sorted(keys: readonly Key[]): string[] {
 }
 
 export function describeListing(test: StoreTest): void {
-  describe("listing", () => {
-    test("pages have each key with a state once", async ({ clients, store }) => {
+  describe("listing and reading stored objects", () => {
+    test("paginated listing returns each key that has a saved state exactly once", async ({
+      clients,
+      store,
+    }) => {
       expect(await listAll([store], 5)).toStrictEqual([]);
       const withPrefix = ["a", "ab", "a b/é", 'a"*[%_\\', ["a"], ["ab", "c"]];
       const keys = [...withPrefix, "A", "b", "ba", ["", "a"], '["a"]'];
@@ -49,7 +55,9 @@ export function describeListing(test: StoreTest): void {
       expect(await listAll([store], 1_000, "", "l*")).toStrictEqual(['"other"']);
     });
 
-    test("reading neither fences the owner nor creates a state", async ({ clients: [owner, reader] }) => {
+    test("reading a stored object neither fences its owner nor creates a state", async ({
+      clients: [owner, reader],
+    }) => {
       const id = idOf("a");
       expect(await reader.read?.(id)).toBeUndefined();
       const { turn } = await take(owner, id);

@@ -6,7 +6,7 @@ const ID = idOf("home");
 const MIB = 2 ** 20;
 
 export function describeSaves(test: StoreTest): void {
-  test("a save can be repeated, and so can a deletion", async ({ store }) => {
+  test("saves and deletions in an object store are idempotent", async ({ store }) => {
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, recordOf("once"))).toBe("saved");
     expect(await store.save(ID, turn, 1, recordOf("once"))).toBe("saved");
@@ -15,7 +15,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBeUndefined();
   });
 
-  test("a save that comes after a later one of its turn is refused", async ({ store }) => {
+  test("object store rejects a save with a lower sequence number than the last one", async ({ store }) => {
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
     expect(await store.save(ID, turn, 10, recordOf("tenth"))).toBe("saved");
@@ -24,7 +24,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("tenth");
   });
 
-  test("each turn counts its saves anew", async ({ store }) => {
+  test("save sequence numbers restart with each new claim of an object", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 5, recordOf("fifth"));
     const latest = await take(store, ID);
@@ -32,7 +32,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("first");
   });
 
-  test("what was deleted can be saved again in the same turn, and a late deletion is refused", async ({
+  test("an owner can save an object again after deleting it, and a delayed deletion is rejected", async ({
     store,
   }) => {
     const { turn } = await take(store, ID);
@@ -44,7 +44,9 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("after");
   });
 
-  test("saves that overtake each other and come twice leave the last one", async ({ clients }) => {
+  test("after reordered and duplicated saves, object store keeps the highest sequence number", async ({
+    clients,
+  }) => {
     const random = new SeededRandom("overtaking");
     const play = async (round: number): Promise<void> => {
       const id = idOf(`round ${round}`);
@@ -61,16 +63,16 @@ export function describeSaves(test: StoreTest): void {
       expect(results.filter((_, index) => sent[index]?.seq === 12)).toEqual(["saved", "saved"]);
       expect(await read(clients[1], id)).toBe(`${round}/12`);
     };
-    // At the same time, because some servers let writers of one object wait for seconds.
+    // Run the rounds concurrently, because some servers delay competing writers of one object for seconds.
     await Promise.all([0, 1, 2].map(play));
   });
 
   test.for<[string, number]>([
-    ["no byte, which is not the same as no state", 0],
+    ["zero bytes, which differs from no state", 0],
     ["one byte", 1],
-    ["every byte there is", 256],
+    ["all 256 byte values", 256],
     ["several MiB", 5 * MIB + 1],
-  ])("a state of %s", async ([, length], { store }) => {
+  ])("object store saves and reads back a state of %s", async ([, length], { store }) => {
     const state = new Uint8Array(length).map((_, index) => index ^ (index >>> 8));
     const { turn } = await take(store, ID);
     expect(await store.save(ID, turn, 1, { version: 0, state })).toBe("saved");
@@ -82,13 +84,13 @@ export function describeSaves(test: StoreTest): void {
     expect(record?.alarmMs).toBeUndefined();
   });
 
-  test("a state that is a part of a larger buffer is saved without what is around it", async ({ store }) => {
+  test("object store saves only the viewed bytes of a state that is a buffer slice", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, { version: 1, state: Buffer.from("around home around").subarray(7, 11) });
     expect(await read(store, ID)).toBe("home");
   });
 
-  test("who changes what was saved, or read, changes nothing in the store", async ({ store }) => {
+  test("mutating a saved or loaded buffer does not change the stored state", async ({ store }) => {
     const { turn } = await take(store, ID);
     const state = Buffer.from("kept");
     await store.save(ID, turn, 1, { version: 1, state });
@@ -99,7 +101,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("kept");
   });
 
-  test("a version as large as a number with every digit of a date", async ({ store }) => {
+  test("object store keeps a 14-digit state version, such as a timestamp", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, { version: 20_261_231_235_959, state: Buffer.from("") });
     expect((await take(store, ID)).record?.version).toBe(20_261_231_235_959);

@@ -8,15 +8,15 @@ import type {
 } from "../../../src/features/objects/store.ts";
 import { withDeadline } from "../../../src/features/objects/stores/request.ts";
 
-/** A store without anything in it. */
+/** Gives the contract tests access to an empty object store. */
 export interface ObjectStoreHarness extends AsyncDisposable {
-  /** Another client of the same data, such as another process has. It ends with the harness. */
+  /** Opens another client for the same data, as another process would. It is closed with the harness. */
   open(): ObjectStore | Promise<ObjectStore>;
 }
 
 export interface Stage {
   readonly store: ObjectStore;
-  /** Three clients of what `store` has, which is the first of them. */
+  /** Three clients for the same data. The first one is `store`. */
   readonly clients: readonly [ObjectStore, ObjectStore, ObjectStore];
 }
 
@@ -30,7 +30,7 @@ export function recordOf(text: string, alarmMs?: number): ObjectRecord {
   return { version: 1, alarmMs, state: Buffer.from(text) };
 }
 
-/** A save with a short deadline. */
+/** Saves a record with a short deadline. */
 export function saveWithin(
   timeoutMs: number,
   store: ObjectStore,
@@ -41,14 +41,14 @@ export function saveWithin(
   return withDeadline(timeoutMs, (request) => store.save(id, turn, 1, record, request));
 }
 
-/** A claim that has to succeed. */
+/** Claims an object, and throws if the claim is rejected. */
 export async function take(store: ObjectStore, id: ObjectId, token?: bigint): Promise<Claimed> {
   const claimed = await store.claim(id, token);
   if (claimed === "superseded") throw new Error("superseded");
   return claimed;
 }
 
-/** What the object's state is, as the next one that claims it sees it. */
+/** Claims the object and returns its stored state as text. */
 export async function read(store: ObjectStore, id: ObjectId): Promise<string | undefined> {
   const { record } = await take(store, id);
   return record && Buffer.from(record.state).toString();

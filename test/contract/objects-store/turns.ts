@@ -5,13 +5,13 @@ import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
 const ID = idOf("home");
 
 export function describeTurns(test: StoreTest): void {
-  test("an object that was never saved has a turn, and no state", async ({ store }) => {
+  test("claiming an object that was never saved succeeds and returns no state", async ({ store }) => {
     const { record, turn } = await take(store, ID);
     expect(record).toBeUndefined();
     expect(turn).toBeTypeOf("bigint");
   });
 
-  test("a claim reads what was saved last, whoever saved it", async ({ clients }) => {
+  test("claiming an object returns its last saved state, whichever client saved it", async ({ clients }) => {
     const [one, other] = clients;
     const { turn } = await take(one, ID);
     const saved = { version: 3, alarmMs: 1_800_000_000_000, state: Buffer.from("milk") };
@@ -21,7 +21,9 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(one, ID)).toBe("milk");
   });
 
-  test("no turn comes twice, also after the object was deleted", async ({ clients }) => {
+  test("every claim of an object gets a unique ownership number, even after deletion", async ({
+    clients,
+  }) => {
     const turns: bigint[] = [];
     for (let round = 0; round < 4; round += 1) {
       for (const client of clients) {
@@ -34,7 +36,9 @@ export function describeTurns(test: StoreTest): void {
     expect(new Set(turns).size).toBe(12);
   });
 
-  test("claims side by side get a turn each, and one of them can save", async ({ clients }) => {
+  test("concurrent claims of an object get different ownership numbers, and only one can save", async ({
+    clients,
+  }) => {
     const claims = await Promise.all([...clients, ...clients, ...clients].map((client) => take(client, ID)));
     expect(new Set(claims.map(({ turn }) => turn)).size).toBe(9);
     const results: string[] = [];
@@ -43,7 +47,9 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(clients[0], ID)).toBe(`${claims[results.indexOf("saved")]?.turn}`);
   });
 
-  test("only the latest turn can save or delete, also right after it was claimed", async ({ clients }) => {
+  test("a new claim of an object immediately blocks saves and deletions by the previous owner", async ({
+    clients,
+  }) => {
     const [one, other] = clients;
     const former = await take(one, ID);
     await one.save(ID, former.turn, 1, recordOf("before"));
@@ -55,7 +61,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(one, ID)).toBe("after");
   });
 
-  test("an earlier turn brings nothing back that a later one deleted", async ({ store }) => {
+  test("a previous owner cannot restore an object that the new owner deleted", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 1, recordOf("before"));
     const latest = await take(store, ID);
@@ -64,7 +70,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(store, ID)).toBeUndefined();
   });
 
-  test("who has a lower token than somebody had cannot claim, and changes nothing", async ({ clients }) => {
+  test("object store rejects a claim with a lower fencing token than it has seen", async ({ clients }) => {
     const [one, other] = clients;
     const highest = BigInt(MAX_TOKEN);
     const { turn } = await take(one, ID, highest);
@@ -77,13 +83,13 @@ export function describeTurns(test: StoreTest): void {
     expect(await one.claim(ID, highest - 1n)).toBe("superseded");
   });
 
-  test("tokens of different lengths are compared as numbers", async ({ store }) => {
+  test("object store compares fencing tokens as numbers, not as strings", async ({ store }) => {
     await take(store, ID, 9n);
     await take(store, ID, 10n);
     expect(await store.claim(ID, 9n)).toBe("superseded");
   });
 
-  test("who claims without a token always gets it, and leaves the highest token as it was", async ({
+  test("a claim without a fencing token always succeeds and leaves the highest token unchanged", async ({
     store,
   }) => {
     await take(store, ID, 8n);

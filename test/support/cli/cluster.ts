@@ -4,7 +4,7 @@ import type { Variables } from "./command.ts";
 
 const CLUSTER = "shop";
 
-/** A cluster of one node, in this process, for commands to look into. */
+/** An in-process cluster of one node, for CLI commands to inspect. */
 export class Shop implements AsyncDisposable {
   readonly node: ClusterNode;
   readonly variables: Variables;

@@ -1,7 +1,7 @@
 import { shippedProgram } from "../../programs/program.ts";
 import { OsProcess } from "../os-process.ts";
 
-/** Variables that would reach the commands under test from whoever runs the tests. */
+/** Environment variables of the test run that must not leak into the commands under test. */
 const FOREIGN = /^(?:ROLLCALL_|NATS_|REDIS_URLS$|LOG_LEVEL$)/;
 
 export type Variables = Readonly<Record<string, string>>;
@@ -12,20 +12,20 @@ export interface Ended {
   readonly stderr: string;
 }
 
-/** What this process has, without what would be meant for the command. */
+/** Returns this process's environment without Rollcall's settings, plus the given variables. */
 export function environmentOf(variables: Variables): NodeJS.ProcessEnv {
   const ours = Object.entries(process.env).filter(([name]) => !FOREIGN.test(name));
   return { ...Object.fromEntries(ours), ...variables };
 }
 
-/** `rollcall …`, in an OS process of its own. */
+/** A `rollcall` command that runs in its own OS process. */
 export class Cli extends OsProcess {
   constructor(words: readonly string[], variables: Variables = {}) {
     super([shippedProgram("cli/main.js"), ...words], { env: environmentOf(variables) });
   }
 }
 
-/** Runs one to its end. */
+/** Runs a `rollcall` command until it exits, and returns its exit code and output. */
 export async function rollcall(words: readonly string[], variables: Variables = {}): Promise<Ended> {
   await using cli = new Cli(words, variables);
   const code = await cli.ended();

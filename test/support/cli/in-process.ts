@@ -2,19 +2,19 @@ import { Readable } from "node:stream";
 import { run } from "../../../src/cli/program.ts";
 import { type Ended, environmentOf, type Variables } from "./command.ts";
 
-// Else they are loaded by the first command, and all that runs in this process stands still meanwhile.
+// Preload these modules. Otherwise the first command loads them, and blocks the event loop meanwhile.
 import "../../../src/cli/doctor/examine.ts";
 import "../../../src/cli/run-in-cluster.ts";
 
 const STREAMS = ["stdout", "stderr"] as const;
-/** A command listens to these for as long as its process lives. */
+/** A command never removes its listeners for these signals, so the test does. */
 const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
 
 /**
- * `rollcall …` in this process, one at a time: for its words and exit codes, without the start of a program. What the library logs
- * is not among the words. Signals, pipes and the end of the process are for `Cli`.
+ * Runs a `rollcall` command in this process, to test its output and exit code without starting a program. Only one can
+ * run at a time, and the library's logs are not captured. Use `Cli` to test signals, pipes and process exit.
  *
- * @param input what stands on its standard input
+ * @param input the command's standard input
  */
 export async function rollcallHere(
   words: readonly string[],

@@ -1,8 +1,8 @@
 import { appendFileSync, readFileSync } from "node:fs";
 
 /*
- * What runs under a name in tests. It writes what it does into a file that all of its kind append to, so that the order of lines is
- * the order in which things happened: `node job.mjs FILE [MODE]`. At its start it looks whether one before it is still alive.
+ * A job for the CLI to run while it holds a name: `node job.mjs FILE [MODE]`. All jobs append their events to one file,
+ * so the line order is the event order. On start, a job records which earlier jobs are still alive.
  */
 const [, , file, mode = "plain"] = process.argv;
 const write = (kind, more = {}) => {
@@ -20,7 +20,7 @@ function isAlive(pid) {
   }
 }
 
-/** A zombie has ended, and only waits for somebody to take note. */
+/** A zombie process has already exited and only waits to be reaped, so it does not count as running. */
 function runs(pid) {
   if (!isAlive(pid)) return false;
   try {
@@ -40,7 +40,7 @@ write("start", { alive: [...new Set(pids)].filter((pid) => pid !== process.pid &
 process.on("SIGTERM", () => {
   write("asked");
   if (mode === "stubborn") return;
-  // Work that is to be finished takes its time.
+  // In "slow" mode, simulate a job that needs time to finish its work.
   setTimeout(
     () => {
       write("end");

@@ -7,18 +7,18 @@ import { eventually } from "../eventually.ts";
 export interface JournalLine {
   readonly kind: "start" | "tick" | "asked" | "end";
   readonly pid: number;
-  /** Of whoever started it: the watchdog. */
+  /** The pid of the job's parent process, the watchdog. */
   readonly ppid: number;
-  /** The node that runs it. */
+  /** The name of the node that runs the job. */
   readonly of: string;
   readonly token?: string;
-  /** At the start: jobs before it that still ran. */
+  /** On a start line, the pids of earlier jobs that were still running. */
   readonly alive?: readonly number[];
 }
 
 const JOB = fileURLToPath(new URL("job.mjs", import.meta.url));
 
-/** The file that jobs write into. What becomes of them is read from it. Its disposal ends every job that still runs. */
+/** The shared log file that test jobs append their events to. Disposing of it kills every job that is still running. */
 export class Journal implements Disposable {
   readonly #folder = mkdtempSync(join(tmpdir(), "rollcall-journal-"));
   readonly #file = join(this.#folder, "lines");
@@ -49,7 +49,10 @@ export class Journal implements Disposable {
     return start;
   }
 
-  /** Every line of a job that came after another one had started, and every job that was alive at the start of another. */
+  /**
+   * Evidence that two jobs ran at once: lines written after another job started, and jobs still alive when another
+   * started.
+   */
   get overlaps(): readonly string[] {
     const found: string[] = [];
     let latest: JournalLine | undefined;
@@ -66,14 +69,14 @@ export class Journal implements Disposable {
   [Symbol.dispose](): void {
     for (const { pid, ppid } of this.starts) {
       killIfThere(pid);
-      // One that was stopped does not end by itself. Whoever has its number now may be somebody else.
+      // A suspended watchdog does not exit by itself. Check the process first, because its pid may have been reused.
       if (isWatchdog(ppid)) killIfThere(ppid);
     }
     rmSync(this.#folder, { recursive: true, force: true });
   }
 }
 
-/** It may end by itself at this very moment. */
+/** Ignores a missing process, because it may have just exited by itself. */
 function killIfThere(pid: number): void {
   try {
     process.kill(pid, "SIGKILL");
@@ -90,13 +93,13 @@ function isWatchdog(pid: number): boolean {
   }
 }
 
-/** A zombie has ended, and only waits for somebody to take note. */
+/** A zombie process has already exited and only waits to be reaped, so it does not count as alive. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);
     return !/^State:\s+Z/m.test(readFileSync(`/proc/${pid}/status`, "utf8"));
   } catch (error) {
-    // Not every system has such files.
+    // Not every operating system has /proc.
     return (error as NodeJS.ErrnoException).syscall === "open" && existsSync("/proc/self") === false;
   }
 }

@@ -3,7 +3,7 @@ import { RedisServer } from "../redis-server.ts";
 import { Cli, type Variables } from "./command.ts";
 import { Journal, type JournalLine } from "./journal.ts";
 
-/** Real servers, and runners of one job, of which one at a time holds the name. All of it ends with the disposal. */
+/** Real servers, and `rollcall register` processes that compete to run one job. Disposal stops them all. */
 export class RunnerStage implements AsyncDisposable {
   readonly journal = new Journal();
   readonly variables: Variables;
@@ -21,7 +21,7 @@ export class RunnerStage implements AsyncDisposable {
     };
   }
 
-  /** @param ttlMs of leases; undefined: no lease servers */
+  /** @param ttlMs the lease TTL. Without it, no lease servers are started */
   static async start(ttlMs?: number): Promise<RunnerStage> {
     const nats = await NatsServer.start();
     const leaseServers: RedisServer[] = [];
@@ -34,7 +34,7 @@ export class RunnerStage implements AsyncDisposable {
     }
   }
 
-  /** A runner whose node has this name. */
+  /** Starts a `rollcall register` process with this node name. */
   run(name: string, { flags = [], mode = "plain" }: { flags?: readonly string[]; mode?: string } = {}): Cli {
     const words = ["register", "job", "--node", name, ...flags, "--", ...this.journal.command(mode)];
     const runner = new Cli(words, { ...this.variables, JOB_OF: name });
@@ -43,8 +43,8 @@ export class RunnerStage implements AsyncDisposable {
   }
 
   /**
-   * The first runs its command, and the others stand in line. Nodes that start in the same moment on a busy machine may not hear
-   * each other in time: then each begins alone, and an available name has a holder on each.
+   * Starts the first runner, waits until its job runs, then starts the others, which wait for the name. Nodes that
+   * start together on a busy machine may not discover each other in time, and each would then hold the name.
    */
   async line([first = "", ...others]: readonly string[], mode: string): Promise<JournalLine> {
     this.run(first, { mode });

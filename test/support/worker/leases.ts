@@ -2,7 +2,7 @@ import type { LeaseStore } from "../../../src/index.ts";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../src/jetstream.ts";
 import { type RedisLeasesOptions, redisLeases } from "../../../src/redis.ts";
 
-/** Where leases are kept: plain data, since it travels to the process that runs the node. */
+/** The lease store's configuration as plain data, so that it can be sent to a worker process. */
 export type LeasesSetup =
   | { readonly kind: "redis"; readonly servers: readonly string[]; readonly options?: RedisLeasesOptions }
   | { readonly kind: "jetstream"; readonly options: JetstreamLeasesOptions };

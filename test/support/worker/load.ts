@@ -1,23 +1,23 @@
 import { type ClusterNode, type Pid, type Process, RollcallError } from "../../../src/index.ts";
 
-/** Registrations under way at once. */
+/** The number of concurrent registrations. */
 const AT_ONCE = 8;
-/** After each registration. Without it, the load takes a whole processor for as long as a test waits for a timeout. */
+/** The pause after each registration. Without it, the load would use a whole CPU while a test waits for a timeout. */
 const PAUSE_MS = 25;
 const GROUPS = 4;
-/** Every so many members, one of the earlier ones ends. */
+/** After every this many joins, an earlier group member exits. */
 const EXIT_EVERY = 5;
 
 export interface LoadReport {
-  /** Name → the process it was registered for, as it was when the call resolved. */
+  /** The holder of each name, at the time its registration resolved. */
   readonly registered: Readonly<Record<string, Pid>>;
-  /** How often each error came instead, by its code. */
+  /** The number of failed registrations, by error code. */
   readonly refused: Readonly<Record<string, number>>;
-  /** Group → this node's own members, as they joined and did not end. */
+  /** The local members of each group that are still alive. */
   readonly joined: Readonly<Record<string, readonly Pid[]>>;
 }
 
-/** Registers names of its own and joins groups, at a steady pace, until it is told to stop. */
+/** Background load: registers unique names and joins groups at a steady rate, until it is stopped. */
 export class Load {
   readonly #node: ClusterNode;
   readonly #prefix: string;
@@ -36,7 +36,7 @@ export class Load {
     this.#under = Array.from({ length: AT_ONCE }, () => this.#go());
   }
 
-  /** How many names it has so far. */
+  /** The number of names registered so far. */
   get progress(): number {
     return Object.keys(this.#registered).length;
   }

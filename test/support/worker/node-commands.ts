@@ -37,7 +37,7 @@ import { sendMixed, type TrafficTarget } from "./traffic.ts";
 
 const LINES_OF_STACK = 6;
 
-/** What a test can have a worker do with its node. */
+/** The commands that a test can run on a worker's node. */
 export class NodeCommands {
   readonly #see: (sighting: Sighting) => void;
   readonly #monitors = new Map<number, Monitor>();
@@ -57,7 +57,7 @@ export class NodeCommands {
     this.#resourcesBefore = process.getActiveResourcesInfo();
   }
 
-  /** Without a name: the default scope. */
+  /** Returns the commands for a scope, by default those of the default scope. */
   scopeCommands(scope = "default"): ScopeCommands {
     const commands = this.#scopes.get(scope);
     if (commands === undefined) throw new Error(`this worker has not opened scope ${JSON.stringify(scope)}`);
@@ -104,7 +104,7 @@ export class NodeCommands {
     this.#processes.exit(pid, reason);
   }
 
-  /** What this node says, in the turn of the exit, of the names and groups that the process had. */
+  /** Exits a process, and returns what the node reports about its names and groups in the same tick. */
   exitAndLook(pid: Pid, names: readonly string[], groups: readonly string[]) {
     const node = this.#running;
     this.#processes.exit(pid, undefined);
@@ -120,7 +120,7 @@ export class NodeCommands {
     return this.#processes.isAlive(pid);
   }
 
-  /** What a `record` process got, in order. */
+  /** Returns the messages that a `record` process has received, in order. */
   received(pid: Pid): readonly Received[] {
     return this.#processes.received(pid);
   }
@@ -145,7 +145,10 @@ export class NodeCommands {
     return sendMixed(this.#running, to, first, count);
   }
 
-  /** Sends the numbers from 0 on, in one turn. Returns how many were taken, and why the next was not. */
+  /**
+   * Sends the numbers from 0 upward in one tick. Returns how many sends succeeded, and the error of the first that
+   * failed.
+   */
   sendMany(to: Address, count: number, padding = ""): { readonly taken: number; readonly error?: ToldError } {
     for (let taken = 0; taken < count; taken += 1) {
       try {
@@ -157,7 +160,7 @@ export class NodeCommands {
     return { taken: count };
   }
 
-  /** Returns the number under which the end is told. */
+  /** Starts a monitor, and returns the id that its down event will carry. */
   monitor(target: MonitorTarget): number {
     const monitor = this.#running.monitor(target);
     this.#lastMonitor += 1;
@@ -199,7 +202,7 @@ export class NodeCommands {
     return this.#running.stats();
   }
 
-  /** Errors of each call after the stop: there must be one for each. */
+  /** Calls the API of the stopped node, and returns the error of each call. Every call should fail. */
   async afterStop(): Promise<Readonly<Record<string, ToldError | "accepted">>> {
     const node = this.#running;
     const { names, groups } = node;
@@ -226,7 +229,7 @@ export class NodeCommands {
     return told;
   }
 
-  /** Registers names that begin with this, and joins groups, until `endLoad`. */
+  /** Keeps registering names with this prefix and joining groups, until `endLoad`. */
   beginLoad(prefix: string): void {
     this.#load = new Load(this.#running, prefix);
   }
@@ -239,7 +242,7 @@ export class NodeCommands {
     return this.#load?.end();
   }
 
-  /** Keeps the event loop from turning, as soon as it has said so. */
+  /** Reports a `blocking` event, then blocks the event loop for this long. */
   async block(ms: number): Promise<void> {
     this.#see({ kind: "blocking" });
     await new Promise(setImmediate);

@@ -1,22 +1,22 @@
 import type { ClusterNode, ExitReason, Handler, Pid, Process } from "../../../src/index.ts";
 import type { Received, Sighting } from "./protocol.ts";
 
-/** How long a `slow` process takes, unless told. */
+/** The default reply delay of a `slow` process. */
 const SLOW_MS = 50;
 
 export type ProcessKind =
-  /** Answers with the message. */
+  /** Replies with the message that it received. */
   | "echo"
-  /** Keeps what it gets, and answers with how much that is by now. */
+  /** Records each message, and replies with the count so far. */
   | "record"
-  /** Answers with the message, after a while. */
+  /** Replies with the message after a delay. */
   | "slow"
   | "throw"
-  /** Never answers. */
+  /** Never replies to a call. */
   | "hang"
-  /** Ends itself at the first message. */
+  /** Exits on its first message. */
   | "fragile"
-  /** Has no handler. */
+  /** Has no message handler. */
   | "idle";
 
 export interface ProcessOptions {
@@ -26,7 +26,7 @@ export interface ProcessOptions {
   readonly onError?: "continue" | "exit";
 }
 
-/** The processes of one worker: they do canned things, and tell what becomes of them. */
+/** A worker's test processes. Each has a predefined behaviour, and reports its notices and its exit. */
 export class CannedProcesses {
   readonly #see: (sighting: Sighting) => void;
   readonly #processes = new Map<Pid, Process>();

@@ -14,9 +14,9 @@ import type {
 import type { LeasesSetup } from "./leases.ts";
 import type { ResolverName } from "./resolvers.ts";
 
-/** What a node is started with: plain data, since it travels to the process that runs it. */
+/** A node's start options as plain data, so that they can be sent to a worker process. */
 export interface StartOptions {
-  /** Of NATS. */
+  /** The URLs of the NATS servers. */
   readonly servers: string | readonly string[];
   readonly cluster: string;
   readonly name: string;
@@ -27,7 +27,7 @@ export interface StartOptions {
   readonly leases?: LeasesSetup;
 }
 
-/** Something that a worker saw happen, told as it happens. */
+/** An event that a worker reports to the test as soon as it happens. */
 export type Sighting =
   | { readonly kind: "down"; readonly monitor: number; readonly down: Down }
   | { readonly kind: "name"; readonly watch: number; readonly event: NameEvent }
@@ -35,9 +35,9 @@ export type Sighting =
   | { readonly kind: "node"; readonly watch: number; readonly event: NodeEvent }
   | { readonly kind: "notice"; readonly pid: Pid; readonly notice: Notice }
   | { readonly kind: "exited"; readonly pid: Pid; readonly reason: ExitReason }
-  /** Its event loop stands still from here on. */
+  /** The worker is about to block its event loop. */
   | { readonly kind: "blocking" }
-  /** The signal of a lease was aborted. */
+  /** A lease's abort signal fired. */
   | {
       readonly kind: "leaseEnded";
       readonly name: string;
@@ -45,15 +45,15 @@ export type Sighting =
       readonly isHeld: boolean;
       readonly why: string;
     }
-  /** A resolver of this worker was called. */
+  /** A name conflict resolver was called in this worker. */
   | { readonly kind: "resolving"; readonly resolver: ResolverName; readonly clash: Clash }
   | { readonly kind: "closed"; readonly closed: NodeClosed["kind"] }
   | { readonly kind: "log"; readonly level: "warn" | "error"; readonly text: string };
 
-/** `atMs` is wall time, to be compared between the workers of one machine. */
+/** `atMs` is wall clock time, so it can be compared between workers on one machine. */
 export type TimedSighting = Sighting & { readonly atMs: number };
 
-/** One command to a worker. Without a scope it is for the node, or the default scope. */
+/** A command for a worker. Without a scope, it applies to the node or the default scope. */
 export interface Ask {
   readonly id: number;
   readonly scope: string | undefined;
@@ -61,7 +61,7 @@ export interface Ask {
   readonly args: readonly unknown[];
 }
 
-/** An error as plain data: its fields, with those that do not travel by themselves. */
+/** An error as plain data, including the fields that IPC serialization would drop. */
 export interface ToldError {
   readonly name: string;
   readonly message: string;
@@ -74,25 +74,25 @@ export type Report =
   | { readonly kind: "refusal"; readonly id: number; readonly error: ToldError }
   | { readonly kind: "sighting"; readonly sighting: TimedSighting };
 
-/** One message that a `record` process got. */
+/** A message that a `record` process has received. */
 export interface Received {
   readonly message: unknown;
   readonly from: Pid | undefined;
 }
 
-/** Methods of another process: each answers later. */
+/** The methods of `T` as remote calls: each returns a promise. */
 export type Remote<T> = {
   readonly [K in keyof T]: T[K] extends (...args: infer A) => infer R
     ? (...args: A) => Promise<Awaited<R>>
     : never;
 };
 
-/** What a node's process is left with. */
+/** The resources that are still open in a worker process, for leak checks. */
 export interface Remains {
-  /** `process.getActiveResourcesInfo()` before the first start. */
+  /** The result of `process.getActiveResourcesInfo()` before the node first started. */
   readonly before: readonly string[];
   readonly after: readonly string[];
-  /** Timers and sockets made since `trackResources`, also those that keep nothing alive. */
+  /** Open timers and sockets created since `trackResources`, including unreferenced ones. */
   readonly tracked: readonly string[];
 }
 

@@ -10,7 +10,7 @@ import {
   type Verdict,
 } from "../../../src/index.ts";
 
-/** The resolvers that a test can name. */
+/** The name conflict resolvers that a test can select by name. */
 const RESOLVERS = {
   keepOldest,
   keepNewest,
@@ -18,7 +18,7 @@ const RESOLVERS = {
   randomNotify,
   notifyAll,
   mostMeta: keepBy((contender) => Number(contender.meta)),
-  /** The newest wins and gets new metadata; the others are told. */
+  /** The newest contender wins and gets the sum of all metadata. The losers are notified. */
   mergeMeta: (clash): Verdict => ({
     keep: clash.contenders.reduce((_older, newer) => newer).pid,
     meta: clash.contenders.reduce((sum, contender) => sum + Number(contender.meta), 0),

@@ -1,9 +1,9 @@
 import { createHook } from "node:async_hooks";
 
-/** `process.getActiveResourcesInfo()` does not tell of timers that do not keep the process alive. */
+/** These are tracked with async hooks, because `process.getActiveResourcesInfo()` omits unreferenced timers. */
 const TRACKED: ReadonlySet<string> = new Set(["Timeout", "Immediate", "TCPWRAP"]);
 
-/** The timers and sockets that were made since it began and are not gone yet, those that keep nothing alive included. */
+/** Tracks the open timers and sockets created since `begin`, including unreferenced ones. */
 export class ResourceTracker {
   readonly #live = new Map<number, string>();
 

@@ -19,23 +19,23 @@ export interface RegisterCommand extends RegisterOptions {
   readonly resolve?: ResolverName;
 }
 
-/** What `update` does with metadata: a function cannot travel. */
+/** Describes a metadata update as data, because a function cannot be sent over IPC. */
 export type Change = { readonly add: number } | { readonly set: unknown } | { readonly throws: string };
 
 export interface RaceOutcome {
   readonly won: readonly number[];
   readonly lost: ReadonlyMap<number, Pid>;
-  /** Anything but `NameTakenError`. */
+  /** All errors other than `NameTakenError`. */
   readonly failed: readonly ToldError[];
 }
 
 export interface WriteAndLook {
   readonly registration: Registration;
-  /** What this node said of the name in the turn in which the write resolved. */
+  /** The node's own lookup of the name, in the tick in which the write resolved. */
   readonly seen: Registration | undefined;
 }
 
-/** What a test can have a worker do with the names and groups of one scope. */
+/** The commands that a test can run on the names and groups of one scope in a worker. */
 export class ScopeCommands {
   readonly #scope: Scope;
   readonly #see: (sighting: Sighting) => void;
@@ -56,19 +56,19 @@ export class ScopeCommands {
     return this.#look(await this.register(name, pid, options));
   }
 
-  /** Registers names of a prefix with numbers, all at once. */
+  /** Concurrently registers the names `<prefix>0`, `<prefix>1` and so on for one process. */
   async registerMany(prefix: string, count: number, pid: Pid, meta?: unknown): Promise<number> {
     const names = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
     await Promise.all(names.map((name) => this.#scope.names.register(name, pid, { meta })));
     return names.length;
   }
 
-  /** Registers names of a prefix with numbers, one for each process, all at once. */
+  /** Concurrently registers one numbered name for each process. */
   async registerEach(prefix: string, pids: readonly Pid[]): Promise<void> {
     await Promise.all(pids.map((pid, index) => this.#scope.names.register(`${prefix}${index}`, pid)));
   }
 
-  /** Tries for names of a prefix with numbers, all at once: the numbers that it got, and who holds the others. */
+  /** Concurrently tries to register numbered names. Returns the numbers that it won, and the holders of the others. */
   async raceMany(prefix: string, count: number, pid: Pid): Promise<RaceOutcome> {
     const won: number[] = [];
     const lost = new Map<number, Pid>();
@@ -134,7 +134,7 @@ export class ScopeCommands {
     return this.#scope.names.waitFor(name, options);
   }
 
-  /** Name → holder, sorted by name. */
+  /** Returns the holder of each name, sorted by name. */
   names(): Readonly<Record<string, Pid>> {
     const entries = [...this.#scope.names.list()].map(({ name, pid }) => [name, pid] as const);
     return Object.fromEntries(entries.sort(([left], [right]) => (left < right ? -1 : 1)));
@@ -159,7 +159,7 @@ export class ScopeCommands {
     );
   }
 
-  /** Watches all names, and reads nothing but what `readNames` asks for. */
+  /** Watches all names, but consumes events only when `readNames` is called. */
   watchNamesLazily(): void {
     this.#lazy = this.#scope.names.watch();
   }
@@ -191,7 +191,7 @@ export class ScopeCommands {
     this.#scope.groups.update(group, pid, (meta) => applied(change, meta));
   }
 
-  /** Sorted by pid. */
+  /** Returns the group's members, sorted by pid. */
   members(group: string): readonly Member[] {
     return [...this.#scope.groups.members(group)].sort((left, right) => (left.pid < right.pid ? -1 : 1));
   }
@@ -216,7 +216,7 @@ export class ScopeCommands {
     return this.#scope.groups.publish(group, message, options);
   }
 
-  /** Group events, from the state on. */
+  /** Reports group events, starting with the current members. */
   watchGroups(group?: string): number {
     return this.#follow(
       (signal) => this.#scope.groups.watch(group, { signal }),
@@ -243,7 +243,7 @@ export class ScopeCommands {
   }
 }
 
-/** Reads a watch to its end, in the background. */
+/** Consumes a watch's events in the background until it ends. */
 export function follow<T>(
   watches: Map<number, AbortController>,
   open: (signal: AbortSignal) => AsyncIterable<T>,
@@ -256,7 +256,7 @@ export function follow<T>(
   void (async () => {
     for await (const event of events) onEvent(watch, event);
   })().catch(() => {
-    // The node was closed by force, which its own test looks at.
+    // The node was closed by force. The test that causes this checks it separately.
   });
   return watch;
 }

@@ -11,26 +11,26 @@ import type { Sighting } from "./protocol.ts";
 import { StrictWork, type StrictWorkOptions } from "./strict-work.ts";
 import { WitnessClient } from "./witness-client.ts";
 
-/** A time at which a name was held, in wall time. */
+/** A period in which a name was held, in wall clock time. */
 export interface Holding {
   readonly token: bigint;
-  /** When it was asked for. */
+  /** When the name was granted. */
   readonly fromMs: number;
   readonly toMs: number;
 }
 
 export interface Written {
-  /** When the handler began. */
+  /** The lease's state when the handler started. */
   readonly before: { readonly aborted: boolean; readonly remainingMs: number; readonly isHeld: boolean };
-  /** What the witness said, if it was asked. */
+  /** Whether the fenced resource accepted the write, if one was attempted. */
   readonly isTaken?: boolean;
 }
 
 const LOOK_EVERY_MS = 5;
-/** Thousands at once take a while on a busy machine. */
+/** A long timeout, because thousands of concurrent registrations are slow on a busy machine. */
 const PATIENT = { timeoutMs: 120_000 } as const;
 
-/** What a test can have a worker do with strict names of the default scope. */
+/** The commands that a test can run on a worker's strict names, in the default scope. */
 export class StrictCommands {
   readonly #node: ClusterNode;
   readonly #see: (sighting: Sighting) => void;
@@ -42,7 +42,7 @@ export class StrictCommands {
     this.#see = see;
   }
 
-  /** Without a pid: for a process of its own. */
+  /** Registers a strict name. Without a pid, it spawns a new process as the holder. */
   async strictRegister(
     name: string,
     pid: Pid | undefined,
@@ -58,7 +58,7 @@ export class StrictCommands {
     return { token: lease.token, pid: target };
   }
 
-  /** All at once, for one process. Returns when the last one was granted, in wall time. */
+  /** Concurrently registers many strict names for one process. Returns the wall clock time of the last grant. */
   async strictRegisterMany(prefix: string, count: number): Promise<number> {
     const process = this.#node.spawn();
     const names = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
@@ -73,7 +73,7 @@ export class StrictCommands {
     return this.#node.strictNames.lookup(name, options);
   }
 
-  /** In this order: asking whether it is held makes sure that the signal is aborted if not. */
+  /** Reads the signal first, because checking an expired lease aborts its signal as a side effect. */
   strictState(name: string): {
     readonly aborted: boolean;
     readonly remainingMs: number;
@@ -84,14 +84,14 @@ export class StrictCommands {
     return { aborted, remainingMs: lease.remainingMs(), isHeld: lease.isHeld() };
   }
 
-  /** A process that answers every call with what it finds of that lease when its handler begins. */
+  /** Spawns a process that replies to each call with the lease's state at the start of its handler. */
   strictOnlooker(name: string): Pid {
     return this.#node.spawn(() => this.strictState(name)).pid;
   }
 
   /**
-   * A process that writes to a witness with the token of that lease, if it holds the name when it is called. Called with a file, it
-   * looks, and then its event loop stands still until there is such a file, before it writes.
+   * Spawns a process that, when called, writes to the fenced resource if it holds the lease. If the call passes a file
+   * path, the process blocks its event loop between the lease check and the write, until that file exists.
    */
   async strictWriter(name: string, port: number): Promise<Pid> {
     const witness = await WitnessClient.connect(port);
@@ -100,7 +100,7 @@ export class StrictCommands {
       if (!before.isHeld) return { before };
       if (typeof file === "string") {
         this.#see({ kind: "blocking" });
-        // Else what it saw would wait for the loop.
+        // Yield first, so that the event is sent before the event loop blocks.
         await new Promise(setImmediate);
         standStillUntil(() => existsSync(file));
       }
@@ -113,7 +113,7 @@ export class StrictCommands {
     return this.#lease(name).release();
   }
 
-  /** Stands in line for a name, holds it for a while, and gives it back. */
+  /** Waits for a strict name, holds it for a while, and releases it. */
   async strictContend(name: string, holdMs: number, timeoutMs: number): Promise<Holding> {
     const process = this.#node.spawn();
     const lease = await this.#node.strictNames.register(name, process, { wait: true, timeoutMs });
@@ -125,7 +125,7 @@ export class StrictCommands {
     return { token: lease.token, fromMs, toMs };
   }
 
-  /** Contends for names, and tells the witness, until `endStrictWork`. */
+  /** Keeps competing for names and reporting to the fenced resource, until `endStrictWork`. */
   async beginStrictWork(options: StrictWorkOptions): Promise<void> {
     this.#work = await StrictWork.begin(this.#node, options);
   }
@@ -149,7 +149,7 @@ export class StrictCommands {
   }
 }
 
-/** Lets nothing else run meanwhile, and keeps no processor busy. */
+/** Blocks the event loop until the condition is true, without using the CPU. */
 function standStillUntil(holds: () => boolean): void {
   const never = new Int32Array(new SharedArrayBuffer(4));
   while (!holds()) Atomics.wait(never, 0, 0, LOOK_EVERY_MS);

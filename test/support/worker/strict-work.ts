@@ -3,38 +3,39 @@ import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.
 import { machineMs, type Note, WitnessClient } from "./witness-client.ts";
 
 export interface StrictWorkOptions {
-  /** Port of the witness. */
+  /** The TCP port of the fenced resource. */
   readonly witness: number;
   readonly names: readonly string[];
   readonly seed: string;
-  /** A release that took less was taken note of by a majority, which is told by nothing else. */
+  /** A release that resolves faster than this was acknowledged by a majority. The API has no other way to tell. */
   readonly sureMs: number;
 }
 
-/** How long a name is held: mostly for so long at most, and one time in five for up to the second. */
+/** The maximum time that a name is held: `short` four times out of five, and otherwise `long`. */
 const HOLD_MS = { short: 60, long: 2_000 } as const;
-/** Writes of all holders together, and lookups of one node: more names do not take more processor time. */
+/** Total rates for the writes of all holders and the lookups of one node, so that more names do not use more CPU time. */
 const PER_SECOND = { writes: 300, lookups: 50 } as const;
-/** Between two counts of the names that are held. */
+/** The polling interval for the number of held names. */
 const COUNT_EVERY_MS = 10;
-/** Before somebody whose attempt came to nothing tries again. */
+/** The maximum delay before a failed registration is retried. */
 const RETRY_MS = 40;
 const TIMES = { register: 8_000, atOnce: 2_000, lookup: 2_000, call: 10_000 } as const;
 
 /**
- * Has processes of one node contend for names, one per name: each holds it for a while, writes to the witness as long as it
- * believes that it does, and gives it back in one way or another. Besides, names are looked up.
+ * A workload in which a node competes for strict names, with one process per name. Each holder writes to the fenced
+ * resource while it believes that it holds the name, then releases it or exits. The node also looks up the names
+ * continuously.
  */
 export class StrictWork {
   readonly #node: ClusterNode;
   readonly #witness: WitnessClient;
   readonly #sureMs: number;
-  /** Between two writes of a holder, on average, and between two lookups of a name. */
+  /** The average interval between a holder's writes, and the interval between lookups of a name. */
   readonly #writeEveryMs: number;
   readonly #lookEveryMs: number;
   readonly #ending = new AbortController();
   readonly #loops: readonly Promise<void>[];
-  /** How many names are held. */
+  /** The number of names currently held. */
   #holding = 0;
   #isKeeping = false;
   #lastId = 0;
@@ -55,19 +56,19 @@ export class StrictWork {
     return new StrictWork(node, await WitnessClient.connect(options.witness), options);
   }
 
-  /** From here on gives nothing back that it is granted. Resolves when it holds so many names, or the time is over. */
+  /** Stops releasing names. Resolves when the node holds this many, or on timeout. */
   async keep(names: number, withinMs: number): Promise<void> {
     this.#isKeeping = true;
     const endsMs = machineMs() + withinMs;
     while (this.#holding < names && machineMs() < endsMs) await pause(COUNT_EVERY_MS);
   }
 
-  /** Goes on as before `keep`. */
+  /** Resumes releasing names after `keep`. */
   letGo(): void {
     this.#isKeeping = false;
   }
 
-  /** Gives everything back. Resolves when all is done and told. */
+  /** Releases all names, and resolves when all work has finished and been reported. */
   async end(): Promise<void> {
     this.#ending.abort();
     await Promise.all(this.#loops);
@@ -91,7 +92,7 @@ export class StrictWork {
         await this.#hold(name, lease, random);
         this.#holding -= 1;
       }
-      // Whoever ends gives back what it holds.
+      // Exiting releases any name that the process still holds.
       process.exit();
     }
   }
@@ -132,12 +133,13 @@ export class StrictWork {
     if (!lease.isHeld()) return;
     const token = Number(lease.token);
     this.#note(name, { kind: "releases", token, atMs: beganMs });
-    // Else its process ends.
+    // One time in five, release the name by exiting the process instead.
     if (fraction(random) < 0.2) return;
     const isFar = lease.remainingMs() > this.#sureMs;
     await lease.release();
     const endedMs = machineMs();
-    // One that takes longer resolves whether the servers have taken note or not; and so does that of a lease that has run out.
+    // Report only a release that a majority must have acknowledged. A slow release, or that of an expired lease,
+    // resolves without one.
     if (isFar && endedMs - beganMs < this.#sureMs)
       this.#note(name, { kind: "released", token, atMs: endedMs });
   }
@@ -146,12 +148,12 @@ export class StrictWork {
     try {
       return await this.#node.call<boolean>(lease.pid, machineMs(), { timeoutMs: TIMES.call });
     } catch {
-      // It was ended, because it has lost the name.
+      // The process was terminated because it lost the name.
       return false;
     }
   }
 
-  /** In a handler: what a process does with what the name protects. */
+  /** The holder's message handler: checks the lease, then writes to the fenced resource. */
   async #write(name: string, lease: Lease | undefined, self: Process, calledMs: number): Promise<boolean> {
     if (lease === undefined || !this.#look(name, lease, calledMs)) return false;
     const token = Number(lease.token);
@@ -162,10 +164,10 @@ export class StrictWork {
   }
 
   /**
-   * Tells what the lease says of itself now. `isHeld()` is about this moment. The signal is about the moment when the node last
-   * looked, before it ran this code: SIGSTOP may have come in between, and nothing can abort a signal in a process that stands still.
+   * Reports whether the lease is held. `isHeld()` reflects the present. The signal reflects the node's last check
+   * before this code ran: SIGSTOP may have come in between, and a suspended process cannot abort a signal.
    *
-   * @param sinceMs the node has looked since then
+   * @param sinceMs a time before the node's last check of the lease
    */
   #look(name: string, lease: Lease, sinceMs: number): boolean {
     const token = Number(lease.token);
@@ -188,7 +190,7 @@ export class StrictWork {
         if (holder === undefined) this.#note(name, { kind: "free", ...span });
         else this.#note(name, { kind: "found", pid: holder.pid, token: Number(holder.token), ...span });
       } catch {
-        // Nobody can tell now.
+        // The lookup failed, so there is no result to record.
       }
       await pause(this.#lookEveryMs);
     }

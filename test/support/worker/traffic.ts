@@ -2,26 +2,29 @@ import type { ClusterNode, Pid } from "../../../src/index.ts";
 
 export interface TrafficTarget {
   readonly pid: Pid;
-  /** The target holds it. */
+  /** A name that the target process holds. */
   readonly name: string;
-  /** The target is in it, among others. */
+  /** A group that the target process belongs to. */
   readonly group: string;
-  /** Who says it. */
+  /** The pid of the sending process. */
   readonly from: Pid;
-  /** How long calls wait. */
+  /** The timeout for calls. */
   readonly callMs: number;
 }
 
-/** After 1 to this many messages the event loop has a turn, so that some share frames and others do not. */
+/**
+ * The sender yields to the event loop after 1 to this many messages, so that some messages share a frame and others do
+ * not.
+ */
 const MOST_IN_A_TURN = 37;
-/** Which numbers are sent as calls: one that is late when it arrives is not begun. */
+/** Whether this number is sent as a call. A call that arrives after its deadline is never handled. */
 export const isCalled = (index: number): boolean => index % 5 === 3;
-/** Makes the lengths of the turns differ, and so what they begin with. */
+/** A prime that varies the batch lengths, so that batches start with different kinds of message. */
 const STRIDE = 7_919;
 
 /**
- * Sends the numbers from `first` on, each in another way than the one before: to the pid, to the name, as a call, to the group, to
- * the group on one node. Returns how many calls were answered.
+ * Sends consecutive numbers, rotating through five methods: to the pid, to the group, to the name, as a call, and to
+ * the group on one node. Returns the number of calls that got a reply.
  */
 export async function sendMixed(
   node: ClusterNode,

@@ -1,43 +1,46 @@
 import { connect, type Socket } from "node:net";
 import { createInterface } from "node:readline";
 
-/** A span of the clock that all processes of one machine share, in milliseconds. */
+/** A time interval in milliseconds, on the monotonic clock that all processes of a machine share. */
 export interface Span {
   readonly fromMs: number;
   readonly toMs: number;
 }
 
-/** What a process of a node can tell of a name: what it asks for, what it is told, and what it sees of its lease. */
+/** An event that a process reports about a name: a request, its result, or an observation of its lease. */
 export type Note =
   | { readonly kind: "asks"; readonly id: number; readonly pid: string; readonly atMs: number }
   | { readonly kind: "granted"; readonly id: number; readonly token: number; readonly atMs: number }
   | { readonly kind: "taken"; readonly id: number; readonly by: string; readonly atMs: number }
-  /** It may have had the name for a while all the same. */
+  /** The registration failed, but may still have held the name briefly. */
   | { readonly kind: "failed"; readonly id: number; readonly code: string; readonly atMs: number }
-  /** A lookup. */
+  /** The result of a lookup. */
   | ({ readonly kind: "found"; readonly pid: string; readonly token: number } & Span)
   | ({ readonly kind: "free" } & Span)
-  /** Between these two moments it saw that it holds the name: by `isHeld()`, or by a signal that was not aborted in a handler. */
+  /**
+   * The process saw that it held the name during this interval: through `isHeld()`, or through a signal that was not
+   * aborted in a handler.
+   */
   | ({ readonly kind: "held"; readonly by: "isHeld" | "signal"; readonly token: number } & Span)
   | { readonly kind: "releases"; readonly token: number; readonly atMs: number }
-  /** A majority of the servers has taken note. */
+  /** A majority of the lease servers has acknowledged the release. */
   | { readonly kind: "released"; readonly token: number; readonly atMs: number }
   | { readonly kind: "aborted"; readonly token: number; readonly isHeld: boolean; readonly atMs: number }
-  /** The witness had refused its write. */
+  /** The fenced resource rejected the holder's write. */
   | { readonly kind: "refused"; readonly token: number; readonly isHeld: boolean; readonly atMs: number };
 
-/** One line to the witness. A write is answered by whether it is taken. */
+/** One JSON line sent to the fenced resource. The reply to a write says whether it was accepted. */
 export type Line = { readonly name: string } & (
   | { readonly write: number; readonly token: number }
   | { readonly note: Note }
 );
 
-/** The clock that all processes of one machine share. */
+/** Reads the monotonic clock that all processes of a machine share. */
 export function machineMs(): number {
   return Number(process.hrtime.bigint()) / 1e6;
 }
 
-/** A process's way to the witness: a resource that a strict name protects. What is said goes out at once, and in order. */
+/** A client for the test resource that checks fencing tokens. Messages are sent immediately and in order. */
 export class WitnessClient {
   readonly #socket: Socket;
   readonly #writes = new Map<number, (isTaken: boolean) => void>();

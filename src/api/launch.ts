@@ -4,6 +4,7 @@ import { isEmbeddedBus } from "../bus/embedded/bus.ts";
 import { defaultBus, isDefaultBus } from "../bus/from-environment.ts";
 import type { Bus, BusConnection, BusConnectOptions, BusStatus, PingServers } from "../bus/port.ts";
 import { ObjectMetrics } from "../features/objects/metrics.ts";
+import { whenAborted } from "../kernel/abort-listeners.ts";
 import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/ids.ts";
@@ -42,10 +43,8 @@ export async function launch(settings: NodeSettings, environment: Environment): 
   if (scope === undefined) throw new InvariantError("a node that has started has the default scope open");
   const node = new RunningNode(shell, scope, metrics);
   const { signal } = settings;
-  const onAbort = (): void => void node.stop();
-  signal?.addEventListener("abort", onAbort, { once: true });
-  void node.closed.then(() => signal?.removeEventListener("abort", onAbort));
-  if (signal?.aborted === true) onAbort();
+  void node.closed.then(whenAborted(signal, () => void node.stop()));
+  if (signal?.aborted === true) void node.stop();
   return node;
 }
 
@@ -87,8 +86,7 @@ async function connect(
   signal: AbortSignal | undefined,
 ): Promise<BusConnection> {
   const controller = new AbortController();
-  const onAbort = (): void => controller.abort(signal?.reason);
-  signal?.addEventListener("abort", onAbort, { once: true });
+  const stopListening = whenAborted(signal, () => controller.abort(signal?.reason));
   const cancel = environment.clock.after(startMs, () =>
     controller.abort(new TimeoutError("startNode()", startMs)),
   );
@@ -105,7 +103,7 @@ async function connect(
     });
   } finally {
     cancel();
-    signal?.removeEventListener("abort", onAbort);
+    stopListening?.();
   }
 }
 

@@ -1,3 +1,5 @@
+import { whenAborted } from "./abort-listeners.ts";
+
 /** A reading of both clocks. The node's shell reads the clocks and passes the result to the state machines. */
 export interface Now {
   /** Monotonic time in milliseconds. Use it for durations; it is not comparable between nodes. */
@@ -33,11 +35,11 @@ export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<v
   return new Promise((resolve) => {
     const done = (): void => {
       cancel();
-      signal?.removeEventListener("abort", done);
+      stopListening?.();
       resolve();
     };
     const cancel = clock.after(ms, done);
-    signal?.addEventListener("abort", done, { once: true });
+    const stopListening = whenAborted(signal, done);
     if (signal?.aborted === true) done();
   });
 }
@@ -65,4 +67,9 @@ export function untilAborted(signal: AbortSignal, work?: Promise<unknown>): Prom
     if (signal.aborted) done();
     work?.then(done, done);
   });
+}
+
+/** Like `queueMicrotask`, which Jest's fake timers replace with one that may never run its callback. */
+export function nextMicrotask(run: () => unknown): void {
+  void Promise.resolve().then(run);
 }

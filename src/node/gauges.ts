@@ -17,7 +17,7 @@ export function readNodeGauges({ core, inbox, leases, monitors, scopes }: NodePa
     pendingBytes: waits.budget.used,
     pendingCalls: calls.size,
     pendingRequests: waits.size,
-    abortSignals: waits.aborts.size,
+    abortCallbacks: waits.aborts.size,
     awaitingNames: scopes.awaitingNames,
     subscriptions: counts.subscriptions,
     singletons: counts.singletons,

@@ -42,11 +42,6 @@ export const ALLOWED: readonly Allowance[] = [
     "the clock that the processes of a machine share: that of `real-clock.ts` begins anew in each",
   ),
   ...allow(
-    "src/addons/socket-io/mesh.ts",
-    ["setTimeout", "performance.now"],
-    "the adapter's clock: an add-on uses only the public API, which has none",
-  ),
-  ...allow(
     "src/addons/channels/client/timing.ts",
     ["setTimeout", "performance.now", "Date.now", "Math.random"],
     "the browser client's clock and jitter: it cannot import the real clock, which needs Node.js",
@@ -58,8 +53,8 @@ export const ALLOWED: readonly Allowance[] = [
   ),
   ...allow(
     "src/addons/channels/system.ts",
-    ["setTimeout", "setImmediate", "performance.now", "Date.now", "randomBytes"],
-    "the clock and the randomness of channels: an add-on uses only the public API, which has neither",
+    ["randomBytes"],
+    "ids and tokens that clients must not be able to guess",
   ),
   ...allow("src/drivers/s3/bucket.ts", ["node:events"], "allows many listeners on one abort signal"),
   ...allow("tools/demo/main.ts", ["node:events"], "waits for a server of Node's own to listen and to close"),

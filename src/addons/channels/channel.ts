@@ -2,6 +2,7 @@ import type { Process } from "../../index.ts";
 import type { Cancel } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { quote } from "../../kernel/quote.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { isThenable, syncResult } from "../../kernel/user-code.ts";
 import type {
   AcceptedEvent,
@@ -19,7 +20,7 @@ import type { Match } from "./routes.ts";
 import { andThen, validate } from "./schema.ts";
 import type { Services } from "./services.ts";
 import type { SessionInput } from "./session.ts";
-import { clock, withinConnectMs } from "./system.ts";
+import { withinConnectMs } from "./system.ts";
 import { TaskQueue } from "./task-queue.ts";
 import type { User, Visit } from "./types.ts";
 import { checkFrameSize, encodePush, framePrefix } from "./wire.ts";
@@ -114,7 +115,7 @@ export class Channel {
       return;
     }
     this.#phase = "ending";
-    this.#cancelTimer = clock.after(this.#services.limits.closeMs, () => this.#end());
+    this.#cancelTimer = realClock.after(this.#services.limits.closeMs, () => this.#end());
     this.#release();
   }
 

@@ -1,6 +1,7 @@
-import type { Cancel } from "../../kernel/clock.ts";
+import { type Cancel, nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError, invariant } from "../../kernel/errors.ts";
 import { exposeGauges } from "../../kernel/gauges.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { TokenBucket } from "../web/token-bucket.ts";
 import { Channel, type ChannelOwner } from "./channel.ts";
 import type { ClientMessage, Frame } from "./messages.ts";
@@ -8,7 +9,7 @@ import { errorReply } from "./reply.ts";
 import type { Services } from "./services.ts";
 import { ChannelSession, type SessionEffect, type SessionInput } from "./session.ts";
 import type { CloseCause } from "./stats.ts";
-import { clock, monotonicMs, wallMs } from "./system.ts";
+import { monotonicMs, wallMs } from "./system.ts";
 import type { User } from "./types.ts";
 import { decodeBinaryHeader, decodeText, encode, MalformedFrameError } from "./wire.ts";
 
@@ -142,7 +143,7 @@ export class ClientConnection implements ChannelOwner {
     else if (this.#isOverloaded && this.#unanswered <= inboundMessages / 2) {
       this.#isOverloaded = false;
       // Not synchronously: the channel that called may be in the middle of a step.
-      queueMicrotask(() => this.#processBacklog());
+      nextMicrotask(() => this.#processBacklog());
     }
     if (this.#isOverloaded) this.#progressAtMs = monotonicMs();
     this.closeIfDrained();
@@ -153,7 +154,7 @@ export class ClientConnection implements ChannelOwner {
     if (this.#phase !== "open") return;
     this.#phase = "draining";
     this.#cancelWait?.();
-    this.#cancelWait = clock.after(timeoutMs, () => this.close("restart"));
+    this.#cancelWait = realClock.after(timeoutMs, () => this.close("restart"));
     this.closeIfDrained();
   }
 
@@ -189,11 +190,11 @@ export class ClientConnection implements ChannelOwner {
     this.#cancelWait?.();
     this.#owner.onClosed(this);
     // Any `send` can close the connection. Stopping the channels later means that no sender has to expect it to run user code.
-    queueMicrotask(() => this.report({ kind: "closed" }));
+    nextMicrotask(() => this.report({ kind: "closed" }));
   }
 
   #armExpiry(expiresMs: number): void {
-    this.#cancelExpiry = clock.after(expiresMs - wallMs(), () => {
+    this.#cancelExpiry = realClock.after(expiresMs - wallMs(), () => {
       // Timers do not follow the wall clock.
       if (!this.#closeIfExpired()) this.#armExpiry(expiresMs);
     });
@@ -212,7 +213,7 @@ export class ClientConnection implements ChannelOwner {
     const waitMs = this.#bucket.take(monotonicMs());
     if (waitMs === 0) return true;
     this.#cancelWait?.();
-    this.#cancelWait = clock.after(waitMs, () => this.#processBacklog());
+    this.#cancelWait = realClock.after(waitMs, () => this.#processBacklog());
     return false;
   }
 

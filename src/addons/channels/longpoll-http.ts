@@ -1,5 +1,6 @@
 import type { IncomingMessage, ServerResponse } from "node:http";
 import type { Gauges } from "../../kernel/gauges.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import type { Body } from "../web/body.ts";
 import type { Clients } from "./clients.ts";
 import type { Incoming } from "./connection.ts";
@@ -7,7 +8,7 @@ import type { ChannelLimits } from "./limits.ts";
 import { type BatchStatus, LongPollTransport } from "./longpoll.ts";
 import { Bodies } from "./longpoll-body.ts";
 import { headerOf } from "./request.ts";
-import { clock, randomText } from "./system.ts";
+import { randomText } from "./system.ts";
 
 /** Distinguishes a session's token from an application's own `token` parameter. */
 const TOKEN = /^(phx-poll\.[\w-]{43})(?:\.(\d+))?$/;
@@ -78,12 +79,12 @@ export class LongPollHttp {
     };
     request.once(
       "close",
-      clock.after(transferMs, () => request.complete || abort(request)),
+      realClock.after(transferMs, () => request.complete || abort(request)),
     );
     response.once("prefinish", () =>
       response.once(
         "close",
-        clock.after(transferMs, () => abort(response)),
+        realClock.after(transferMs, () => abort(response)),
       ),
     );
   }

@@ -1,10 +1,11 @@
 import type { Cancel } from "../../kernel/clock.ts";
 import type { Gauges } from "../../kernel/gauges.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import type { ClientConnection, Incoming, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import { PollBox, type PollEffect, type PollId, type PollInput } from "./poll-box.ts";
-import { clock, monotonicMs } from "./system.ts";
+import { monotonicMs } from "./system.ts";
 
 interface PollAnswer {
   readonly status: 200 | 204 | 410;
@@ -135,7 +136,7 @@ export class LongPollTransport implements Transport {
 
   #resumed(timeoutMs: number): Promise<boolean> {
     return new Promise((resolve) => {
-      const cancel = clock.after(timeoutMs, () => resolve(false));
+      const cancel = realClock.after(timeoutMs, () => resolve(false));
       this.#wake = () => {
         cancel();
         resolve(true);
@@ -159,7 +160,7 @@ export class LongPollTransport implements Transport {
         break;
       }
       case "flushSoon":
-        clock.endOfTurn(() => this.#step({ kind: "flush" }));
+        realClock.endOfTurn(() => this.#step({ kind: "flush" }));
         break;
       case "ended":
         this.#ending.abort();
@@ -178,7 +179,7 @@ export class LongPollTransport implements Transport {
     this.#cancelTimer?.();
     this.#timerAtMs = deadlineMs;
     if (deadlineMs === Number.POSITIVE_INFINITY) return;
-    this.#cancelTimer = clock.after(deadlineMs - monotonicMs(), () => {
+    this.#cancelTimer = realClock.after(deadlineMs - monotonicMs(), () => {
       // A timer can fire slightly early, and is then set again for the same deadline.
       this.#timerAtMs = undefined;
       this.#step({ kind: "tick" });

@@ -1,8 +1,8 @@
 import { createHash } from "node:crypto";
 import type { ClusterNode, Logger, ObjectStore } from "../../index.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
+import { safeLogger, warningsToStderr } from "../../kernel/logger.ts";
 import { checkKeys } from "../../kernel/options.ts";
-import { runCaught } from "../../kernel/user-code.ts";
 import { type ChannelLimits, checkLimits } from "./limits.ts";
 import { type OriginCheck, originCheck } from "./origin.ts";
 import type { ChannelsOptions, ConnectRequest } from "./types.ts";
@@ -52,7 +52,7 @@ export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown
     name: options.name ?? defaultName(path),
     isAllowedOrigin: originCheck(options.origins),
     limits: checkLimits(options.limits),
-    logger: neverThrowing(logger),
+    logger: safeLogger(logger),
   };
 }
 
@@ -60,28 +60,4 @@ export function parseOptions(node: ClusterNode, options: ChannelsOptions<unknown
 function defaultName(path: string): string {
   if (path === DEFAULT_PATH) return "channels";
   return `channels-${createHash("sha256").update(path).digest("hex").slice(0, 12)}`;
-}
-
-function neverThrowing(logger: Logger): Logger {
-  const guard = (level: keyof Logger) => (details: object, message: string) =>
-    void runCaught(
-      () => logger[level](details, message),
-      () => {},
-    );
-  return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };
-}
-
-/** Writes lines of JSON, like a node's default logger. */
-const warningsToStderr: Logger = {
-  debug() {},
-  info() {},
-  warn: (details, message) => writeLine({ level: "warn", library: "rollcall", message, ...details }),
-  error: (details, message) => writeLine({ level: "error", library: "rollcall", message, ...details }),
-};
-
-function writeLine(record: object): void {
-  const line = JSON.stringify(record, (_key, value: unknown) =>
-    value instanceof Error ? (value.stack ?? value.message) : value,
-  );
-  process.stderr.write(`${line}\n`);
 }

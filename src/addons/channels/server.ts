@@ -3,6 +3,7 @@ import { createPresence, createPubSub, type Process, type PubSub, type Subscript
 import { pause, waitAtMost } from "../../kernel/clock.ts";
 import { announce, exposeGauges, type Gauges } from "../../kernel/gauges.ts";
 import { asInternal, CHANNELS_GROUP_PREFIX } from "../../kernel/internal.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { attach, type Endpoint } from "./attach.ts";
 import { Clients } from "./clients.ts";
 import type { Definition } from "./definitions.ts";
@@ -15,7 +16,7 @@ import { PresenceFeeds } from "./presence-feeds.ts";
 import { Routes } from "./routes.ts";
 import type { Services } from "./services.ts";
 import { type ChannelStats, zeroCounts } from "./stats.ts";
-import { clock, monotonicMs, randomText } from "./system.ts";
+import { monotonicMs, randomText } from "./system.ts";
 import { Topics } from "./topics.ts";
 import { WebSocketHttp } from "./websocket-http.ts";
 import { HEARTBEAT_TOPIC } from "./wire.ts";
@@ -128,7 +129,7 @@ export class ChannelServer {
     const history = (): History => {
       this.#history ??= new History({
         node,
-        clock,
+        clock: realClock,
         logger,
         name,
         store,
@@ -154,7 +155,7 @@ export class ChannelServer {
       topics,
       presence,
       presenceFeeds: new PresenceFeeds(presence, logger, limits),
-      liveObjects: new LiveObjects({ node, clock, logger, limits }),
+      liveObjects: new LiveObjects({ node, clock: realClock, logger, limits }),
       history,
     };
   }
@@ -173,13 +174,13 @@ export class ChannelServer {
       const batchesLeft = Math.max(1, Math.floor((this.#lastBatchAtMs - monotonicMs()) / DRAIN_EVERY_MS));
       const size = Math.max(usualSize, Math.ceil(left.length / batchesLeft));
       for (const connection of left.splice(0, size)) connection.drain(this.#settings.limits.closeMs);
-      if (left.length > 0) await pause(clock, DRAIN_EVERY_MS);
+      if (left.length > 0) await pause(realClock, DRAIN_EVERY_MS);
     }
     await this.#clients.ended();
   }
 
   async #flush(): Promise<void> {
-    await waitAtMost(clock, this.#settings.limits.closeMs, this.services.emitter.validated());
+    await waitAtMost(realClock, this.#settings.limits.closeMs, this.services.emitter.validated());
     await this.#history?.flushed();
   }
 

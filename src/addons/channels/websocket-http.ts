@@ -1,10 +1,10 @@
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";
 import { WebSocketServer } from "ws";
+import { realClock } from "../../kernel/real-clock.ts";
 import type { Clients } from "./clients.ts";
 import type { ChannelLimits } from "./limits.ts";
 import { headerOf, tokenOfProtocols } from "./request.ts";
-import { clock } from "./system.ts";
 import { WebSocketGroup, WebSocketTransport } from "./websocket.ts";
 
 const PROTOCOL = "phoenix";
@@ -61,7 +61,7 @@ export class WebSocketHttp {
   #refuse(socket: Duplex, status: string): void {
     if (socket.destroyed) return;
     const destroy = (): void => void socket.destroy();
-    socket.once("close", clock.after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
+    socket.once("close", realClock.after(this.#group.limits.closeMs, destroy)).once("finish", destroy);
     socket.end(`HTTP/1.1 ${status}\r\nconnection: close\r\ncontent-length: 0\r\n\r\n`);
   }
 }

@@ -1,11 +1,12 @@
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
 import type { Cancel } from "../../kernel/clock.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import type { ClientConnection, Transport } from "./connection.ts";
 import type { ChannelLimits } from "./limits.ts";
 import type { Frame } from "./messages.ts";
 import type { CloseCause } from "./stats.ts";
-import { clock, monotonicMs } from "./system.ts";
+import { monotonicMs } from "./system.ts";
 
 /** Clients reconnect after each of these. */
 const CLOSE_CODES: Readonly<Record<CloseCause, number>> = {
@@ -46,8 +47,8 @@ export class WebSocketGroup {
   flushSoon(transport: WebSocketTransport): void {
     if (this.#corked.push(transport) > 1) return;
     const waitMs = this.#nextFlushMs - monotonicMs();
-    if (waitMs >= MIN_FLUSH_PAUSE_MS) clock.after(waitMs, this.#flush);
-    else clock.endOfTurn(this.#flush);
+    if (waitMs >= MIN_FLUSH_PAUSE_MS) realClock.after(waitMs, this.#flush);
+    else realClock.endOfTurn(this.#flush);
   }
 
   readonly #flush = (): void => {
@@ -140,7 +141,7 @@ export class WebSocketTransport implements Transport {
 
   close(cause: CloseCause): void {
     this.#cancelTimer?.();
-    this.#cancelTimer = clock.after(this.#group.limits.closeMs, () => this.#webSocket.terminate());
+    this.#cancelTimer = realClock.after(this.#group.limits.closeMs, () => this.#webSocket.terminate());
     // The client's close frame must be read.
     this.#webSocket.resume();
     this.#webSocket.close(CLOSE_CODES[cause], cause);
@@ -162,7 +163,7 @@ export class WebSocketTransport implements Transport {
   }
 
   #armIdle(delayMs: number): void {
-    this.#cancelTimer = clock.after(delayMs, () => {
+    this.#cancelTimer = realClock.after(delayMs, () => {
       // While reading is paused, the silence is not the client's. But its close would go unseen behind handlers that hang.
       const silentMs =
         this.#connection?.isPaused === true ? this.#connection.stalledMs : monotonicMs() - this.#lastReadMs;

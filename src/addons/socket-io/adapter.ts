@@ -1,10 +1,12 @@
 import { Adapter, type BroadcastOptions, type Session as RestoredSession } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
+import { nextMicrotask } from "../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../kernel/errors.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { EVENT, Hub, type ServerOptions } from "./hub.ts";
 import type { Session } from "./journal.ts";
-import { type AdapterStats, after } from "./mesh.ts";
+import type { AdapterStats } from "./mesh.ts";
 import { type AdapterOptions, parseOptions } from "./options.ts";
 import type { Flags, Target } from "./router.ts";
 
@@ -215,7 +217,7 @@ export class RollcallAdapter extends Adapter {
     const session = this.#hub.closed ? undefined : await recovery?.restore(this.#name, pid, offset);
     // A closing server starts no new session. It waits until the connection has closed, and the client then tries another server.
     if (session === undefined)
-      await this.#hub.closed?.then(() => new Promise<void>((resolve) => after(0, resolve)));
+      await this.#hub.closed?.then(() => new Promise<void>((resolve) => realClock.after(0, resolve)));
     // Socket.IO expects null, although its type does not say so.
     if (session === undefined) return null as never;
     return {
@@ -241,7 +243,7 @@ export class RollcallAdapter extends Adapter {
     if (socket.recovered) {
       // The client must not be told that it has recovered. The connection does not know this socket yet, and would not close it.
       socket.conn.close(true);
-      queueMicrotask(() => socket._onclose("forced close"));
+      nextMicrotask(() => socket._onclose("forced close"));
     } else recovery?.open(this.#name, id, socket.pid, [...(this.sids.get(id) ?? []), ...rooms], "connected");
   }
 

@@ -1,9 +1,10 @@
 import { Adapter, type BroadcastOptions } from "socket.io-adapter";
 import type { ClusterNode } from "../../index.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { encodableFields, encode } from "./codec.ts";
 import type { Session } from "./journal.ts";
-import { after, now, type Operation, type Peer } from "./mesh.ts";
+import { now, type Operation, type Peer } from "./mesh.ts";
 import type { Settings } from "./options.ts";
 import { type RecoveryHost, SessionRecovery } from "./recovery.ts";
 import { count, type Flags, type Room, type RoomCounts, Router, STALLED_MS, type Target } from "./router.ts";
@@ -57,7 +58,7 @@ export class Hub extends Router implements RecoveryHost {
       const previousMs = this.#changedAtMs;
       this.#changedAtMs = now();
       if (this.#changedAtMs - previousMs > 2 * BATCH_MS) this.mesh.flushSoon();
-      else after(BATCH_MS, () => this.mesh.flush());
+      else realClock.after(BATCH_MS, () => this.mesh.flush());
     }
     getOrCreate(this.#changed, namespace, () => new Set()).add(room);
   }
@@ -122,7 +123,7 @@ export class Hub extends Router implements RecoveryHost {
       this.guard(() => socket?._onclose("transport close"));
       nsp._remove = _remove;
       // The connection may be alive, if an attempt that its client gave up arrives late. Its other namespaces get time to recover first.
-      if (socket !== undefined) after(1_000, () => socket.conn.close());
+      if (socket !== undefined) realClock.after(1_000, () => socket.conn.close());
     }
   }
 
@@ -140,7 +141,7 @@ export class Hub extends Router implements RecoveryHost {
       ) {
         if (this.mesh.nextId() === lastId + 1) break;
         lastId = this.mesh.nextId();
-        await new Promise<void>((resolve) => after(LINGER.ms, resolve));
+        await new Promise<void>((resolve) => realClock.after(LINGER.ms, resolve));
       }
       await this.mesh.ask(this.mesh.liveServers(), "ping").catch(this.settings.onError);
       this.leave();
@@ -222,7 +223,7 @@ export class Hub extends Router implements RecoveryHost {
     const [adapter] = [...(this.adapters.get(target[0]) ?? [])].reverse();
     const packet: { type: number; data: unknown[]; id?: number } = { type: EVENT, data };
     let missing = 0;
-    const cancel = after(flags.timeout ?? 0, () => {
+    const cancel = realClock.after(flags.timeout ?? 0, () => {
       for (const socket of adapter?.nsp.sockets.values() ?? []) socket.acks.delete(packet.id);
     });
     const update = (change: number): void => {

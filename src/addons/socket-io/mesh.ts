@@ -1,14 +1,16 @@
 import type { ClusterNode, Member, Pid, Process } from "../../index.ts";
+import { monotonicNow, nextMicrotask } from "../../kernel/clock.ts";
 import { BusClosedError, LimitExceededError } from "../../kernel/errors.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { announce, exposeGauges } from "../../kernel/gauges.ts";
 import { isPrivatePid } from "../../kernel/ids.ts";
 import { asInternal } from "../../kernel/internal.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { decode, encode } from "./codec.ts";
 import { type Frame, type LinkOwner, PeerLink } from "./link.ts";
 import type { Settings } from "./options.ts";
 
-const TIME_ORIGIN_MS = performance.timeOrigin;
+const TIME_ORIGIN_MS = realClock.now().wallMs - monotonicNow(realClock);
 const TICK_MS = 100;
 const STOPPED_EARLY =
   "The node stopped before all emits were sent. Await io.close() or emitter.close() first.";
@@ -77,13 +79,7 @@ export interface Request {
 }
 
 /** Milliseconds on a clock that never steps, and starts near the wall clock. */
-export const now = (): number => TIME_ORIGIN_MS + performance.now();
-
-/** Returns a function that cancels the timer. */
-export function after(ms: number, run: () => void): () => void {
-  const timer = setTimeout(run, Math.min(ms, 2 ** 31 - 1)).unref();
-  return () => clearTimeout(timer);
-}
+export const now = (): number => TIME_ORIGIN_MS + monotonicNow(realClock);
 
 /** One process in the application's group, with a `PeerLink` to every other server and emitter, and requests over these links. */
 export class Mesh {
@@ -123,7 +119,7 @@ export class Mesh {
       node.groups.join(this.#group, this.process, { meta: role });
       this.process.signal.addEventListener("abort", () => this.#stopped());
       void this.#watch(this.process.signal).catch((error) => this.isClosed || settings.onError(error));
-      after(0, () => this.#tick());
+      realClock.after(0, () => this.#tick());
     } catch (error) {
       settings.onError(error);
       this.close();
@@ -182,7 +178,7 @@ export class Mesh {
       );
     let finish = (): void => undefined;
     const done = new Promise<Request>((resolve) => {
-      const cancel = after(timeoutMs, () => finish());
+      const cancel = realClock.after(timeoutMs, () => finish());
       finish = () => {
         cancel();
         this.#requests.delete(id);
@@ -223,7 +219,7 @@ export class Mesh {
   }
 
   flushSoon(): void {
-    if (!this.#isFlushDue) queueMicrotask(() => this.flush());
+    if (!this.#isFlushDue) nextMicrotask(() => this.flush());
     this.#isFlushDue = true;
   }
 
@@ -390,7 +386,7 @@ export class Mesh {
 
   #tick(): void {
     if (this.isClosed) return;
-    after(TICK_MS, () => this.#tick());
+    realClock.after(TICK_MS, () => this.#tick());
     const nowMs = now();
     for (const peer of this.all.values()) {
       if (peer.status === "up") peer.link.tick(nowMs);

@@ -1,10 +1,11 @@
 import { exposeGauges, type Gauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { hashText } from "../../kernel/hash.ts";
+import { realClock } from "../../kernel/real-clock.ts";
 import { copyString } from "../../kernel/text.ts";
 import { decode, encodableFields } from "./codec.ts";
 import { type Entry, Journal, type Session } from "./journal.ts";
-import { after, type Mesh, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
+import { type Mesh, now, type Operation, type Peer, REQUEST_MS } from "./mesh.ts";
 import type { Room, Target } from "./router.ts";
 
 /** Disconnected sessions on one server. Beyond this, the oldest are dropped. */
@@ -153,7 +154,7 @@ export class SessionRecovery {
     session.state = "resuming";
     // A further attempt of the client waits for the middlewares, but not so long that its request times out.
     session.settled = new Promise<void>((resolve) => {
-      const cancel = after(REQUEST_MS / 2, resolve);
+      const cancel = realClock.after(REQUEST_MS / 2, resolve);
       const end = (): void => {
         session.resuming = undefined;
         cancel();

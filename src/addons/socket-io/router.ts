@@ -1,4 +1,5 @@
 import type { ClusterNode } from "../../index.ts";
+import { nextMicrotask } from "../../kernel/clock.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { getOrCreate } from "../../kernel/get-or-create.ts";
 import { decode, encode } from "./codec.ts";
@@ -288,7 +289,7 @@ export class Router implements MeshOwner {
       last?.length === peers.length && peers.every((peer, index) => peer === last[index]) ? last : peers;
     const sent = { atMs: now(), line, sentTo, request, target: undefined };
     this.#sent.push(sent);
-    if (this.#fresh.push(sent) === 1) queueMicrotask(() => this.#fresh.splice(0));
+    if (this.#fresh.push(sent) === 1) nextMicrotask(() => this.#fresh.splice(0));
     this.#sentBytes += sizeOf(line);
     const maxBytes = this.settings.bufferBytes * LATE_JOIN_SHARE;
     if (this.#sentBytes > maxBytes) this.#trim(0, maxBytes / 2);

@@ -2,7 +2,7 @@ import type { ObjectRecord, StoreRequest } from "../../features/objects/store.ts
 import { StoreTimeoutError, transferMs } from "../../features/objects/stores/deadline.ts";
 import type { EncodedId } from "../../features/objects/stores/id.ts";
 import { withDeadline } from "../../features/objects/stores/request.ts";
-import { monotonicNow } from "../../kernel/clock.ts";
+import { monotonicNow, nextMicrotask } from "../../kernel/clock.ts";
 import { evictOldest } from "../../kernel/evict-oldest.ts";
 import { realClock } from "../../kernel/real-clock.ts";
 import { inTraceOnly, shareSpans, spanOf, type WorkSpan } from "../../kernel/span-context.ts";
@@ -79,7 +79,7 @@ export class SaveQueue {
         reject,
       });
       // Wait for more saves in this tick. If others were already waiting, they are all sent when a statement finishes.
-      if (this.#waiting.length === 1) queueMicrotask(() => this.#sendWaiting());
+      if (this.#waiting.length === 1) nextMicrotask(() => this.#sendWaiting());
     });
   }
 

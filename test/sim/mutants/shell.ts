@@ -249,8 +249,8 @@ export const SHELL: readonly Mutant[] = [
     edits: [
       {
         file: "src/kernel/abort-listeners.ts",
-        find: "!listening.callbacks.delete(onAbort) || listening.callbacks.size > 0",
-        replace: "!listening.callbacks.delete(onAbort)",
+        find: "    if (listening.callbacks.size > 0) return;\n",
+        replace: "",
       },
     ],
     by: ["watches are counted"],

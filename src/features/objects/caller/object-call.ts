@@ -1,3 +1,4 @@
+import { whenAborted } from "../../../kernel/abort-listeners.ts";
 import { type Cancel, monotonicNow } from "../../../kernel/clock.ts";
 import {
   CallCircleError,
@@ -94,6 +95,7 @@ export class ObjectCall implements RoutedCall {
   /** True if an earlier attempt may have been saved, so the object must remember it or refuse the repeat. */
   #mayBeSaved = false;
   #cancelTimer: Cancel | undefined;
+  #stopListening: Cancel | undefined;
 
   constructor(
     cluster: Cluster,
@@ -270,7 +272,7 @@ export class ObjectCall implements RoutedCall {
     if (this.#isDone) return;
     this.#bytes = memoryOf(this.request);
     this.#cluster.pending.take(this.#bytes);
-    this.signal?.addEventListener("abort", this.#abort);
+    this.#stopListening = whenAborted(this.signal, this.#abort);
     if (this.signal?.aborted === true) this.#abort();
     else this.#cancelTimer = this.#cluster.clock.after(this.remainingMs(), () => this.#expire());
   }
@@ -280,7 +282,7 @@ export class ObjectCall implements RoutedCall {
     this.#bytes = 0;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;
-    this.signal?.removeEventListener("abort", this.#abort);
+    this.#stopListening?.();
   }
 
   #end(): void {

@@ -1,3 +1,4 @@
+import { whenAborted } from "../../../kernel/abort-listeners.ts";
 import type { Cancel } from "../../../kernel/clock.ts";
 import { LimitExceededError } from "../../../kernel/errors.ts";
 import type { Gauges } from "../../../kernel/gauges.ts";
@@ -105,7 +106,7 @@ export class Watches {
 /** What `node.watch` returns. It has no queue: a slow reader gets the latest state. */
 class Watcher implements ObjectWatch<unknown> {
   readonly #loop: WatchLoop;
-  readonly #signal: AbortSignal | undefined;
+  readonly #stopListening: Cancel | undefined;
   readonly #onEnd: () => void;
   readonly #readers: ((result: IteratorResult<Seen<unknown>, undefined>) => void)[] = [];
   /** False until the first refresh. The value of a shared loop may be older than a call that this program has just awaited. */
@@ -116,9 +117,8 @@ class Watcher implements ObjectWatch<unknown> {
 
   constructor(loop: WatchLoop, signal: AbortSignal | undefined, onEnd: () => void) {
     this.#loop = loop;
-    this.#signal = signal;
     this.#onEnd = onEnd;
-    signal?.addEventListener("abort", this.#end);
+    this.#stopListening = whenAborted(signal, this.#end);
     loop.refresh(() => {
       this.#isStarted = true;
       this.onChange();
@@ -168,7 +168,7 @@ class Watcher implements ObjectWatch<unknown> {
   readonly #end = (): void => {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#signal?.removeEventListener("abort", this.#end);
+    this.#stopListening?.();
     for (const reader of this.#readers.splice(0)) reader(DONE);
     this.#onEnd();
   };

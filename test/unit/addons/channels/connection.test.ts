@@ -3,6 +3,7 @@ import { z } from "zod";
 import type { Context, User } from "../../../../src/channels.ts";
 import { type ClusterNode, checked, defineObject } from "../../../../src/index.ts";
 import { type Served, serveWithoutSockets } from "../../../support/channels-connection.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 import { allowLeftovers } from "../../../support/leaks.ts";
 import { addSlow } from "../../../support/rooms.ts";
 import { Shells } from "../../../support/shells.ts";
@@ -21,6 +22,7 @@ beforeEach(async () => {
   shells = new Shells("channels");
   [a, b] = await shells.startAll("a", "b");
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance", "Date"] });
+  fakeRealClock();
   here = serveWithoutSockets(a, { limits: { outboundBytes: 8_192 } });
 });
 

@@ -2,6 +2,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { LongPollTransport } from "../../../../src/addons/channels/longpoll.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 describe("a long-polling session", () => {
   const ended: string[] = [];
@@ -9,6 +10,7 @@ describe("a long-polling session", () => {
   beforeEach(() => {
     ended.length = 0;
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "performance"] });
+    fakeRealClock();
   });
 
   afterEach(() => {

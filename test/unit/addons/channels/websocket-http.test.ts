@@ -4,10 +4,12 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { Clients } from "../../../../src/addons/channels/clients.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketHttp } from "../../../../src/addons/channels/websocket-http.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 describe("a refused WebSocket upgrade", () => {
   beforeEach(() => {
     vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] });
+    fakeRealClock();
   });
 
   afterEach(() => {

@@ -5,6 +5,7 @@ import type { WebSocket } from "ws";
 import type { ClientConnection } from "../../../../src/addons/channels/connection.ts";
 import { checkLimits } from "../../../../src/addons/channels/limits.ts";
 import { WebSocketGroup, WebSocketTransport } from "../../../../src/addons/channels/websocket.ts";
+import { fakeRealClock } from "../../../support/fake-real-clock.ts";
 
 /** A fake WebSocket whose client answers a close frame. The server sees the answer only while it is reading. */
 class FakeWebSocket extends EventEmitter {
@@ -51,6 +52,7 @@ let closes: string[];
 
 beforeEach(() => {
   vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout", "setImmediate", "performance"] });
+  fakeRealClock();
   closes = [];
   webSocket = new FakeWebSocket();
   const group = new WebSocketGroup(checkLimits({ idleMs: 1_000, closeMs: 100, outboundBytes: 8_192 }));

@@ -5,7 +5,7 @@ import { defaultBus, isDefaultBus } from "../bus/from-environment.ts";
 import type { Bus, BusConnection, BusConnectOptions, BusStatus, PingServers } from "../bus/port.ts";
 import { ObjectMetrics } from "../features/objects/metrics.ts";
 import { whenAborted } from "../kernel/abort-listeners.ts";
-import { type Clock, monotonicNow } from "../kernel/clock.ts";
+import { type Clock, countdown } from "../kernel/clock.ts";
 import { InvariantError, TimeoutError } from "../kernel/errors.ts";
 import { makeIncarnation, makeName, makeNodeId, type NodeId } from "../kernel/ids.ts";
 import { safeLogger } from "../kernel/logger.ts";
@@ -20,6 +20,7 @@ import { withLeases } from "../lease/embedded.ts";
 import { DEFAULT_SCOPE } from "../machine/scope-set.ts";
 import { type NodeOptions, type NodeSettings, parseOptions } from "../node/options.ts";
 import { Shell } from "../node/shell.ts";
+import { Failures } from "../runtime/failures.ts";
 import { checkMaxPayload } from "../wire/payload-limit.ts";
 import type { ClusterNode } from "./cluster-node.ts";
 import { RunningNode } from "./running-node.ts";
@@ -60,7 +61,7 @@ export async function launchShell(
   signal?.throwIfAborted();
   const name = settings.name ?? makeName(environment.host, random);
   const id = makeNodeId(name, makeIncarnation(clock.now().wallMs, [random.u32(), random.u32()]));
-  const beganAtMs = monotonicNow(clock);
+  const leftMs = countdown(clock, startMs);
   const callbacks = new DeferredBusCallbacks();
   const connection = await connect(environment, id, callbacks, startMs, signal);
   const payloadError = checkMaxPayload(connection.maxPayload);
@@ -73,8 +74,7 @@ export async function launchShell(
   const { tracer } = shell.parts.core;
   if (tracer !== undefined) void shell.closed.then(() => tracer.detach());
   callbacks.attach(shell);
-  const spentMs = monotonicNow(clock) - beganAtMs;
-  await shell.start({ operation: "startNode", timeoutMs: Math.max(1, startMs - spentMs), signal });
+  await shell.start({ operation: "startNode", timeoutMs: Math.max(1, leftMs()), signal });
   return shell;
 }
 
@@ -153,12 +153,17 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
     secretWarning(process.env, settings),
     clusterNameWarning(settings),
   ];
-  for (const warning of warnings) if (warning !== undefined) safeLogger(settings.logger).warn({}, warning);
-  const environment = { clock: realClock, random: new SystemRandom(), host: hostname() };
-  if (!isEmbeddedBus(bus)) return launch(settings, { ...environment, bus });
-  const embedded = withLeases(bus, settings.cluster, realClock);
-  const leases = settings.leases ?? embedded.leases;
-  return launch({ ...settings, leases }, { ...environment, bus: embedded.bus });
+  const logger = safeLogger(settings.logger);
+  for (const warning of warnings) if (warning !== undefined) logger.warn({}, warning);
+  const embedded = isEmbeddedBus(bus) ? withLeases(bus, settings.cluster, realClock) : undefined;
+  const leases = settings.leases ?? embedded?.leases;
+  const environment = {
+    clock: realClock,
+    random: new SystemRandom(),
+    host: hostname(),
+    bus: embedded?.bus ?? bus,
+  };
+  return new Failures(realClock, logger).follow(() => launch({ ...settings, leases }, environment));
 }
 
 function secretWarning(environment: EnvVariables, { secrets }: NodeSettings): string | undefined {

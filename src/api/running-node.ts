@@ -57,8 +57,9 @@ import type {
   ScopeOptions,
   SendOptions,
 } from "../node/types.ts";
+import { runWaiting } from "../node/waiting.ts";
 import { callerCodeOf } from "../runtime/metrics.ts";
-import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
+import { checkFunction, checkSignal } from "../runtime/option-checks.ts";
 import type { Tracer } from "../runtime/tracer.ts";
 import type {
   Handler,
@@ -161,15 +162,23 @@ export class RunningNode implements ClusterNode {
     return this.#shell.closed;
   }
 
-  async scope(scope: string, options?: ScopeOptions): Promise<Scope> {
-    this.#shell.checkOpen();
-    checkText(scope, "scope");
-    const resolve = checkOptions(options, "scope")?.resolve;
-    if (resolve !== undefined)
-      checkFunction(resolve, "resolve", "a resolver: a function that takes a clash and returns a verdict");
-    const { limits } = this.#parts.core;
-    const wait = toWaitOptions("scope", options, limits.startMs, scope);
-    return this.#parts.scopes.open(scope, resolve, wait);
+  scope(scope: string, options?: ScopeOptions): Promise<Scope> {
+    const { core } = this.#parts;
+    return runWaiting(
+      core,
+      { method: "scope", options, defaultMs: core.limits.startMs, subject: scope },
+      (wait) => {
+        checkText(scope, "scope");
+        const resolve = options?.resolve;
+        if (resolve !== undefined)
+          checkFunction(
+            resolve,
+            "resolve",
+            "a resolver: a function that takes a clash and returns a verdict",
+          );
+        return this.#parts.scopes.open(scope, resolve, wait);
+      },
+    );
   }
 
   nodes(): readonly NodeView[] {
@@ -278,30 +287,28 @@ export class RunningNode implements ClusterNode {
     }
   }
 
-  async multicall<T = unknown>(
+  multicall<T = unknown>(
     to: GroupAddress | readonly Address[],
     message: unknown,
     options?: CallOptions,
   ): Promise<MulticallResult<T>> {
-    this.#shell.checkOpen();
-    return (await this.#parts.messaging.multicall(
-      to,
-      message,
-      checkOptions(options, "multicall"),
-    )) as MulticallResult<T>;
+    const { core, messaging } = this.#parts;
+    return runWaiting(core, { method: "multicall", options, defaultMs: core.limits.callMs }, (wait) =>
+      messaging.multicall(to, message, options, wait),
+    ) as Promise<MulticallResult<T>>;
   }
 
-  async settled(options?: WaitingOptions): Promise<void> {
-    this.#shell.checkOpen();
-    const { limits, requests } = this.#parts.core;
-    const wait = toWaitOptions("settled", checkOptions(options, "settled"), limits.registerMs);
-    await requests.submit(wait, (request) => ({ kind: "settle", request }));
+  settled(options?: WaitingOptions): Promise<void> {
+    const { core } = this.#parts;
+    const begin = (wait: WaitOptions) =>
+      core.requests.submit(wait, (request) => ({ kind: "settle", request }));
+    return runWaiting(core, { method: "settled", options }, begin, () => undefined);
   }
 
-  async flushed(options?: WaitingOptions): Promise<void> {
-    this.#shell.checkOpen();
-    const wait = toWaitOptions("flushed", checkOptions(options, "flushed"), this.#parts.core.limits.callMs);
-    await waitUntilFlushed(this.#shell, wait);
+  flushed(options?: WaitingOptions): Promise<void> {
+    const { core } = this.#parts;
+    const call = { method: "flushed", options, defaultMs: core.limits.callMs } as const;
+    return runWaiting(core, call, async (wait) => await new FlushedWait(this.#shell, wait).promise);
   }
 
   stats(): NodeStats {
@@ -371,8 +378,4 @@ class FlushedWait extends Wait<void> {
       },
     );
   };
-}
-
-async function waitUntilFlushed(shell: Shell, options: WaitOptions): Promise<void> {
-  await new FlushedWait(shell, options).promise;
 }

@@ -30,6 +30,12 @@ export function monotonicNow(clock: Clock): number {
   return clock.monotonicMs === undefined ? clock.now().monotonicMs : clock.monotonicMs();
 }
 
+/** Returns a function that gives the rest of `ms` from now on, which becomes negative. Rounding cannot make it exceed `ms`. */
+export function countdown(clock: Clock, ms: number): () => number {
+  const endsAtMs = monotonicNow(clock) + ms;
+  return () => Math.min(ms, endsAtMs - monotonicNow(clock));
+}
+
 /** Resolves after `ms` milliseconds, or as soon as the signal aborts. */
 export function pause(clock: Clock, ms: number, signal?: AbortSignal): Promise<void> {
   return new Promise((resolve) => {

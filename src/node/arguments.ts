@@ -79,11 +79,10 @@ const KNOWN_OPTIONS = {
   watchNodes: WATCH_OPTION_KEYS,
 } as const;
 
+export type Method = keyof typeof KNOWN_OPTIONS;
+
 /** Rejects options that the method does not know. The options object may be undefined. */
-export function checkOptions<O extends object>(
-  options: O | undefined,
-  method: keyof typeof KNOWN_OPTIONS,
-): O | undefined {
+export function checkOptions<O extends object>(options: O | undefined, method: Method): O | undefined {
   return options === undefined ? undefined : checkMethodOptions(options, method, KNOWN_OPTIONS[method]);
 }
 

@@ -76,10 +76,11 @@ export class Messaging {
     to: GroupAddress | readonly Address[],
     message: unknown,
     options: CallOptions | undefined,
+    wait: WaitOptions,
   ): Promise<MulticallResult<unknown>> {
     const { tracer } = this.#core;
     const span = tracer && startOutgoing(tracer, "multicall", to, options);
-    const run = () => this.#multicall(to, message, options, span);
+    const run = () => this.#multicall(to, message, options, wait, span);
     return span === undefined ? run() : span.cover(run);
   }
 
@@ -87,16 +88,16 @@ export class Messaging {
     to: GroupAddress | readonly Address[],
     message: unknown,
     options: CallOptions | undefined,
+    wait: WaitOptions,
     span: Span | undefined,
   ): Promise<MulticallResult<unknown>> {
-    const { limits, machine, message: limit } = this.#core;
+    const { machine, message: limit } = this.#core;
     const addresses: readonly Address[] = isList(to) ? [...to] : membersOf(machine, to);
     const targets = addresses.map((address, index) =>
       this.#resolve(address, isList(to) ? `to[${index}]` : "to"),
     );
     const caller = callerOf(this.#core, options?.from, span?.context, currentOnStopContext());
     const value = Value.encode(message, limit, "message");
-    const wait = toWaitOptions("multicall", options, limits.callMs);
     wait.signal?.throwIfAborted();
     const outcomes = await Promise.allSettled(
       addresses.map((address, index) => this.#callTarget(targets[index], address, value, caller, wait)),

@@ -1,12 +1,6 @@
 import type { NameEvent } from "../global/types.ts";
-import { monotonicNow } from "../kernel/clock.ts";
-import {
-  InvalidArgumentError,
-  NameTakenError,
-  NoSuchNameError,
-  NotLocalError,
-  TimeoutError,
-} from "../kernel/errors.ts";
+import { countdown } from "../kernel/clock.ts";
+import { InvalidArgumentError, NameTakenError, NoSuchNameError, NotLocalError } from "../kernel/errors.ts";
 import { checkNodeId, isPidOnNode, type NodeId, nodeOfPid, type Pid } from "../kernel/ids.ts";
 import { printAs } from "../kernel/print.ts";
 import { checkText } from "../kernel/text.ts";
@@ -18,12 +12,13 @@ import { EventStreams, type Watcher } from "../runtime/event-streams.ts";
 import { expectFlag, expectRegistration, memoryOfRequest } from "../runtime/machine-requests.ts";
 import { checkFunction, checkSignal, toWaitOptions } from "../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../runtime/types.ts";
-import { formatOperation, Wait, type WaitOptions } from "../runtime/waits.ts";
+import { formatOperation, remainderOf, Wait, type WaitOptions } from "../runtime/waits.ts";
 import { noPeersHint } from "./addressing.ts";
-import { checkOptions, toPid } from "./arguments.ts";
+import { checkOptions, type Method, toPid } from "./arguments.ts";
 import type { NodeCore } from "./core.ts";
 import { encodeMeta } from "./table-capacity.ts";
 import type { NameRegisterOptions, Names, ResolvedRegisterOptions, UnregisterOptions } from "./types.ts";
+import { runWaiting } from "./waiting.ts";
 
 /** The public `Names` of one scope. It validates arguments, sends requests to the state machine, and awaits the answers. */
 export class ScopeNames implements Names {
@@ -53,12 +48,12 @@ export class ScopeNames implements Names {
 
   register(name: string, pid: PidLike, options?: NameRegisterOptions): Promise<Registration> {
     if (options?.wait === undefined || options.wait === false)
-      return this.#register(name, pid, options, false);
-    return this.#core.failures.follow(this.#registerWhenFree(name, pid, options));
+      return this.#register("register", name, pid, options);
+    return this.#run("register", name, options, (wait) => this.#registerWhenFree(name, pid, options, wait));
   }
 
   reregister(name: string, pid: PidLike, options?: ResolvedRegisterOptions): Promise<Registration> {
-    return this.#register(name, pid, options, true);
+    return this.#register("reregister", name, pid, options);
   }
 
   async update(
@@ -66,7 +61,7 @@ export class ScopeNames implements Names {
     change: (meta: unknown) => unknown,
     options?: WaitingOptions,
   ): Promise<Registration> {
-    const { clock, requests } = this.#core;
+    const { clock, failures, limits, requests } = this.#core;
     this.#core.checkOpen();
     checkText(name, "name");
     checkFunction(
@@ -74,67 +69,60 @@ export class ScopeNames implements Names {
       "change",
       "a function that takes the current metadata and returns the new metadata",
     );
-    const wait = this.#waitOptions("update", name, checkOptions(options, "update"));
-    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
+    const wait = toWaitOptions("update", checkOptions(options, "update"), limits.registerMs, name);
+    const leftMs = countdown(clock, wait.timeoutMs);
+    // Without `runWaiting`, so that an error from `change` keeps its own stack.
+    const site = failures.capture();
     let current = this.#reader.whereis(name);
     // This loop terminates: each conflict means that another writer made progress, and there is a timeout.
-    for (;;) {
-      if (current === undefined) throw new NoSuchNameError(name, noPeersHint(this.#core));
+    while (current !== undefined) {
       const refusal = requests.rejectIfFull(wait);
       if (refusal !== undefined) return refusal;
       const meta = encodeMeta(this.#core, syncResult("change", change(current.meta)));
-      const { revision } = current;
-      const timeoutMs = Math.max(1, endsAtMs - monotonicNow(clock));
-      const answer = await requests.submit({ ...wait, timeoutMs }, (request) => ({
+      const input = {
         kind: "updateName",
-        request,
         scope: this.#scope,
         name,
-        revision,
+        revision: current.revision,
         meta,
-      }));
-      if (answer.kind !== "conflict") return expectRegistration(answer);
-      current = answer.registration;
+      } as const;
+      try {
+        const attempt = { ...wait, timeoutMs: Math.max(1, leftMs()) };
+        const answer = await requests.submit(attempt, (request) => ({ ...input, request }));
+        if (answer.kind !== "conflict") return expectRegistration(answer);
+        current = answer.registration;
+      } catch (error) {
+        throw failures.explain(error, site);
+      }
     }
+    throw failures.explain(new NoSuchNameError(name, noPeersHint(this.#core)), site);
   }
 
-  async transfer(name: string, to: PidLike, options?: WaitingOptions): Promise<Registration> {
-    this.#core.checkOpen();
-    checkText(name, "name");
-    const pid = toPid(to, "to");
-    if (nodeOfPid(pid) === this.#core.self) this.#core.checkAcceptsWork();
-    const wait = this.#waitOptions("transfer", name, checkOptions(options, "transfer"));
-    const refusal = this.#core.requests.rejectIfFull(wait);
-    if (refusal !== undefined) return refusal;
+  transfer(name: string, target: PidLike, options?: WaitingOptions): Promise<Registration> {
+    const { requests, self } = this.#core;
     const scope = this.#scope;
-    const answer = await this.#core.requests.submit(wait, (request) => ({
-      kind: "transfer",
-      request,
-      scope,
-      name,
-      to: pid,
-    }));
-    return expectRegistration(answer);
+    const begin = (wait: WaitOptions) => {
+      const to = toPid(target, "to");
+      if (nodeOfPid(to) === self) this.#core.checkAcceptsWork();
+      return (
+        requests.rejectIfFull(wait) ??
+        requests.submit(wait, (request) => ({ kind: "transfer", request, scope, name, to }))
+      );
+    };
+    return this.#run("transfer", name, options, begin, expectRegistration);
   }
 
-  async unregister(name: string, options?: UnregisterOptions): Promise<boolean> {
-    this.#core.checkOpen();
-    checkText(name, "name");
-    const pidOption = checkOptions(options, "unregister")?.pid;
-    const pid = pidOption === undefined ? undefined : toPid(pidOption);
-    const wait = this.#waitOptions("unregister", name, options);
-    const refusal = this.#core.requests.rejectIfFull(wait);
-    if (refusal !== undefined) return refusal;
+  unregister(name: string, options?: UnregisterOptions): Promise<boolean> {
+    const { requests } = this.#core;
     const scope = this.#scope;
-    return expectFlag(
-      await this.#core.requests.submit(wait, (request) => ({
-        kind: "unregister",
-        request,
-        scope,
-        name,
-        pid,
-      })),
-    );
+    const begin = (wait: WaitOptions) => {
+      const pid = options?.pid === undefined ? undefined : toPid(options.pid);
+      return (
+        requests.rejectIfFull(wait) ??
+        requests.submit(wait, (request) => ({ kind: "unregister", request, scope, name, pid }))
+      );
+    };
+    return this.#run("unregister", name, options, begin, expectFlag);
   }
 
   whereis<Meta>(name: string): Registration<Meta> | undefined {
@@ -145,17 +133,15 @@ export class ScopeNames implements Names {
     return found as Registration<Meta> | undefined;
   }
 
-  async waitFor<Meta>(name: string, options?: WaitingOptions): Promise<Registration<Meta>> {
-    this.#core.checkOpen();
-    checkText(name, "name");
-    const wait = this.#waitOptions("waitFor", name, checkOptions(options, "waitFor"));
-    wait.signal?.throwIfAborted();
-    const present = this.#reader.whereis(name);
-    const waiting =
-      present ??
-      this.#core.requests.rejectIfFull() ??
-      this.streams.add(name, () => new NameWait(this.#core, this.streams, name, wait)).promise;
-    return waiting as Registration<Meta> | Promise<Registration<Meta>>;
+  waitFor<Meta>(name: string, options?: WaitingOptions): Promise<Registration<Meta>> {
+    return this.#run("waitFor", name, options, (wait) => {
+      wait.signal?.throwIfAborted();
+      return (
+        this.#reader.whereis(name) ??
+        this.#core.requests.rejectIfFull() ??
+        this.streams.add(name, () => new NameWait(this.#core, this.streams, name, wait)).promise
+      );
+    }) as Promise<Registration<Meta>>;
   }
 
   list<Meta>(): IterableIterator<Registration<Meta>> {
@@ -181,44 +167,51 @@ export class ScopeNames implements Names {
     return watch as WatchIterator<NameEvent<Meta>>;
   }
 
-  async #register(
+  #register(
+    method: "register" | "reregister",
+    name: string,
+    pid: PidLike,
+    options: ResolvedRegisterOptions | undefined,
+  ): Promise<Registration> {
+    return this.#run(
+      method,
+      name,
+      options,
+      (wait) => this.#claim(name, pid, options, wait),
+      expectRegistration,
+    );
+  }
+
+  /** One attempt to register. */
+  #claim(
     name: string,
     target: PidLike,
     options: ResolvedRegisterOptions | undefined,
-    takeover: boolean,
+    wait: WaitOptions,
     encoded?: Value,
-  ): Promise<Registration> {
-    const { failures, pump, requests, resolvers } = this.#core;
-    this.#core.checkOpen();
-    checkText(name, "name");
+  ) {
+    const { pump, requests, resolvers } = this.#core;
     const pid = toPid(target);
     if (isPidOnNode(pid, this.#core.self)) this.#core.checkAcceptsWork(pid);
-    const method = takeover ? "reregister" : "register";
-    const wait = this.#waitOptions(method, name, checkOptions(options, method));
     const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encoded ?? encodeMeta(this.#core, options?.meta);
     const resolver = this.#addResolver(options, pid, wait);
     const scope = this.#scope;
-    // With `encoded`, this is one attempt of a registration that waits.
-    const site = encoded === undefined ? failures.capture() : undefined;
-    try {
-      const answer = await requests.submit(wait, (request) => ({
-        kind: "register",
-        request,
-        scope,
-        name,
-        pid,
-        meta,
-        takeover,
-        resolver,
-      }));
-      return expectRegistration(answer);
-    } catch (error) {
-      // If the machine still refers to this resolver, the default resolver is used instead.
-      pump.whenIdle(() => resolvers.forget(resolver));
-      throw encoded === undefined ? failures.explain(error, site) : error;
-    }
+    const takeover = wait.operation === "reregister";
+    const answer = requests.submit(wait, (request) => ({
+      kind: "register",
+      request,
+      scope,
+      name,
+      pid,
+      meta,
+      takeover,
+      resolver,
+    }));
+    // If the machine still refers to this resolver, the default resolver is used instead.
+    if (resolver !== 0) answer.catch(() => pump.whenIdle(() => resolvers.forget(resolver)));
+    return answer;
   }
 
   /** Counts the requests that wait for a name to become free or to get a holder. Static, because users see the instances. */
@@ -230,21 +223,14 @@ export class ScopeNames implements Names {
     name: string,
     target: PidLike,
     options: NameRegisterOptions,
+    wait: WaitOptions,
   ): Promise<Registration> {
     if (options.wait !== true) throw new InvalidArgumentError("wait", options.wait, "true or false");
     const { clock, requests, waits } = this.#core;
-    this.#core.checkOpen();
-    const wait = this.#waitOptions("register", checkText(name, "name"), options);
     const refusal = requests.rejectIfFull(wait);
     if (refusal !== undefined) return refusal;
     const meta = encodeMeta(this.#core, options.meta);
-    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
-    const leftMs = (): number => {
-      // Rounding could make the remaining time exceed the requested timeout, which may already be the maximum.
-      const left = Math.min(wait.timeoutMs, endsAtMs - monotonicNow(clock));
-      if (left > 0) return left;
-      throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
-    };
+    const left = remainderOf(clock, wait);
     // Counts the memory of this suspended function. The request or wait that it awaits is counted separately.
     const bytes = memoryOfRequest(name);
     waits.budget.take(bytes);
@@ -252,13 +238,14 @@ export class ScopeNames implements Names {
       for (let retry = 0; ; retry = 1) {
         this.#retries += retry;
         try {
-          return await this.#register(name, target, { ...options, timeoutMs: leftMs() }, false, meta);
+          this.#core.checkOpen();
+          return await this.#claim(name, target, options, left(), meta).then(expectRegistration);
         } catch (error) {
           if (!(error instanceof NameTakenError)) throw error;
         } finally {
           this.#retries -= retry;
         }
-        await this.#untilFree(name, target, meta, { ...wait, timeoutMs: leftMs() });
+        await this.#untilFree(name, target, meta, left());
       }
     } finally {
       waits.budget.release(bytes);
@@ -290,8 +277,18 @@ export class ScopeNames implements Names {
     return this.#core.resolvers.add(resolve);
   }
 
-  #waitOptions(operation: string, name: string, options: WaitingOptions | undefined): WaitOptions {
-    return toWaitOptions(operation, options, this.#core.limits.registerMs, name);
+  #run<A, T = A>(
+    method: Method,
+    name: string,
+    options: WaitingOptions | undefined,
+    begin: (wait: WaitOptions) => A | Promise<A>,
+    finish?: (answer: A) => T,
+  ): Promise<T> {
+    const checked = (wait: WaitOptions) => {
+      checkText(name, "name");
+      return begin(wait);
+    };
+    return runWaiting(this.#core, { method, options, subject: name }, checked, finish);
   }
 
   #registrations(name: string | undefined): readonly Registration[] {

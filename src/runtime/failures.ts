@@ -2,6 +2,7 @@ import { type Clock, monotonicNow } from "../kernel/clock.ts";
 import { CallFailedError, RollcallError } from "../kernel/errors.ts";
 import type { TracingLogger } from "../kernel/logger.ts";
 import type { TracePosition } from "../kernel/span-context.ts";
+import { isThenable } from "../kernel/user-code.ts";
 
 /** Capturing a stack costs about as much as a call, so at most this many are captured in advance in each window. */
 const CAPTURES_PER_WINDOW = 100;
@@ -63,12 +64,20 @@ export class Failures {
     return error;
   }
 
-  /** Like `capture` and `explain`, for a request that has begun in this tick. */
-  follow<T>(request: Promise<T>): Promise<T> {
+  /**
+   * Runs a public method between `capture` and `explain`. What `begin` throws becomes a rejection.
+   *
+   * @param finish turns the answer into the method's result, which saves a promise on a hot path
+   */
+  async follow<A, T = A>(begin: () => A | Promise<A>, finish?: (answer: A) => T): Promise<T> {
     const site = this.capture();
-    return request.catch((error: unknown) => {
+    try {
+      const begun = begin();
+      const answer = (isThenable(begun) ? await begun : begun) as A;
+      return finish === undefined ? (answer as unknown as T) : finish(answer);
+    } catch (error) {
       throw this.explain(error, site);
-    });
+    }
   }
 }
 

@@ -1,5 +1,6 @@
 import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
+import { type Clock, countdown } from "../kernel/clock.ts";
 import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
@@ -135,6 +136,16 @@ export class Wait<T> implements DeadlineEntry {
 /** Formats an operation for an error message, as `register("x")`. Called only on failure, since most waits never need the text. */
 export function formatOperation({ operation, subject }: Pick<WaitOptions, "operation" | "subject">): string {
   return `${operation}(${subject === undefined ? "" : JSON.stringify(subject)})`;
+}
+
+/** For an operation with several steps. The returned function gives the next step the time that is left, or throws `TimeoutError`. */
+export function remainderOf(clock: Clock, wait: WaitOptions): () => WaitOptions {
+  const leftMs = countdown(clock, wait.timeoutMs);
+  return () => {
+    const timeoutMs = leftMs();
+    if (timeoutMs <= 0) throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
+    return { ...wait, timeoutMs };
+  };
 }
 
 /** Any wait, whatever it resolves with. */

@@ -5,12 +5,13 @@ import { printAs } from "../../kernel/print.ts";
 import { checkText } from "../../kernel/text.ts";
 import { Deadline, type Deadlines } from "../../runtime/deadlines.ts";
 import { EventStreams } from "../../runtime/event-streams.ts";
-import { checkSignal, toWaitOptions } from "../../runtime/option-checks.ts";
+import { checkSignal } from "../../runtime/option-checks.ts";
 import type { PidLike, WaitingOptions, WatchIterator, WatchOptions } from "../../runtime/types.ts";
 import type { WaitOptions } from "../../runtime/waits.ts";
 import { checkOptions, toPid } from "../arguments.ts";
 import type { NodeCore } from "../core.ts";
 import { encodeMeta } from "../table-capacity.ts";
+import { runWaiting } from "../waiting.ts";
 import { keyOf } from "./key.ts";
 import type { Leases } from "./leases.ts";
 import type { Lease, StrictHolder, StrictNameEvent, StrictNames, StrictRegisterOptions } from "./types.ts";
@@ -51,12 +52,23 @@ export class ScopeStrictNames implements StrictNames {
     });
   }
 
-  async register(name: string, target: PidLike, options?: StrictRegisterOptions): Promise<Lease> {
+  register(name: string, pid: PidLike, options?: StrictRegisterOptions): Promise<Lease> {
+    const defaultMs = this.#defaultMs(options?.wait ? MIN_TIMEOUT_TTLS.withWait : MIN_TIMEOUT_TTLS.noWait);
+    const call = { method: "strictNames.register", options, defaultMs, subject: name } as const;
+    return runWaiting(this.#core, call, (wait) => this.#register(name, pid, options, wait));
+  }
+
+  async #register(
+    name: string,
+    target: PidLike,
+    options: StrictRegisterOptions | undefined,
+    waits: WaitOptions,
+  ): Promise<Lease> {
     const core = this.#core;
     const leases = this.#requireLeases();
     checkText(name, "name");
     const pid = toPid(target);
-    const { meta, onLost = "exit", wait = false } = checkOptions(options, "strictNames.register") ?? {};
+    const { meta, onLost = "exit", wait = false } = options ?? {};
     if (typeof wait !== "boolean") throw new InvalidArgumentError("wait", wait, "true or false");
     if (onLost !== "exit" && onLost !== "notify") {
       throw new InvalidArgumentError("onLost", onLost, '"exit" or "notify"');
@@ -64,23 +76,23 @@ export class ScopeStrictNames implements StrictNames {
     const refusal = core.requests.rejectIfFull();
     if (refusal !== undefined) return refusal;
     const encoded = encodeMeta(core, meta);
-    const minTtls = wait ? MIN_TIMEOUT_TTLS.withWait : MIN_TIMEOUT_TTLS.noWait;
-    const waits = this.#waitOptions("strictNames.register", name, options, minTtls);
     const process = core.processes.checkLocal(pid, "strictNames.register");
     core.checkAcceptsWork(pid);
     const scope = this.#scope;
     const request = { scope, name, process, meta: encoded, isWaiting: wait, onLost };
     const span = isInternal(options) ? undefined : core.tracer?.start({ kind: "register", name, pid });
     const register = (): Promise<Lease> => leases.register(request, waits);
-    return core.failures.follow(span === undefined ? register() : span.cover(register));
+    return span === undefined ? register() : span.cover(register);
   }
 
-  async lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined> {
-    const leases = this.#requireLeases();
-    checkText(name, "name");
-    const known = checkOptions(options, "lookup");
-    const wait = this.#waitOptions("strictNames.lookup", name, known, MIN_TIMEOUT_TTLS.noWait);
-    return leases.lookup(keyOf(this.#scope, name), wait);
+  lookup(name: string, options?: WaitingOptions): Promise<StrictHolder | undefined> {
+    const defaultMs = this.#defaultMs(MIN_TIMEOUT_TTLS.noWait);
+    return runWaiting(this.#core, { method: "lookup", options, defaultMs, subject: name }, (wait) =>
+      this.#requireLeases().lookup(keyOf(this.#scope, checkText(name, "name")), {
+        ...wait,
+        operation: "strictNames.lookup",
+      }),
+    );
   }
 
   whereis(name: string): (StrictHolder & { readonly ageMs: number }) | undefined {
@@ -129,13 +141,7 @@ export class ScopeStrictNames implements StrictNames {
     return this.#leases;
   }
 
-  #waitOptions(
-    operation: string,
-    name: string,
-    options: WaitingOptions | undefined,
-    minTtls: number,
-  ): WaitOptions {
-    const minMs = minTtls * (this.#leases?.settings.ttlMs ?? 0);
-    return toWaitOptions(operation, options, Math.max(this.#core.limits.registerMs, minMs), name);
+  #defaultMs(minTtls: number): number {
+    return Math.max(this.#core.limits.registerMs, minTtls * (this.#leases?.settings.ttlMs ?? 0));
   }
 }

@@ -1,12 +1,12 @@
 import { monotonicNow } from "../../kernel/clock.ts";
-import { LimitExceededError, NoLeasesError, NoSuchNameError, TimeoutError } from "../../kernel/errors.ts";
+import { LimitExceededError, NoLeasesError, NoSuchNameError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
 import { nodeOfPid, type Pid } from "../../kernel/ids.ts";
 import { exponentialBackoff } from "../../kernel/random.ts";
 import type { Value } from "../../kernel/value.ts";
 import type { OnStopContext } from "../../runtime/on-stop-context.ts";
 import { NotHolderError } from "../../runtime/reply.ts";
-import { formatOperation, Wait, type WaitOptions } from "../../runtime/waits.ts";
+import { remainderOf, Wait, type WaitOptions } from "../../runtime/waits.ts";
 import type { CallChain } from "../../wire/call-chain.ts";
 import { checkName } from "../addressing.ts";
 import type { NodeCore } from "../core.ts";
@@ -113,12 +113,7 @@ export class StrictMessaging {
     wait: WaitOptions,
   ): Promise<{ readonly pid: Pid; readonly value: unknown }> {
     const { clock, waits } = this.#core;
-    const endsAtMs = monotonicNow(clock) + wait.timeoutMs;
-    const left = (): WaitOptions => {
-      const timeoutMs = endsAtMs - monotonicNow(clock);
-      if (timeoutMs <= 0) throw new TimeoutError(formatOperation(wait), wait.timeoutMs);
-      return { ...wait, timeoutMs };
-    };
+    const left = remainderOf(clock, wait);
     const key = keyOf(to.scope, to.name);
     let holder = this.#cachedHolder(key);
     for (let tries = 0; ; tries += 1) {

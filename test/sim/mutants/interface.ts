@@ -82,8 +82,8 @@ export const INTERFACE: readonly Mutant[] = [
     edits: [
       {
         file: "src/api/running-node.ts",
-        find: 'toWaitOptions("flushed", checkOptions(options, "flushed"), this',
-        replace: 'toWaitOptions("flushed", checkOptions(undefined as typeof options, "flushed"), this',
+        find: 'method: "flushed", options,',
+        replace: 'method: "flushed", options: undefined as typeof options,',
       },
     ],
     by: ["a caller waits no longer than it said"],

@@ -1,5 +1,7 @@
 import { expect, test } from "vitest";
-import { type CallFailedError, defineObject } from "../../../src/index.ts";
+import { BusClosedError, type CallFailedError, defineObject, startNode } from "../../../src/index.ts";
+import { pause } from "../../../src/kernel/clock.ts";
+import { realClock } from "../../../src/kernel/real-clock.ts";
 import { Shells } from "../../support/shells.ts";
 
 const Account = defineObject("account", {
@@ -78,4 +80,16 @@ test("errors of calls, object calls and registrations include the caller's stack
     const awaitingCaller = async () => void (await request());
     expect((await failure(awaitingCaller())).stack).toContain("awaitingCaller");
   }
+});
+
+test("startNode rejects with its caller's frame", async () => {
+  const bus = {
+    kind: "memory" as const,
+    connect: () => pause(realClock, 1).then(() => Promise.reject(new BusClosedError())),
+  };
+  const returningCaller = () => startNode({ cluster: "test", bus });
+  await expect(returningCaller()).rejects.toMatchObject({
+    code: "BUS_CLOSED",
+    stack: expect.stringContaining("returningCaller"),
+  });
 });

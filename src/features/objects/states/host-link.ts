@@ -1,4 +1,4 @@
-import { monotonicNow, pause } from "../../../kernel/clock.ts";
+import { countdown, pause } from "../../../kernel/clock.ts";
 import {
   CallFailedError,
   NodeDownError,
@@ -80,14 +80,14 @@ export class HostLink {
     const checkLosses = this.#lossChecks.get(limits);
     const { clock } = this.#cluster;
     const bytes = pack(request);
-    const endsAtMs = monotonicNow(clock) + timeoutMs;
+    const leftMs = countdown(clock, timeoutMs);
     const call = (pid: Pid, message: HostRequest): Promise<unknown> =>
-      this.#cluster.call(pid, message, { signal, timeoutMs: Math.max(1, endsAtMs - monotonicNow(clock)) });
+      this.#cluster.call(pid, message, { signal, timeoutMs: Math.max(1, leftMs()) });
     let shard = firstShard;
     let reason: string | undefined;
     let blockedBy: string | undefined;
     const failed: Pid[] = [];
-    for (let tries = 0; monotonicNow(clock) < endsAtMs; tries += 1) {
+    for (let tries = 0; leftMs() > 0; tries += 1) {
       signal?.throwIfAborted();
       const pid = shard === undefined ? this.#nextReader(failed) : this.#hostFor(shard);
       let reply: StateReply = { kind: "again", reason: "No host of the type can be reached." };

@@ -61,25 +61,32 @@ export class TypeStates implements States {
     this.#link = new HostLink(cluster, type, ownerOf);
   }
 
-  async list(options?: StateListOptions): Promise<KeyPage> {
-    const limits = limitsOf("list", options);
-    const { after, limit = PAGE_KEYS.byDefault, prefix } = options ?? {};
-    checkWholeNumber("limit", limit, PAGE_KEYS.max);
-    const query = { prefix: checkPrefix(prefix), after, limit };
-    return this.#page(query, this.#link.describe(false).isStored, limits);
+  list(options?: StateListOptions): Promise<KeyPage> {
+    return this.#cluster.failures.follow(() => {
+      const limits = limitsOf("list", options);
+      const { after, limit = PAGE_KEYS.byDefault, prefix } = options ?? {};
+      checkWholeNumber("limit", limit, PAGE_KEYS.max);
+      const query = { prefix: checkPrefix(prefix), after, limit };
+      return this.#page(query, this.#link.describe(false).isStored, limits);
+    });
   }
 
-  async get(key: Key, options?: WaitingOptions): Promise<SavedState | undefined> {
-    const limits = limitsOf("get", options);
-    const record = await this.#read(checkKey(key), this.#link.describe(false).isStored, limits);
-    return record && savedStateOf(key, record);
+  get(key: Key, options?: WaitingOptions): Promise<SavedState | undefined> {
+    const begin = () => {
+      const limits = limitsOf("get", options);
+      return this.#read(checkKey(key), this.#link.describe(false).isStored, limits);
+    };
+    return this.#cluster.failures.follow(begin, (record) => record && savedStateOf(key, record));
   }
 
-  async delete(key: Key, options?: WaitingOptions): Promise<boolean> {
-    const limits = limitsOf("delete", options);
-    checkKey(key);
-    this.#link.describe(false);
-    return (await this.#change(key, undefined, true, limits)) === "changed";
+  delete(key: Key, options?: WaitingOptions): Promise<boolean> {
+    const begin = () => {
+      const limits = limitsOf("delete", options);
+      checkKey(key);
+      this.#link.describe(false);
+      return this.#change(key, undefined, true, limits);
+    };
+    return this.#cluster.failures.follow(begin, (result) => result === "changed");
   }
 
   async *export(options?: StateExportOptions): AsyncGenerator<string, void, undefined> {
@@ -88,19 +95,28 @@ export class TypeStates implements States {
     const { isStored } = this.#link.describe(false);
     const pace = { clock: this.#cluster.clock, signal: limits.signal };
     const format = (key: Key, record: ObjectRecord) => runSteps(formatLine(this.#type, key, record), pace);
-    if (options?.key === undefined)
-      return yield* exportLines({
-        signal: limits.signal,
-        page: (after) => this.#page({ prefix, after, limit: PAGE_KEYS.max }, isStored, limits),
-        read: (key, maxBytes) => this.#readUpTo(maxBytes, key, isStored, limits),
-        format,
-      });
-    if (prefix !== "") throw new InvalidArgumentError("prefix", prefix, "left out if key is given");
-    const record = await this.#read(checkKey(options.key), isStored, limits);
-    if (record !== undefined) yield await format(options.key, record);
+    const site = this.#cluster.failures.capture();
+    try {
+      if (options?.key === undefined)
+        return yield* exportLines({
+          signal: limits.signal,
+          page: (after) => this.#page({ prefix, after, limit: PAGE_KEYS.max }, isStored, limits),
+          read: (key, maxBytes) => this.#readUpTo(maxBytes, key, isStored, limits),
+          format,
+        });
+      if (prefix !== "") throw new InvalidArgumentError("prefix", prefix, "left out if key is given");
+      const record = await this.#read(checkKey(options.key), isStored, limits);
+      if (record !== undefined) yield await format(options.key, record);
+    } catch (error) {
+      throw this.#cluster.failures.explain(error, site);
+    }
   }
 
-  async import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
+  import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
+    return this.#cluster.failures.follow(() => this.#import(lines, options));
+  }
+
+  async #import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
     const limits = limitsOf("import", options);
     const {
       anyType = false,

@@ -1,0 +1,26 @@
+import { toWaitOptions } from "../runtime/option-checks.ts";
+import type { WaitingOptions } from "../runtime/types.ts";
+import type { WaitOptions } from "../runtime/waits.ts";
+import { checkOptions, type Method } from "./arguments.ts";
+import type { NodeCore } from "./core.ts";
+
+interface WaitingCall {
+  readonly method: Method;
+  readonly options: WaitingOptions | undefined;
+  /** The timeout if `options` has none. Default: `limits.registerMs`. */
+  readonly defaultMs?: number;
+  readonly subject?: string;
+}
+
+/** Runs a public method that waits. Checks that the node is open and the options are valid, and gives errors the caller's stack. */
+export function runWaiting<A, T = A>(
+  core: NodeCore,
+  { defaultMs = core.limits.registerMs, method, options, subject }: WaitingCall,
+  begin: (wait: WaitOptions) => A | Promise<A>,
+  finish?: (answer: A) => T,
+): Promise<T> {
+  return core.failures.follow(() => {
+    core.checkOpen();
+    return begin(toWaitOptions(method, checkOptions(options, method), defaultMs, subject));
+  }, finish);
+}

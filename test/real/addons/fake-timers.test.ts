@@ -1,0 +1,58 @@
+import { afterEach, test, vi } from "vitest";
+import { pause } from "../../../src/kernel/clock.ts";
+import { realClock } from "../../../src/kernel/real-clock.ts";
+import { ChannelsStage } from "../../support/channels-stage.ts";
+import { eventually } from "../../support/eventually.ts";
+import { RawSocket } from "../../support/raw-socket.ts";
+import { ServiceStage } from "../../support/service-stage.ts";
+import { stagePerTest } from "./socket-io/stage.ts";
+
+const socketIo = stagePerTest();
+
+afterEach(() => void vi.useRealTimers());
+
+/** Sends one message under fake timers, waits until it has arrived, and sends another one after they are removed. */
+async function sendDuringAndAfter(send: (text: string) => unknown, received: () => unknown): Promise<void> {
+  const hasArrived = (text: string) => JSON.stringify(received()).includes(text);
+  vi.useFakeTimers({
+    toFake: ["setTimeout", "setInterval", "setImmediate", "queueMicrotask", "performance", "Date"],
+  });
+  void send("during");
+  while (!hasArrived("during")) await pause(realClock, 5);
+  vi.useRealTimers();
+  void send("after");
+  await eventually(() => hasArrived("after"));
+}
+
+test("channels deliver during and after fake timers", async () => {
+  await using stage = await ChannelsStage.open();
+  const { app, url } = await stage.start();
+  await using client = await RawSocket.open(url);
+  client.send("1", "1", "room:1", "phx_join", {});
+  await client.take();
+  await sendDuringAndAfter(
+    (text) => app.to("room:1").broadcast("said", { text }),
+    () => client.frames,
+  );
+});
+
+test("the Socket.IO adapter delivers during and after fake timers", async () => {
+  const [a, b] = await socketIo().pair();
+  const heard: unknown[] = [];
+  b.io.on("say", (text) => heard.push(text));
+  await sendDuringAndAfter(
+    (text) => a.io.serverSideEmit("say", text),
+    () => heard,
+  );
+});
+
+test("the HTTP service streams events during and after fake timers", async () => {
+  await using stage = await ServiceStage.start();
+  const { client, node } = await stage.serve();
+  using stream = client.stream("/v1/watch/names");
+  await stream.saw(() => true);
+  await sendDuringAndAfter(
+    (text) => node.names.register(text, node.spawn()),
+    () => stream.events,
+  );
+});

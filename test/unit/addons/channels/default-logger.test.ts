@@ -1,0 +1,19 @@
+import { expect, test, vi } from "vitest";
+import { serveWithoutSockets } from "../../../support/channels-connection.ts";
+import { Shells } from "../../../support/shells.ts";
+
+const cycle: Record<string, unknown> = {};
+cycle["self"] = cycle;
+
+test.each([
+  ["a bigint", 5n],
+  ["a cycle", cycle],
+])("the default logger of channels writes a line when a handler throws %s", async (_what, thrown) => {
+  const shells = new Shells("logger");
+  const { app, connect } = serveWithoutSockets(await shells.start("a"), { logger: undefined });
+  app.channel("broken", { accepts: {}, emits: {}, on: {}, join: () => Promise.reject(thrown) });
+  using write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  connect().send("1", "1", "broken", "phx_join", {});
+  await shells.run(200);
+  expect(write.mock.calls.map(([line]) => JSON.parse(String(line)))).toMatchObject([{ library: "rollcall" }]);
+});

@@ -1,0 +1,123 @@
+import { getEventListeners } from "node:events";
+import { describe, expect, test } from "vitest";
+import {
+  type ClusterNode,
+  createPresence,
+  createPubSub,
+  defineObject,
+  type WaitingOptions,
+} from "../../../src/index.ts";
+import { SeededRandom } from "../../../src/kernel/random.ts";
+import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
+import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
+import { Shells } from "../../support/shells.ts";
+
+const Cart = defineObject("cart", {
+  state: () => 0,
+  calls: { add: () => 1 },
+  reads: { size: (state) => state },
+});
+const Unhosted = defineObject("unhosted", { state: () => 0, calls: { add: () => 1 } });
+
+/** Returns a node that gets no answer from its peer, which holds the name "held" and hosts carts, or from its lease server. */
+async function startStalled() {
+  const shells = new Shells("waiting");
+  const leases = new CuttableLeases(1, DEFAULT_LEASE_SETTINGS, shells.clock, new SeededRandom("leases"));
+  const node = await shells.start("a", { leases });
+  const peer = await shells.start("b");
+  peer.host(Cart);
+  await shells.until(peer.names.register("held", peer.spawn()));
+  await shells.until(node.object(Cart, "ann").add());
+  await shells.run(200);
+  for (const server of leases.servers) leases.cut(server);
+  shells.network.disconnect("a");
+  const resume = () => {
+    leases.heal();
+    shells.network.reconnect("a");
+  };
+  return { node, resume, shells };
+}
+
+type Begin = (node: ClusterNode, options: WaitingOptions) => Promise<unknown>;
+
+const METHODS: Readonly<Record<string, Begin>> = {
+  call: (node, options) => node.call({ name: "held" }, 0, options),
+  "call to a strict name": (node, options) => node.call({ strictName: "x" }, 0, options),
+  multicall: (node, options) => node.multicall([{ name: "held" }], 0, options),
+  scope: (node, options) => node.scope("other", options),
+  settled: (node, options) => {
+    node.groups.join("group", node.spawn());
+    return node.settled(options);
+  },
+  flushed: (node, options) => node.flushed(options),
+  "names.register": (node, options) => node.names.register("free", node.spawn(), options),
+  "names.register with wait": (node, options) =>
+    node.names.register("held", node.spawn(), { ...options, wait: true }),
+  "names.reregister": (node, options) => node.names.reregister("held", node.spawn(), options),
+  "names.update": (node, options) => node.names.update("held", () => 1, options),
+  "names.transfer": (node, options) => node.names.transfer("held", node.spawn(), options),
+  "names.unregister": (node, options) => node.names.unregister("held", options),
+  "names.waitFor": (node, options) => node.names.waitFor("free", options),
+  "strictNames.register": (node, options) =>
+    node.strictNames.register("x", node.spawn(), { ...options, wait: true }),
+  "strictNames.lookup": (node, options) => node.strictNames.lookup("x", options),
+  "an object call": (node, options) => node.object(Cart, "ann", options).add(),
+  "an object call without a host": (node, options) => node.object(Unhosted, "ann", options).add(),
+  "states.list": (node, options) => node.states(Cart).list(options),
+  "states.get": (node, options) => node.states(Cart).get("ann", options),
+  "states.delete": (node, options) => node.states(Cart).delete("ann", options),
+  "states.export": (node, options) => node.states(Cart).export(options)[Symbol.asyncIterator]().next(),
+  "states.import": (node, options) =>
+    node.states(Cart).import('{"type":"cart","key":"ann","version":1,"state":1}\n', options),
+};
+
+describe.each(Object.entries(METHODS))("%s", (method, begin) => {
+  // A multicall reports timeouts in its result.
+  if (method !== "multicall")
+    test(`${method} times out with its caller's stack`, async () => {
+      const { node, resume, shells } = await startStalled();
+      const usersFunction = () => begin(node, { timeoutMs: 50 });
+      const error = await shells.until(
+        usersFunction().catch((thrown) => thrown),
+        1_000,
+      );
+      resume();
+      expect(error).toMatchObject({
+        code: expect.stringMatching(/^(TIMEOUT|NO_QUORUM)$/),
+        stack: expect.stringContaining("usersFunction"),
+      });
+    });
+
+  test(`${method} shares one abort listener, and rejects with the signal's reason`, async () => {
+    const { node, resume, shells } = await startStalled();
+    const controller = new AbortController();
+    const { signal } = controller;
+    const outcomes = Array.from({ length: 20 }, () => begin(node, { signal }).catch((thrown) => thrown));
+    await shells.run(20);
+    expect(getEventListeners(signal, "abort")).toHaveLength(1);
+    controller.abort("cancelled");
+    expect(new Set(await shells.until(Promise.all(outcomes), 1_000))).toEqual(new Set(["cancelled"]));
+    expect(getEventListeners(signal, "abort")).toEqual([]);
+    resume();
+  });
+});
+
+test("nodes, watches and subscriptions share one listener on their signal", async () => {
+  const shells = new Shells("signal");
+  const controller = new AbortController();
+  const { signal } = controller;
+  const nodes = [await shells.start("a", { signal }), await shells.start("b", { signal })];
+  for (const node of nodes) {
+    const pubsub = createPubSub(node);
+    node.watchNodes({ signal });
+    node.names.watch("x", { signal });
+    node.groups.watch("x", { signal });
+    pubsub.subscribe("x", () => {}, { signal });
+    createPresence(pubsub).watch("x", { signal });
+    for (let key = 0; key < 20; key += 1) node.watch(Cart, `${key}`, "size", { signal });
+  }
+  expect(getEventListeners(signal, "abort")).toHaveLength(1);
+  controller.abort();
+  await shells.until(Promise.all(nodes.map((node) => node.closed)));
+  expect(getEventListeners(signal, "abort")).toEqual([]);
+});

@@ -6,7 +6,7 @@ import type { RunRecord } from "./record.ts";
 
 const SCOPE = "aside";
 
-/** What goes on in the scope that only some nodes have open. Its names and groups are called as some of the default scope are. */
+/** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
 export class Asides {
   readonly #record: RunRecord;
   readonly #programs: Programs;

@@ -10,7 +10,7 @@ import type { RunRecord } from "./record.ts";
 
 type Asking = Extract<Operation, { kind: "ask" }>;
 
-/** Of `Programs`, what concerns calls. */
+/** The part of `NodePrograms` that the call checks need. */
 interface AskedPrograms {
   readonly promises: Promises;
   at(place: number): Program | undefined;
@@ -24,33 +24,33 @@ interface Ask {
   readonly asking: Asking;
   readonly caller: NodeInstance;
   readonly callee: Pid;
-  /** What the process that asks is doing besides may be any of several things. */
+  /** The calling process was running several handlers when it made the call. */
   readonly isTorn: boolean;
   readonly atMs: number;
-  /** When its caller was told how it ended. */
+  /** When the caller got the result or the error. */
   overAtMs: number | undefined;
-  /** Nobody waited any longer. */
+  /** The call timed out or was aborted. */
   isGivenUp: boolean;
-  /** The code of any other error. */
+  /** The error code, if the call failed without being cancelled. */
   failure: string | undefined;
   hasBegun: boolean;
 }
 
-/** The message of a call that may end early. */
+/** The request message of a call that may time out or be aborted. */
 interface Asked {
   readonly asked: number;
 }
 
-/** Time enough for a handler to begin, whatever waits before it, where nothing goes wrong. */
+/** Without faults, a handler starts within this time, even behind queued messages. */
 const AMPLE_MS = 2_000;
 
-/** What a process does for so long keeps others waiting. */
+/** A handler that runs at least this long counts as blocking other calls. */
 const LONG_MS = 1_000;
 
-/** How long after a fault two nodes have found each other again, and all that waited for that has been sent. */
+/** Time after a fault for two nodes to reconnect and send all their queued messages. */
 const HEALING_MS = 8_000;
 
-/** Faults by which messages are lost, and how long after them what waited is under way. */
+/** The fault kinds that can lose messages. */
 const LOSING: ReadonlySet<Fault["kind"]> = new Set([
   "cut",
   "break",
@@ -60,15 +60,18 @@ const LOSING: ReadonlySet<Fault["kind"]> = new Set([
   "slowConsumer",
 ]);
 const NEWS_MS = 3_000;
-/** Of every node here, at the latest. */
+/** The longest heartbeat interval of any simulated node. */
 const HEARTBEAT_MS = 1_500;
 
-/** Calls that their callers give up: a handler that has not begun by then never does. And answers that the bus cannot carry. */
+/**
+ * Makes calls with a timeout or an abort signal, and checks that a cancelled call never starts its handler. Also covers
+ * replies that are too large for the bus.
+ */
 export class Asks {
   readonly #record: RunRecord;
   readonly #programs: AskedPrograms;
   readonly #all: Ask[] = [];
-  /** When each process began what it was asked. */
+  /** The start times of each process's call handlers. */
   readonly #begunAtMs = new Map<Pid, number[]>();
 
   constructor(record: RunRecord, programs: AskedPrograms) {
@@ -80,7 +83,7 @@ export class Asks {
     const from = processes[asking.process];
     const callee = this.#programs.at(asking.to.owner)?.processes[asking.to.process]?.pid;
     if (from === undefined || from.signal.aborted || callee === undefined) return;
-    // Whoever can do one thing at a time would wait for itself.
+    // A process with a concurrency of 1 would deadlock by calling itself.
     if (callee === from.pid && this.#programs.hands.mostOf(callee) === 1) return;
     const { nowMs } = this.#record.world;
     const ask: Ask = {
@@ -119,7 +122,7 @@ export class Asks {
     );
   }
 
-  /** What the handler does. */
+  /** Handles a call on the callee's side. */
   async begin(callee: Pid, { asked }: Asked): Promise<string> {
     const record = this.#record;
     const ask = this.#all[asked];
@@ -148,7 +151,7 @@ export class Asks {
     return "a".repeat(answerBytes);
   }
 
-  /** Whoever waits for a process there learns now that it will not answer, however long it might have taken. */
+  /** Checks that pending calls to a node fail as soon as it is declared down, whatever their timeouts. */
   nodeDown(caller: NodeInstance, node: NodeId): void {
     const waiting = this.#all.filter(
       (ask) => ask.caller === caller && nodeOfPid(ask.callee) === node && ask.overAtMs === undefined,
@@ -193,7 +196,7 @@ export class Asks {
     return others.length >= this.#programs.hands.mostOf(callee);
   }
 
-  /** Clocks run up to a tenth too slow, and those that stand still are excused. */
+  /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
   #inTime(asked: number, { asking, atMs, caller }: Ask): void {
     const tookMs = this.#record.world.nowMs - atMs;
     if (tookMs <= asking.withinMs * 1.25 + 1 || this.#record.wasDisturbed(atMs, atMs + tookMs, [caller.name]))
@@ -204,7 +207,7 @@ export class Asks {
     );
   }
 
-  /** Whoever waits for a process that ends is told so, whether its call has begun or not. */
+  /** Checks that a call fails when its callee exits, whether or not the handler has started. */
   #endsWithItsCallee(asked: number, { asking, atMs, callee, caller, isGivenUp }: Ask): void {
     const endedAtMs = this.#programs.endedAtMs(callee);
     const record = this.#record;
@@ -214,22 +217,22 @@ export class Asks {
     if (isGivenUp) record.fail("calls end when their callee does", `ask ${asked} to ${callee}`);
   }
 
-  /** A node that drains stops when its processes have answered what they were asked before. */
+  /** Checks that a draining node answers the calls it has already received before it stops. */
   #answeredBeforeItLeaves(asked: number, { atMs, callee, caller, failure }: Ask): void {
     const record = this.#record;
     const member = record.members.get(nodeOfPid(callee));
     const drain = member && this.#programs.drainOf(member);
     if (member === undefined || drain === undefined || this.#programs.endedAtMs(callee) !== undefined) return;
-    // It may have come too late.
+    // The call may have arrived after the drain ended.
     if (atMs + (caller === member ? 0 : this.#record.wayMs) >= drain.endedMs) return;
     if (this.#wasTroubled(caller, callee, atMs, drain.endedMs)) return;
-    // Too rare to be asked of 1,000 runs.
+    // This coverage point is too rare to require in 1,000 runs.
     record.mark("a node that drains was asked before");
     if (failure === "NO_SUCH_PROCESS" || failure === "NODE_DOWN")
       record.fail("who drains answers first", `ask ${asked} to ${callee}: ${failure}`);
   }
 
-  /** Whether something could part them meanwhile. Two of one node are parted by nothing, but may stand still. */
+  /** True if a fault could have separated caller and callee in this period. On the same node, they can only be paused. */
   #wasTroubled(caller: NodeInstance, callee: Pid, fromMs: number, untilMs: number): boolean {
     const record = this.#record;
     const other = record.members.get(nodeOfPid(callee));
@@ -248,12 +251,12 @@ export class Asks {
     else this.#record.fail("a call fails only where its handler does", `ask ${asked}: ${error.message}`);
   }
 
-  /** Whoever has gone on to another message since it was asked waits for no answer to that call. */
+  /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
   #isCircle(asked: number, { atMs, callee, caller, isTorn }: Ask): void {
     const record = this.#record;
     record.mark("a call is refused as a circle");
     if (isTorn) record.fail("who does two things at once closes no circle", `ask ${asked} to ${callee}`);
-    // The news of it may have waited for the bus.
+    // A bus outage may have delayed the error.
     if (this.#wasTroubled(caller, callee, atMs, record.world.nowMs)) return;
     const toldAtMs = record.world.nowMs - this.#record.wayMs;
     const goneOnAtMs = this.#begunAtMs
@@ -266,7 +269,7 @@ export class Asks {
       );
   }
 
-  /** That a call is over before its time is up has to be told, and is told once. */
+  /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
   #isNewsLost({ asking, atMs }: Ask, overAtMs: number): boolean {
     const { plan, networkMs } = this.#record;
     const isLostBetween = (fromMs: number, untilMs: number): boolean =>
@@ -274,15 +277,15 @@ export class Asks {
         (fault) =>
           LOSING.has(fault.kind) && fault.atMs <= untilMs + networkMs && endOf(fault) >= fromMs - networkMs,
       );
-    // Those who have just met again know nothing of each other's clocks before a heartbeat has come.
+    // Nodes that have just reconnected cannot compare their clocks until the next heartbeat.
     if (asking.by === "time" && overAtMs >= atMs + asking.withinMs)
       return isLostBetween(atMs - HEARTBEAT_MS, overAtMs);
     return isLostBetween(overAtMs - NEWS_MS, overAtMs + NEWS_MS);
   }
 
-  /** How late it may seem to its callee that a call was given up. */
+  /** The longest time that the callee may need to notice that a call was cancelled. */
   #slackMs({ asking, isGivenUp }: Ask): number {
-    // Or that its node was: that is told, and no clock is asked.
+    // Only a cancelled call needs an allowance for clock drift. Other failures do not depend on a deadline.
     return this.#record.wayMs + (isGivenUp ? 0.2 * asking.withinMs : 0);
   }
 }

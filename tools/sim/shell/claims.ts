@@ -17,26 +17,26 @@ interface Claim {
   readonly meta: string;
   readonly atMs: number;
   state: "open" | "held" | "released" | "refused" | "given up";
-  /** An earlier release of the name by the same process was under way, and may have taken this with it. */
+  /** An earlier release of this name by the same process was in flight, and may have released this claim too. */
   mayBeReleased: boolean;
 }
 
-/** A name is taken from a process: from when it was asked for until that was answered. */
+/** An `unregister` request for a name. `untilMs` is when it was answered. */
 interface Release {
   readonly name: string;
   readonly pid: Pid;
   untilMs: number;
 }
 
-/** How long a name may take from one holder to the next that waits for it, where nothing goes wrong. */
+/** Without faults, a released name passes to the next waiting process within this time. */
 const TURN_MS = 1_500;
 
-/** Names that are held for a while and released, as locks are: one at a time has each, and whoever waits has its turn. */
+/** Uses names as locks, and checks that each has one holder at a time and that waiting processes eventually get it. */
 export class Claims {
   readonly #record: RunRecord;
   readonly #programs: Programs;
   readonly #all: Claim[] = [];
-  /** When each name was last released, or given up by its holder. */
+  /** When each name was last released by its holder. */
   readonly #freeSinceMs = new Map<string, number>();
   readonly #releases: Release[] = [];
 
@@ -81,7 +81,7 @@ export class Claims {
     });
   }
 
-  /** What nobody was given stands for nobody. */
+  /** Checks that cancelled claims left no registration behind. */
   atRest(): void {
     for (const { claiming, pid, program, state } of this.#all) {
       if (state !== "given up" || program.member.state !== "running") continue;
@@ -97,7 +97,7 @@ export class Claims {
   #held(claim: Claim, { meta, name, pid }: Registration): void {
     const { claiming, program } = claim;
     const { node } = program;
-    // Who wins a clash before it is answered says of itself what the verdict has it say.
+    // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
     const isMeant = meta === claim.meta || this.#programs.judge.hasSaid(name, pid, meta);
     if (name !== claiming.name || pid !== claim.pid || !isMeant)
       this.#record.fail("a registration is what was asked for", `${name}, ${pid}, ${JSON.stringify(meta)}`);
@@ -130,7 +130,7 @@ export class Claims {
     return state === "held" && claiming.name === name && this.#programs.isRunning(pid);
   }
 
-  /** Somebody else had the name, or had it lately; or others were before this one. */
+  /** Checks that a claim timed out only because another process held the name, or had held it recently. */
   #inVain({ atMs, claiming, meta, pid }: Claim): void {
     const { isCalm, world } = this.#record;
     const { name, withinMs } = claiming;
@@ -142,7 +142,7 @@ export class Claims {
       this.#record.fail("who waits for a name has its turn", `${meta}: ${name} is free`);
   }
 
-  /** When the last process ended that had it. */
+  /** When the last holder of this name exited. */
   #lastEndMs(name: string): number {
     const ends = this.#all
       .filter(({ claiming, state }) => claiming.name === name && state === "held")

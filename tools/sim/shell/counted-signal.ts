@@ -1,4 +1,4 @@
-/** A signal that may never abort, and so must not be kept by those who do not need it any more. */
+/** An abort signal that counts its listeners, to detect listener leaks on long-lived signals. */
 export class CountedSignal {
   readonly signal: AbortSignal;
   readonly #controller = new AbortController();
@@ -19,7 +19,7 @@ export class CountedSignal {
     };
   }
 
-  /** How many have begun to listen and not ended that. */
+  /** The number of listeners that were added and not yet removed. */
   get listeners(): number {
     return this.#listeners;
   }

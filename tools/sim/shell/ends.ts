@@ -2,10 +2,10 @@ import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
 import type { RunRecord } from "./record.ts";
 
-/** By which a program may end a process. */
+/** The exit reasons that a program can pass to `exit()`. */
 const GIVEN: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
 
-/** Why programs end processes: everybody who is told of such an end is told that reason, however it came to them. */
+/** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
 export class Ends {
   readonly #record: RunRecord;
   readonly #given = new Map<Pid, string>();
@@ -14,7 +14,7 @@ export class Ends {
     this.#record = record;
   }
 
-  /** What a process is ended with: by turns each reason that there is. */
+  /** Picks an exit reason for a process, cycling through all kinds. */
   reasonFor(pid: Pid): ExitReason {
     const serial = serialOfPid(pid);
     if (serial % 3 === 0) return { kind: "killed" };
@@ -23,7 +23,7 @@ export class Ends {
     return { kind: "error", error };
   }
 
-  /** A process is about to end with this. */
+  /** Records the reason that a process is about to exit with. */
   give(pid: Pid, reason: ExitReason): void {
     this.#given.set(pid, shown(reason));
   }
@@ -33,9 +33,9 @@ export class Ends {
   }
 
   /**
-   * Somebody is told why a process, or what it had, is gone.
+   * Checks an exit reason that was reported for a process, or for one of its names or group memberships.
    *
-   * @param isKnown it was there when this one began to look, and nothing has parted the two since
+   * @param mustBeExact the process was alive when the observer began to watch it, and no fault has separated them since
    */
   told(who: string, pid: Pid, reason: { readonly kind: string }, isKnown = false): void {
     if (!GIVEN.has(reason.kind) && !isKnown) return;
@@ -50,7 +50,7 @@ export class Ends {
   }
 }
 
-/** As much of it as every node sees. */
+/** Formats the parts of an exit reason that are sent to other nodes. */
 function shown(reason: { readonly kind: string; readonly error?: unknown }): string {
   const { error, kind } = reason;
   if (!(error instanceof Error)) return kind;

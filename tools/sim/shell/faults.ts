@@ -6,7 +6,7 @@ import type { Fault } from "../plan.ts";
 import type { Programs } from "./programs.ts";
 import { nameOfPlace, type RunRecord } from "./record.ts";
 
-/** Brings about what goes wrong, and notes for how long it can be felt. */
+/** Injects the plan's faults, and records how long each one can affect the nodes. */
 export class Faults {
   readonly #record: RunRecord;
   readonly #programs: Programs;
@@ -18,7 +18,7 @@ export class Faults {
   }
 
   inject(fault: Fault): void {
-    // Only plans for machines have any. Of whole nodes a second one of a name is started by a program: `namesake`.
+    // Only machine-tier plans have this fault. The shell tier starts duplicate nodes with the `namesake` operation.
     if (fault.kind === "successor") return;
     const record = this.#record;
     record.injected.set(fault.kind, (record.injected.get(fault.kind) ?? 0) + 1);
@@ -68,7 +68,7 @@ export class Faults {
     }
   }
 
-  /** A fault that would last into the rest ends with it. */
+  /** Ends all faults that are still active, so that the cluster can become quiescent. */
   endAll(): void {
     const { world } = this.#record;
     for (const end of this.#ends) end();

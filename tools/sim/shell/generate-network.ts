@@ -15,17 +15,17 @@ const LEAD_MS = 8_000;
 /** The time after the operations, in which links fail and a node joins. */
 const TAIL_MS = 12_000;
 const ENTRY_BYTES = 5_000;
-/** Larger answers would make the allowance for queues so long that the rules about time could not fail. */
+/** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
 const MAX_ANSWER_BYTES = 3_000;
 
-/** Draws a plan for whole nodes on several bus servers, with long or narrow links between them. */
+/** Generates a plan for real nodes on several bus servers, with high-latency or low-bandwidth links between them. */
 export function generateForNetworks(seed: string): Plan {
   const { frameBytes: _, ...base } = generateForShells(seed);
   const random = new SeededRandom(seed).fork("network plan");
   const draw = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const later = <T extends { readonly atMs: number }>(each: T): T => ({ ...each, atMs: each.atMs + LEAD_MS });
   const plan = { ...base, network: drawNetwork(draw("shape")), restAtMs: LEAD_MS + base.restAtMs + TAIL_MS };
-  // Other faults excuse much, so most plans have none.
+  // Most plans have no other faults, because those switch off many of the checks.
   const others = draw("others").chance(0.3) ? base.faults.filter(({ kind }) => kind !== "narrow") : [];
   const starts = drawStarts(draw("starts"), plan);
   return {
@@ -90,10 +90,10 @@ function drawLinkFaults(draw: RandomPicker, plan: Plan & { readonly network: Net
   });
 }
 
-/** A node joins when the tables are full. */
+/** Starts one more node after the name and group tables have been filled. */
 function drawNewcomer(draw: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
   const atMs = draw.between(LEAD_MS + 1_000, restAtMs);
-  // The places before these are for the newcomers of other faults.
+  // Lower node slots are reserved for the nodes that other faults start.
   return [{ kind: "restart", atMs, node: nodes + draw.between(3, 5) }];
 }
 

@@ -7,22 +7,25 @@ import { generateSplitBrain } from "../scenarios.ts";
 import { drawPursuits } from "./pursuits.ts";
 import { drawAgain, drawStories, drawThirdHand } from "./stories.ts";
 
-/** Where processes are present, and what they subscribe to; all nodes watch all of the former. */
+/** The topics used for presence and pub/sub. Every node watches the presences of all of them. */
 export const TOPICS = ["room", "hall"] as const;
 
-/** A name that is registered once, and updated from everywhere. */
+/** A name that is registered once, and whose metadata all nodes then update. */
 export const TALLY = "tally";
 
-/** What operators allow who do not allow much. */
+/** Small maximum frame sizes that an operator might configure on the bus. */
 const NARROW_BYTES = [4_096, 16_384, 65_536] as const;
 
-/** How long passes between two owners of a name at most: several claims under way at once, and an owner that knows it is one. */
+/**
+ * The longest gap between two changes of a name's holder. Chosen so that some requests overlap and others complete
+ * first.
+ */
 const STEP_MS = 300;
 
 /**
- * Draws a plan for whole nodes. They are run a hundred times more seldom than machines, so what most of their own work is about
- * must not be rare: names that clash, and names that pass from hand to hand while processes send to them. What the plan is made
- * of besides comes from the same streams as for machines.
+ * Generates a plan for real nodes. It extends the machine tier's plan for the same seed. This tier runs a hundred times
+ * fewer plans, so it makes its key cases frequent: name clashes, and names that change holder while processes send to
+ * them.
  */
 export function generateForShells(seed: string): Plan {
   const plan = generate(seed);
@@ -51,7 +54,7 @@ export function generateForShells(seed: string): Plan {
   const thirdHand = drawThirdHand(new RandomPicker(random.fork("third hand")), plan);
   const story = drawStories(new RandomPicker(random.fork("stories")), plan);
   const busy = new RandomPicker(random.fork("busy"));
-  // One of them: whoever calls a process besides must not have to wait for long.
+  // Only one of these two workloads per plan, so that other calls are not blocked for too long.
   const atBusy = busy.chance(0.5) ? drawWayBack(busy, plan) : drawAnswered(busy, plan);
   const added = [
     ...[...(split?.operations ?? []), ...again, ...relays, ...presences, ...talks],
@@ -92,7 +95,7 @@ export function generateForShells(seed: string): Plan {
   };
 }
 
-/** A process joins a group, and says something in the same turn: whoever hears that is to know of the former. */
+/** A process joins a group and sends a message in the same turn. The receiver must already see the join. */
 function drawNews(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 4) }, (_, index): Operation[] => {
     const common = {
@@ -110,7 +113,7 @@ function drawNews(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Ope
   }).flat();
 }
 
-/** One stands still until it is given up. What it was asked meanwhile it reads when it goes on: nobody waits for that any more. */
+/** Pauses a node until it is declared down. When it resumes, it receives calls that have already failed. */
 function drawSleeper(
   draw: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
@@ -134,7 +137,10 @@ function drawSleeper(
   return { operations, faults: [{ kind: "pause", atMs, forMs, node }] };
 }
 
-/** Where all else is well one node, or everybody, loses the bus for a while, and its processes go on talking: none of that may be lost. */
+/**
+ * In an otherwise fault-free plan, one node or all nodes lose the bus while processes keep sending. No message may be
+ * lost.
+ */
 function drawOutage(draw: RandomPicker, plan: Plan): Pick<Plan, "operations" | "faults"> {
   if (!isLosslessPlan(plan) || draw.chance(0.6)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
@@ -143,7 +149,7 @@ function drawOutage(draw: RandomPicker, plan: Plan): Pick<Plan, "operations" | "
   const forMs = Math.min(restAtMs - atMs, draw.pick([100, 600, 2_500]));
   const operations = Array.from({ length: draw.between(8, 24) }, (): Operation => {
     const common = {
-      // Half of it just before, so that some is under way when the connection goes.
+      // Send half of the messages just before the outage, so that some are in flight when the connection drops.
       atMs: Math.min(
         restAtMs,
         atMs + (draw.chance(0.5) ? draw.between(-40, 5) : draw.between(0, forMs + 60)),
@@ -156,7 +162,7 @@ function drawOutage(draw: RandomPicker, plan: Plan): Pick<Plan, "operations" | "
     if (draw.chance(0.6)) return { ...common, kind: "say", how: "send", to };
     return { ...common, kind: "publish", group: draw.pick(["g", "h"]) };
   });
-  // Several wait for the bus meanwhile, some of them for a moment only.
+  // Call `flushed()` several times during the outage. Some of these calls have a short timeout.
   for (let count = 0; count < 4; count += 1)
     operations.push({ kind: "await", atMs: atMs + draw.between(0, forMs / 2), what: "flushed", node });
   if (draw.chance(0.3))
@@ -165,7 +171,7 @@ function drawOutage(draw: RandomPicker, plan: Plan): Pick<Plan, "operations" | "
   return { operations, faults: [{ kind: "disconnect", atMs, forMs, node, noticeMs }] };
 }
 
-/** Several update the metadata of one name at once: most find that somebody else was faster. */
+/** Several nodes update the metadata of one name concurrently, so most of the updates conflict. */
 function drawTally(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.6)) return [];
   const node = draw.between(0, nodes - 1);
@@ -181,7 +187,7 @@ function drawTally(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Op
   return [{ kind: "register", atMs: 450, node, name: TALLY, owner: node, process }, ...updates];
 }
 
-/** While a link loses everything, somebody writes behind it, and waits until the others know. */
+/** While a link drops frames, the sending node joins groups and calls `settled()`. */
 function drawUnheard(draw: RandomPicker, { faults, processes, restAtMs }: Plan): Operation[] {
   return faults.flatMap((fault) => {
     if (fault.kind !== "deaf" || draw.chance(0.3)) return [];
@@ -195,7 +201,7 @@ function drawUnheard(draw: RandomPicker, { faults, processes, restAtMs }: Plan):
   });
 }
 
-/** Some meet in a second scope, under names that the first one has too, and speak to each other there. */
+/** Processes register, join and exchange messages in a second scope, using names that the default scope also has. */
 function drawAsides(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.5)) return [];
   const fromMs = draw.between(600, Math.max(600, restAtMs - 800));
@@ -205,7 +211,7 @@ function drawAsides(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): O
     node: draw.between(0, nodes - 1),
     process: draw.between(0, processes - 1),
   });
-  // One that the first scope has too, or not.
+  // The default scope also uses "x", but not "nook".
   const name = draw.pick(["x", "nook"]);
   const talk = Array.from({ length: draw.between(3, 8) }, () => {
     const as = draw.pick(["speaker", "caller", "watcher"] as const);
@@ -219,7 +225,7 @@ function drawAsides(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): O
   ];
 }
 
-/** Who looks on where others do too, most of them for a while only, and some slowly. */
+/** Adds extra watchers to nodes that already have some. Most are temporary, and some read slowly. */
 function drawOnlookers(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 5) }, () => ({
     kind: "look",
@@ -236,7 +242,7 @@ const RARE = ["askAll", "await", "aside", "aside", "aside", "monitorHolder", "wa
 const NAMES = ["x", "y", "z"];
 const PATIENCE_MS = [30, 200, 1_000, 3_000];
 
-/** What programs do now and then, of which no rule must be without an example. */
+/** Generates less common operations, so that every invariant is exercised. */
 function drawRare(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   return Array.from({ length: draw.between(0, 24) }, (): Operation => {
     const common = { atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) };
@@ -254,17 +260,17 @@ function drawRare(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Ope
   });
 }
 
-/** Callers with little patience, half of them just before something goes wrong; some answers are larger than frames may be. */
+/** Generates calls with short timeouts, half of them around a fault. Some replies exceed the maximum frame size. */
 function drawAsks(draw: RandomPicker, plan: Plan): Operation[] {
   const { nodes, processes, restAtMs, faults } = plan;
   if (draw.chance(0.4)) return [];
   const ofNodes = faults.flatMap((fault) => {
     if (fault.kind === "depart") return drawLastCalls(draw, nodes, processes, fault, 500);
     if (fault.kind === "crash") return drawLastCalls(draw, nodes, processes, fault, 4_000);
-    // What comes while it stands still is read when it goes on, long after its callers have been told that it is down.
+    // A paused node reads these calls only when it resumes, long after the callers have seen it go down.
     if (fault.kind !== "pause") return [];
     const calls = drawLastCalls(draw, nodes, processes, { ...fault, atMs: fault.atMs + 1_000 }, 0);
-    // Or that they have given it up by themselves, which nobody can tell by a clock.
+    // Half of the time the callers abort instead, which the callee cannot infer from a deadline.
     return draw.chance(0.5)
       ? calls
       : calls.map((call) => ({ ...call, withinMs: 300, by: "signal" as const }));
@@ -294,7 +300,7 @@ function drawAsks(draw: RandomPicker, plan: Plan): Operation[] {
   );
 }
 
-/** One node has many callers at once, whose patience ends one after another, and not in the order in which they came. */
+/** One node makes several concurrent calls that time out in a different order than they were made. */
 function drawImpatience(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.6)) return [];
   const common = {
@@ -314,7 +320,10 @@ function drawImpatience(draw: RandomPicker, { nodes, processes, restAtMs }: Plan
   }));
 }
 
-/** Of many who call from one node some are answered at once, and the others give up, in no order: its deadlines come and go. */
+/**
+ * One node makes many calls. Some are answered at once and the rest time out, so deadlines are added and removed in
+ * random order.
+ */
 function drawAnswered(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (nodes < 3 || draw.chance(0.3)) return [];
   const fromMs = draw.between(400, restAtMs - 100);
@@ -329,8 +338,8 @@ function drawAnswered(draw: RandomPicker, { nodes, processes, restAtMs }: Plan):
 }
 
 /**
- * A process is asked, has another one asked meanwhile, and that one asks it back: a circle, as far as anybody can tell, until it
- * has gone on to its next message.
+ * While process A handles a call, it calls B, and B calls A back. This counts as a call cycle until A moves on to its
+ * next message.
  */
 function drawWayBack(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.3)) return [];
@@ -349,7 +358,7 @@ function drawWayBack(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[]
   ].filter((operation) => operation.atMs <= restAtMs);
 }
 
-/** Several wait for answers of a process that takes its time, and ends meanwhile, or its node does. */
+/** Generates calls to a slow process that exits, or whose node stops, before it replies. */
 function drawLastCalls(
   draw: RandomPicker,
   nodes: number,
@@ -372,7 +381,7 @@ function drawLastCalls(
   }));
 }
 
-/** Entries as large as they may be, on a bus that carries little, or less than it did. */
+/** Generates entries with very large metadata, on a bus whose frame limit is small or shrinks during the run. */
 function drawBulk(
   draw: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
@@ -396,7 +405,7 @@ function drawBulk(
   return { operations, faults: [{ kind: "narrow", atMs, bytes }] };
 }
 
-/** Frames are small, and of those that a large message takes single ones are lost: it has to be sent again, whole. */
+/** Splits a large message into small frames and drops some of them, so that the whole message must be resent. */
 function drawTorn(draw: RandomPicker, plan: Plan): Pick<Plan, "frameBytes" | "operations" | "faults"> {
   if (isPartitionFreePlan(plan) || draw.chance(0.8)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
@@ -411,7 +420,7 @@ function drawTorn(draw: RandomPicker, plan: Plan): Pick<Plan, "frameBytes" | "op
   };
 }
 
-/** Some processes come, change and go in a few topics, under few keys: so that several stand under one, and one under several. */
+/** Tracks, updates and untracks presences under a few keys, so that processes share keys and have several each. */
 function drawPresences(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   return Array.from(
@@ -429,7 +438,10 @@ function drawPresences(draw: RandomPicker, { nodes, processes, restAtMs }: Plan)
   );
 }
 
-/** Processes and listeners come to topics and go, while others speak there: now and then more at once than a slow one can take. */
+/**
+ * Subscribes and unsubscribes processes and listeners while others broadcast. Some bursts overflow a slow listener's
+ * mailbox.
+ */
 function drawTalks(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   const common = (fromMs = 400) => ({
@@ -461,7 +473,7 @@ function drawTalks(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Op
   return [...comings, ...goings, ...words];
 }
 
-/** A name goes from one process to the next, by takeover and transfer; half of the time while a node comes, goes or fails. */
+/** Passes a name from process to process by takeover and transfer. Half of the time, this overlaps with a fault. */
 function drawRelays(draw: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
   if (draw.chance(0.3)) return [];
   return Array.from({ length: draw.between(1, 3) }, (_, index) => {

@@ -3,18 +3,18 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./record.ts";
 
 interface Handling {
-  /** How many messages it may take at once. */
+  /** How many messages the process may handle at once. */
   readonly most: number;
   atWork: number;
-  /** From when on it could take one more. */
+  /** Since when the process has had capacity for another message. */
   freeSinceMs: number;
 }
 
-/** How long it takes two nodes to meet, and to find each other again after a fault, and what waited for that to be sent. */
+/** Time for a new node to discover its peers. */
 const MEETING_MS = 2_000;
 const HEALING_MS = 8_000;
 
-/** How many messages each process handles: never more at once than it may, and no fewer, as long as others wait. */
+/** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
 export class Hands {
   readonly #record: RunRecord;
   readonly #all = new Map<Pid, Handling>();
@@ -23,12 +23,12 @@ export class Hands {
     this.#record = record;
   }
 
-  /** A process is spawned, with this `concurrency`. */
+  /** Records a new process and its concurrency limit. */
   hire(pid: Pid, most: number): void {
     this.#all.set(pid, { most, atWork: 0, freeSinceMs: this.#record.world.nowMs });
   }
 
-  /** How many messages its handlers are busy with. */
+  /** The number of handlers that the process is running. */
   atWork(pid: Pid): number {
     return this.#all.get(pid)?.atWork ?? 0;
   }
@@ -55,7 +55,7 @@ export class Hands {
     handling.atWork -= 1;
   }
 
-  /** A message begins now: it has waited for nothing but its way, and until there was room for it. */
+  /** Checks that a message was delayed only by the network and by waiting for a free handler slot. */
   checkPrompt(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
     const record = this.#record;
     const to = record.members.get(nodeOfPid(pid));
@@ -64,7 +64,7 @@ export class Hands {
     const { plan, world } = record;
     const wayMs = from === to ? 2 * plan.turnMs[1] + 1 : record.wayMs;
     if (world.nowMs <= Math.max(sentAtMs, handling.freeSinceMs) + wayMs) return;
-    // What is for a node that is not known yet, or not known again, is late.
+    // Messages may be late while two nodes are still discovering each other.
     if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + MEETING_MS) return;
     const sinceMs = from === to ? sentAtMs : sentAtMs - HEALING_MS;
     if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;

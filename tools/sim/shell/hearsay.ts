@@ -9,10 +9,10 @@ import type { RunRecord } from "./record.ts";
 type Tables = Pick<Scope, "names" | "groups">;
 type Event = NameEvent | GroupEvent;
 
-/** What was told to one watch, as far as it is about one thing. */
+/** The events that one watch received about one name or group. */
 interface Hearer {
   readonly told: string[];
-  /** It fell behind, and was told the state instead of what had happened. */
+  /** The watch fell behind, and got a snapshot instead of the events. */
   isBehind: boolean;
 }
 
@@ -25,7 +25,10 @@ interface Pair {
 const NAMES = ["x", "y", "relay 0"];
 const GROUPS = ["g", "h", "workers"];
 
-/** Those who watch one name or one group are told the same of it, and in the same order, as those who watch all of the same scope. */
+/**
+ * Checks that a watch on one name or group gets the same events for it, in the same order, as a watch on the whole
+ * scope.
+ */
 export class Hearsay {
   readonly #record: RunRecord;
   readonly #member: NodeInstance;
@@ -37,7 +40,7 @@ export class Hearsay {
     this.#member = member;
   }
 
-  /** How many watches there are. */
+  /** The number of open watches. */
   get size(): number {
     return this.#watches;
   }
@@ -85,7 +88,7 @@ export class Hearsay {
     const read = async (): Promise<void> => {
       for await (const event of events) {
         if (event.kind === "resync") {
-          // From here on there is nothing to compare.
+          // A resync skips events, so the two logs can no longer be compared.
           for (const { hearer } of hearers) hearer.isBehind = true;
           this.#watches -= 1;
           return;
@@ -98,12 +101,12 @@ export class Hearsay {
         }
       }
     };
-    // The stop of its node, or what made that necessary.
+    // The watch fails when its node stops, which is not an error here.
     read().catch(() => {});
   }
 }
 
-/** What of an event is about this name, or this group. */
+/** Returns the part of an event that concerns this name or group, if any. */
 function aboutOne(event: Event, key: string): Readonly<Record<string, unknown>> | undefined {
   if ("registrations" in event)
     return { ...event, registrations: [...event.registrations].filter(({ name }) => name === key) };

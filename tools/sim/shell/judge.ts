@@ -9,10 +9,10 @@ import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import { placeOf, type RunRecord } from "./record.ts";
 
-/** From then on a resolver may be late, and its verdict void. */
+/** A resolver that takes longer than this may time out, and its verdict is then ignored. */
 const TIMELY_MS = 4_000;
 
-/** What a verdict may say of the winner, besides texts: all that JavaScript takes for false. */
+/** Falsy metadata values that a verdict may give the winner. Other verdicts use a string. */
 const METAS = [0, "", false, null] as const;
 
 interface Judgement {
@@ -21,18 +21,21 @@ interface Judgement {
   readonly winner: Pid | undefined;
 }
 
-/** The user's resolver, in whatever mood the plan has it; and what must hold of how it is called. */
+/** Provides the name clash resolvers, which behave as the plan specifies, and checks how the nodes call them. */
 export class Judge {
   readonly #record: RunRecord;
   readonly #random: Random;
   readonly #isRunning: (pid: Pid) => boolean;
   readonly #heard = new Set<Pid>();
   readonly #judged = new Map<string, Judgement>();
-  /** By name and process: the resolvers that this may have there; undefined stands for that of its node. */
+  /**
+   * The IDs of the resolvers that each registration may have, by name and pid. Undefined means the node's default
+   * resolver.
+   */
   readonly #chosen = new Map<string, Set<number | undefined>>();
   #resolvers = 0;
   #verdicts = 0;
-  /** What the last verdict on a name had its winner say of itself. */
+  /** The winner and metadata of the last verdict on each name. */
   readonly #metas = new Map<
     string,
     { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: NodeInstance }
@@ -44,26 +47,29 @@ export class Judge {
     this.#isRunning = isRunning;
   }
 
-  /** Whether a clash that this process was in has been shown to anybody. */
+  /** True if this process was a contender in a clash that was passed to a resolver. */
   hasHeard(pid: Pid): boolean {
     return this.#heard.has(pid);
   }
 
-  /** Whether the last verdict on a name gave it to this one, with these metadata. */
+  /** True if the last verdict on this name chose this process and this metadata. */
   hasSaid(name: string, pid: Pid, meta: unknown): boolean {
     const said = this.#metas.get(name);
     return said?.winner === pid && said.meta === meta;
   }
 
-  /** What is left to chance in the end: equal in equal runs. */
+  /**
+   * The next random number. It goes into the run's fingerprint, to detect runs that consumed different amounts of
+   * randomness.
+   */
   get unseed(): number {
     return this.#random.u32();
   }
 
   /**
-   * A program of this node is about to have a process hold a name.
+   * Chooses the resolver for a name that is about to be registered.
    *
-   * @returns a resolver of that name's own, for every other one; and what is to be called when it has it
+   * @returns a per-name resolver for every second request, and a callback to call when the request succeeds
    */
   choose(
     member: NodeInstance,
@@ -80,7 +86,7 @@ export class Judge {
     this.#chosen.set(key, chosen);
     return {
       resolve: isOwn ? this.resolver(() => member, own) : undefined,
-      // From here on it has no other one, unless somebody has asked for that meanwhile.
+      // From now on only this resolver is valid, unless another request for the name was made in the meantime.
       isDone: () => {
         if (isOwn && this.#chosen.get(key) === chosen) this.#chosen.set(key, new Set([own]));
       },
@@ -88,9 +94,9 @@ export class Judge {
   }
 
   /**
-   * That of a second scope, on every other node: the others decide there, too, with that of the node.
+   * Creates the resolver for the second scope on odd-numbered nodes.
    *
-   * @returns undefined where there is none
+   * @returns undefined on even-numbered nodes, which use the node's default resolver
    */
   ofScope(member: NodeInstance, scope: string): Resolver | undefined {
     if (placeOf(member.name) % 2 === 0) return undefined;
@@ -98,8 +104,8 @@ export class Judge {
   }
 
   /**
-   * @param own its number, if it is not that of the node
-   * @param of the scope that it is for, if it is not that of the node
+   * @param resolverId set only for a per-name resolver
+   * @param forScope set only for a per-scope resolver
    */
   resolver(member: () => NodeInstance, own?: number, of?: string): (clash: Clash) => Promise<Verdict> {
     return async (clash) => {
@@ -122,7 +128,7 @@ export class Judge {
         const { losers, winner } = outcome;
         this.#verdicts += 1;
         const meta = METAS[this.#verdicts % (METAS.length + 1)] ?? `kept ${this.#verdicts}`;
-        // A second scope may have a name that is called the same.
+        // Record only verdicts of the default scope, because the second scope may use the same names.
         if (clash.scope === DEFAULT_SCOPE && ms < TIMELY_MS)
           this.#metas.set(clash.name, { atMs: this.#record.world.nowMs, meta, winner, by: member() });
         return { keep: winner, losers, meta };
@@ -133,7 +139,10 @@ export class Judge {
     };
   }
 
-  /** Whoever won shows what the verdict said, if nobody has written anything since, and nothing went wrong. */
+  /**
+   * Checks that each clash winner has the metadata from the verdict, unless a later write or a fault could have changed
+   * it.
+   */
   atRest(names: Names): void {
     const { plan } = this.#record;
     for (const [name, { atMs, by, meta, winner }] of this.#metas) {
@@ -147,7 +156,7 @@ export class Judge {
       );
       if (
         found?.pid !== winner ||
-        // It left before it could say so.
+        // The resolver's node stopped, possibly before it published the verdict.
         by.state !== "running" ||
         isWritten ||
         this.#record.wasDisturbed(atMs - 500, Number.POSITIVE_INFINITY)
@@ -162,7 +171,7 @@ export class Judge {
     }
   }
 
-  /** It runs where the oldest holder is, and is the one that this was registered with. */
+  /** Checks that the resolver runs on the oldest contender's node, and is the one that this contender registered with. */
   #isItsTurn(
     { name: at, node }: NodeInstance,
     { contenders, name, scope }: Clash,
@@ -199,7 +208,7 @@ export class Judge {
       former.winner === undefined ||
       !this.#isRunning(former.winner) ||
       record.wasDisturbed(former.atMs, nowMs);
-    // Too rare to be asked of 1,000 runs.
+    // This coverage point is too rare to require in 1,000 runs.
     if (excused) record.mark("a clash judged again, with cause");
     else record.fail("a clash is judged once", `${key}: at ${former.atMs.toFixed(1)} ms, and again`);
   }

@@ -8,7 +8,7 @@ import type { RunRecord } from "./record.ts";
 
 type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
-/** Programs that look for somebody to talk to: the holder of a name, once there is one, or a member of a group. */
+/** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
 export class Lookups {
   readonly #record: RunRecord;
   readonly #programs: Programs;

@@ -8,20 +8,20 @@ interface Sent {
   readonly to: Pid;
   readonly number: number;
   readonly atMs: number;
-  /** It was for the members of this group. */
+  /** The group that the message was published to, if any. */
   readonly group: string | undefined;
 }
 
-/** What the bus had when its node died. */
+/** A message that had been flushed to the bus when its sender's node crashed. */
 interface LastWord extends Sent {
   readonly from: Pid;
   readonly diedAtMs: number;
 }
 
-/** How long after two nodes have found each other, or before one of them has ended, a message may go astray. */
+/** Messages may be lost for this long after a node starts, or before a receiver leaves or crashes. */
 const MARGIN_MS = 2_000;
 
-/** Messages between a pair are never reordered, come once, and are lost only where something went wrong. */
+/** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
 export class Mail {
   readonly #record: RunRecord;
   readonly #isRunning: (pid: Pid) => boolean;
@@ -29,10 +29,10 @@ export class Mail {
   readonly #latest = new Map<string, number>();
   readonly #delivered = new Set<string>();
   readonly #spared = new Set<string>();
-  /** When a process was last made to leave a group. */
+  /** When each process last left each group. */
   readonly #leftAtMs = new Map<string, number>();
   readonly #sent = new Map<Pid, Sent[]>();
-  /** The groups that a process was in when it said something. */
+  /** The groups that the sender was in when it sent each message. */
   readonly #groupsThen = new Map<string, readonly string[]>();
   readonly #lastWords: LastWord[] = [];
 
@@ -41,19 +41,22 @@ export class Mail {
     this.#isRunning = isRunning;
   }
 
-  /** The next thing that this process says. */
+  /** Creates the next numbered message from this process. */
   next(from: Pid): Said {
     const number = (this.#numbers.get(from) ?? 0) + 1;
     this.#numbers.set(from, number);
     return { from, number };
   }
 
-  /** It is about to be said by a process that is in these groups. */
+  /** Records the sender's groups just before it sends a message. */
   sayFrom({ from, number }: Said, groups: readonly string[]): void {
     this.#groupsThen.set(`${from} ${number}`, groups);
   }
 
-  /** Whoever hears a message finds in its own tables what its sender wrote before, if the two were never parted. */
+  /**
+   * Checks causal order: without faults, a receiver already sees the groups that the sender joined before it sent the
+   * message.
+   */
   heardOn(node: ClusterNode, { from, number }: Said): void {
     const { nowMs } = this.#record.world;
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
@@ -69,7 +72,7 @@ export class Mail {
     }
   }
 
-  /** It was taken, for this one. */
+  /** Records that a sent message must reach this process. */
   expect({ from, number }: Said, to: Pid, group?: string): void {
     const sent = this.#sent.get(from) ?? [];
     this.#sent.set(from, sent);
@@ -80,12 +83,12 @@ export class Mail {
     return this.#delivered.has(`${from} ${to} ${number}`);
   }
 
-  /** It was taken, but not for this one. */
+  /** Records that a published message must not reach this process. */
   spare({ from, number }: Said, to: Pid): void {
     this.#spared.add(`${from} ${to} ${number}`);
   }
 
-  /** A member left: what was under way to it as one is for nobody. */
+  /** Records that a member left a group. Group messages in flight to it may be dropped. */
   left(group: string, pid: Pid): void {
     this.#leftAtMs.set(`${group} ${pid}`, this.#record.world.nowMs);
   }
@@ -107,9 +110,9 @@ export class Mail {
   }
 
   /**
-   * Looks at the order in which one hears another, however it was said.
+   * Checks that a receiver gets a sender's messages in order, across sends, calls and broadcasts.
    *
-   * @param isAgain it may have been the last before, too
+   * @param mayRepeat the message may have the same number as the previous one
    */
   inOrder({ from, number }: Said, to: string, isAgain: boolean): void {
     const way = `${from} ${to}`;
@@ -123,8 +126,8 @@ export class Mail {
   }
 
   /**
-   * Whether what was said then, between these nodes, may have been lost. That its sender had no connection, or nobody had, is no
-   * excuse: what the bus has not confirmed goes once more when it is back.
+   * True if a fault could have lost a message sent between these nodes at this time. A disconnect of the sender or of
+   * the whole bus does not count, because unconfirmed frames are resent after the reconnect.
    */
   isExcused(from: NodeId, to: NodeId, atMs: number): boolean {
     const record = this.#record;
@@ -145,9 +148,9 @@ export class Mail {
   }
 
   /**
-   * What the processes of this node have said so far, each to another one.
+   * Collects the direct messages that this node's processes have sent so far.
    *
-   * @returns to be called when the bus has it, and the node dies
+   * @returns a callback to call when they have been flushed and the node is about to crash
    */
   lastWords(node: NodeId): () => void {
     const said = [...this.#sent].flatMap(([from, sent]) =>
@@ -166,8 +169,8 @@ export class Mail {
   }
 
   /**
-   * Whether the receiver has taken a second node of this name for the successor of the first, and has not had the time to meet that
-   * again. The bus may have what the first says, but it is heard only when the first has answered a greeting, and it dies before.
+   * True if the receiver replaced the sender with a duplicate node of the same name, and has not yet rediscovered it.
+   * The receiver ignores the sender's messages until a new handshake, so they are lost if the sender crashes first.
    */
   #isGivenUpForNamesake(from: NodeId, to: NodeId): boolean {
     const { members, namesakes, plan, world } = this.#record;

@@ -5,7 +5,7 @@ import { RESOLVERS } from "../plan.ts";
  * none reaches says that the plans have become too tame for some rule.
  */
 
-/** In one run of ten, or more. */
+/** Reached in at least 10% of runs. */
 const OFTEN = [
   "a broadcast was lost, with cause",
   "a call is answered",
@@ -98,7 +98,7 @@ const OFTEN = [
   "who watches one name is told of a clash",
 ] as const;
 
-/** In one run of a hundred, or more: what is rarer is not asked of so few runs. */
+/** Reached in at least 1% of runs. Rarer coverage points are not required. */
 const SOMETIMES = [
   "a call is refused as a circle",
   "a callee ends while it is waited for",

@@ -14,12 +14,15 @@ interface Watch {
   readonly program: Program;
   readonly target: Target;
   readonly atMs: number;
-  /** Whether its node knew the watched one then. A stranger is taken for dead at once. */
+  /** True if the target's node was known when the monitor was created. A monitor on an unknown node fires at once. */
   readonly isKnown: boolean;
   state: "open" | "fired" | "cancelled";
 }
 
-/** Who watches whom: one down each, never before a cause, and nothing of the dead is left by then. */
+/**
+ * Checks that each monitor fires once, only with a cause, and only after the dead process's names and groups are
+ * removed.
+ */
 export class Monitors {
   readonly #record: RunRecord;
   readonly #programs: Programs;
@@ -30,7 +33,7 @@ export class Monitors {
     this.#programs = programs;
   }
 
-  /** Whoever watched something that has come to its end was told. */
+  /** Checks that every monitor on a dead process or node has fired. */
   atRest(): void {
     const open = new Map(this.#programs.all.map((program) => [program, 0]));
     for (const { program, target, state } of this.#watches) {
@@ -69,7 +72,7 @@ export class Monitors {
     this.watch(program, target, monitor, operation.forMs ?? 0);
   }
 
-  /** @param forMs when it is cancelled; 0: never */
+  /** @param forMs cancel the monitor after this time, or never if 0 */
   watch(program: Program, target: Target, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     const isKnown = program.node.nodes().some(({ id }) => id === node);
@@ -86,7 +89,7 @@ export class Monitors {
     });
   }
 
-  /** That is over before it has begun. */
+  /** Monitors a name that has no holder. The monitor must fire at once. */
   #ofNobody({ node, member }: Program, name: string): void {
     const monitor = node.monitor({ name });
     if (monitor.cancel()) this.#record.fail("a monitor that has fired is not cancelled", `of ${name}`);
@@ -97,7 +100,7 @@ export class Monitors {
     });
   }
 
-  /** It was there when it was first watched, unless it ended just then. */
+  /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
   #reason({ atMs, isKnown, program }: Watch, pid: Pid, { reason }: Down): void {
     const { nowMs } = this.#record.world;
     const endedAtMs = this.#programs.endedAtMs(pid) ?? 0;
@@ -118,7 +121,7 @@ export class Monitors {
       record.fail("one down for each monitor", `${shown(target)}, which was ${watch.state}`);
     watch.state = "fired";
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
-    // The processes of a node that stops end as it does, which is no news to itself. Its tables cannot be read any more.
+    // A stopping node must not fire monitors for its own processes. Return early, because its tables are closed.
     if ("pid" in target && down.reason.kind === "shutdown" && node === program.node.id) {
       record.fail("a node is not told of its own stop", shown(target));
       return;
@@ -146,7 +149,7 @@ export class Monitors {
   }
 }
 
-/** How long it takes at most until the watched one's node knows that it is watched. */
+/** The longest time for a new monitor to reach the target's node. */
 const BEGUN_MS = 1_500;
 
 function shown(target: Target): string {

@@ -3,10 +3,10 @@ import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 import type { Program } from "./program.ts";
 import type { RunRecord } from "./record.ts";
 
-/** Longer than it takes to be told that a name is taken, by a node that is well. */
+/** A healthy node rejects a duplicate of its name within this time. */
 const TOLD_MS = 2_000;
 
-/** A second node of one name does not start while the first is there, and is told which that is. */
+/** Starts a second node with a running node's name, and checks that it fails with an error that identifies the first. */
 export function startNamesake(record: RunRecord, { member, node }: Program): void {
   const { world } = record;
   const atMs = world.nowMs;

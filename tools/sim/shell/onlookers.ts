@@ -6,8 +6,8 @@ import type { RunRecord } from "./record.ts";
 import { Views } from "./views.ts";
 
 /**
- * Those who look on for a while, beside others who watch the same: what they have been told by then is what the tables hold, and
- * the others go on being told. Some read slowly, fall behind, and catch up.
+ * Adds extra watchers to a node, and checks that their events match the tables and that closing them does not affect
+ * other watchers. Some read slowly, fall behind and resync.
  */
 export class Onlookers {
   readonly #record: RunRecord;
@@ -33,7 +33,7 @@ export class Onlookers {
     const end = (): void => {
       if (member.state !== "running") return;
       if (paceMs === 0) views.compare(program);
-      // One that ends by itself leaves the signal to the others.
+      // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.end(1);
       if (by === "signal") member.clock.after(1, () => ending.abort());
       else this.#endByHand(program, views, ending);
@@ -43,7 +43,7 @@ export class Onlookers {
     member.clock.after(forMs, () => member.clock.endOfTurn(end));
   }
 
-  /** The signal goes on without them: a program may have one for as long as it runs. */
+  /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
   #endByHand({ member }: Program, views: Views, ending: CountedSignal): void {
     views.end();
     member.clock.after(1, () => {

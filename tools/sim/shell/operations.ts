@@ -20,7 +20,7 @@ import { Workers } from "./workers.ts";
 
 type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
-/** Does what programs do, by the public interface. What cannot be done, because the node is not there, is left out. */
+/** Runs the plan's operations through the public API. Skips operations whose node is not running. */
 export class Operations {
   readonly #record: RunRecord;
   readonly #programs: Programs;
@@ -54,7 +54,7 @@ export class Operations {
 
   carryOut(operation: Operation): void {
     const program = this.#programs.at(operation.node);
-    // Who stands still does nothing.
+    // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
     for (let count = 0; count < times; count += 1) this.#carryOut(program, operation);
@@ -129,14 +129,14 @@ export class Operations {
     }
   }
 
-  /** What few programs do. */
+  /** Runs the operations that exercise rarely used options. */
   #pursue(program: Program, operation: Of<"namesake" | "useUp" | "work" | "claim" | "askThese">): void {
     switch (operation.kind) {
       case "namesake":
         startNamesake(this.#record, program);
         return;
       case "useUp":
-        // Of the others nobody could use up what they may have.
+        // Only odd-numbered nodes have limits low enough to exhaust.
         if (placeOf(program.member.name) % 2 === 1) useUp(this.#record, program);
         return;
       case "work":
@@ -171,7 +171,7 @@ export class Operations {
     }
   }
 
-  /** Whoever watched was told: of ends, and of what the tables hold. */
+  /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
   atRest(): void {
     this.#monitors.atRest();
     this.#onlookers.atRest(this.#programs.all);
@@ -216,9 +216,9 @@ export class Operations {
         this.#record.mark(`${kind} for a process of another node`);
         this.#settling.registeredElsewhere(member, registration);
       }
-      // Granted while its node was stopping.
+      // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
-      // It may have ended before its registration was answered.
+      // The process may have exited before its registration was answered.
       if (!this.#programs.isRunning(pid)) return;
       const seen = names.whereis(name)?.pid;
       if (this.#record.isCalm && this.#isPlain(name) && seen !== undefined && seen !== pid)
@@ -254,7 +254,7 @@ export class Operations {
       this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, in truth ${expected}`);
   }
 
-  /** What travels, travels to everybody: that is seen at rest. What cannot is refused at once, and shows nowhere. */
+  /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */
   #bulk({ node, member, processes }: Program, { process, as, of, bytes }: Of<"bulk">): void {
     const holder = processes[process];
     if (holder === undefined || holder.signal.aborted) return;

@@ -11,17 +11,17 @@ import { presenceEntries, saidByMembers } from "./views.ts";
 
 type Present = Extract<Operation, { kind: "present" }>;
 
-/** What a process has last said under a key. */
+/** The presence that a process last tracked under a key. */
 interface Said {
   readonly meta: number;
   readonly ref: string;
 }
 
-/** Processes that are present under keys: each says what it said last, and nothing else. */
+/** Runs presence operations, and checks that each process's presences match what it last tracked. */
 export class Presences {
   readonly #record: RunRecord;
   readonly #programs: Programs;
-  /** By process, topic and key. */
+  /** The expected presences, by process, topic and key. */
   readonly #said = new Map<Pid, Map<string, Map<string, Said>>>();
 
   constructor(record: RunRecord, programs: Programs) {
@@ -91,7 +91,7 @@ export class Presences {
     }
   }
 
-  /** As its node has it, in the group that stands for the topic. */
+  /** Compares a process's expected presences with its entry in the group that backs the topic. */
   #compare({ node }: Program, { pid }: Process, topic: string, said: ReadonlyMap<string, Said>): void {
     const group = `presence:default:${topic}`;
     if (!node.groups.groupsOf(pid).includes(group)) this.#programs.mail.left(group, pid);
@@ -112,7 +112,7 @@ export class Presences {
       );
   }
 
-  /** Of a topic that nobody watches the table is made when it is read, and may be kept. */
+  /** Checks `list()` for an unwatched topic. Its table is built on demand and cached, so it could become stale. */
   #listed({ member, node, presence }: Program): void {
     if (member.state !== "running") return;
     const truth = new Map(saidByMembers(node, UNWATCHED));

@@ -6,23 +6,23 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Hearsay } from "./hearsay.ts";
 import type { Views } from "./views.ts";
 
-/** What runs on one node. */
+/** The simulated application that runs on one node. */
 export interface Program {
   readonly member: NodeInstance;
   readonly node: ClusterNode;
   readonly topics: PubSub;
   readonly presence: Presence;
-  /** One that ends is replaced, in its place. */
+  /** The processes that the plan refers to by index. A process that exits is replaced at the same index. */
   readonly processes: Process[];
-  /** Others, which come and go as they like. */
+  /** Additional processes, which are not replaced when they exit. */
   readonly enlisted: Process[];
   readonly views: Views;
   readonly hearsay: Hearsay;
-  /** A scope that two nodes of three open. Undefined until it is open. */
+  /** A second scope that two out of three nodes open. Undefined until it is open. */
   aside: Scope | undefined;
 }
 
-/** Whether the handlers here throw at this message. */
+/** True if the simulated handlers throw on the message with this number. */
 export function failsAt(number: number): boolean {
   return number % 11 === 5;
 }

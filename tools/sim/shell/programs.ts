@@ -22,16 +22,19 @@ import { checkNotAlone } from "./starts.ts";
 import { isSpoken, Topics } from "./topics.ts";
 import { Views } from "./views.ts";
 
-/** Events that may wait for a reader, on every other node: one that is slow, or a lot that happens at once, fills that. */
+/** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
 const SHORT_QUEUE = 4;
 
-/** How long a node that drains waits at most, by default. */
+/** The default timeout of `drain()`. */
 const DRAIN_MS = 30_000;
 
-/** How long processes take for what they have to see to before: by turns, so that those of one node are not done together. */
+/**
+ * How long processes take to clean up during a drain. The times differ, so that a node's processes do not finish
+ * together.
+ */
 const SEEING_TO_MS = [20, 600, 300] as const;
 
-/** The programs that use the nodes: their processes, what these do with messages, and those who look on. */
+/** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
 export class Programs {
   readonly promises: Promises;
   readonly mail: Mail;
@@ -43,13 +46,13 @@ export class Programs {
   readonly #record: RunRecord;
   readonly #running = new Map<NodeInstance, Program>();
   readonly #processes = new Map<Pid, Process>();
-  /** When a process ended whose node ran on. */
+  /** Exit times of the processes that exited while their node kept running. */
   readonly #endedAtMs = new Map<Pid, number>();
-  /** Who ended last in each place. */
+  /** The last process that exited, by node name and process index. */
   readonly #former = new Map<string, Pid>();
-  /** Nodes that drained, and did not run out of time. */
+  /** The nodes that finished draining before the timeout. */
   readonly #drains = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
-  /** Processes that still see to something before their node stops. */
+  /** The processes that are still cleaning up during their node's drain. */
   readonly #seeingTo = new Set<Pid>();
 
   constructor(record: RunRecord) {
@@ -63,7 +66,7 @@ export class Programs {
     this.judge = new Judge(record, (pid) => this.isRunning(pid));
   }
 
-  /** The program at a place, if its node takes part. */
+  /** The program in this node slot, if its node is running. */
   at(place: number): Program | undefined {
     const member = this.#record.world.at(nameOfPlace(place));
     return member?.state === "running" ? this.#running.get(member) : undefined;
@@ -82,7 +85,7 @@ export class Programs {
     return this.#endedAtMs.get(pid);
   }
 
-  /** Whoever was ended last where this one is now. */
+  /** The last process that exited at this index on this node. */
   formerOf({ member }: Program, index: number): Pid | undefined {
     return this.#former.get(`${member.name} ${index}`);
   }
@@ -110,14 +113,15 @@ export class Programs {
 
   spawn(program: Program, index: number): void {
     const { node, member } = program;
-    // The third of a node, where it has so many.
+    // Only the third process of a node handles messages concurrently.
     const concurrency = index === 2 ? 2 + (placeOf(member.name) % 2) : 1;
     const process = node.spawn((message, context) => this.#handle(member, message, context), {
       concurrency,
       onNotice: (notice) => {
         this.#record.observe(process.pid, `notice ${notice.kind}`);
         this.#record.mark(`a process is told: ${notice.kind}`);
-        // Of the second ones half throw at once, and the others later.
+        // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
+        // cleanup.
         const throws = index % 2 === 1 && placeOf(member.name) % 2 === 0;
         if (notice.kind === "draining" && !throws) return this.#beforeItStops(program, process, index);
         if (index % 2 === 1) throw new Error("an onNotice that throws");
@@ -137,7 +141,7 @@ export class Programs {
     });
   }
 
-  /** Another process of this node, whose end is not to be wondered at. */
+  /** Tracks an additional process, which may exit for any reason. */
   enlist({ enlisted, member }: Program, process: Process): void {
     enlisted.push(process);
     this.#processes.set(process.pid, process);
@@ -147,7 +151,7 @@ export class Programs {
     });
   }
 
-  /** One that has nothing to do but to see to something before its node stops: so that there are two of that kind everywhere. */
+  /** Spawns a process that only cleans up during a drain, so that every node has at least two such processes. */
   #employSteward(program: Program): void {
     const steward = program.node.spawn(undefined, {
       onNotice: ({ kind }) => (kind === "draining" ? this.#beforeItStops(program, steward, 1) : undefined),
@@ -155,7 +159,7 @@ export class Programs {
     this.enlist(program, steward);
   }
 
-  /** What a node that drains waits for. It takes no new work meanwhile. */
+  /** Simulates cleanup work that a drain must wait for, and checks that the draining node rejects new joins. */
   async #beforeItStops({ node, member }: Program, process: Process, index: number): Promise<void> {
     this.#seeingTo.add(process.pid);
     try {
@@ -170,7 +174,7 @@ export class Programs {
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");
   }
 
-  /** Ends one, and puts another in its place. */
+  /** Exits a process and spawns a replacement at the same index. */
   exit(program: Program, index: number): void {
     const process = program.processes[index];
     if (process === undefined) return;
@@ -202,7 +206,7 @@ export class Programs {
           record.fail("who drains waits for its processes", pid);
     }
     record.observe(member.name, "has stopped");
-    // It had to leave without having handed over.
+    // A stop this slow means that the handover timed out, which counts as a fault.
     if (record.world.nowMs - begunMs >= 1_000) record.disturb([member.name], 0);
   }
 
@@ -231,7 +235,7 @@ export class Programs {
       aside: undefined,
     };
     this.#running.set(member, program);
-    // A table that is watched by single names only is another case: there nobody watches all of it.
+    // Skip nodes that watch single names only. They cover the case of a table that has no unfiltered watcher.
     if (record.plan.watchingOne?.includes(placeOf(member.name)) !== true)
       program.hearsay.listen(DEFAULT_SCOPE, node);
     for (let index = 0; index < record.plan.processes; index += 1) this.spawn(program, index);
@@ -246,7 +250,8 @@ export class Programs {
             program.aside = scope;
             if (placeOf(member.name) % 2 === 0 && member.state === "running")
               program.hearsay.listen("aside", scope);
-            // All who open it ask for this: one that believes itself alone there would be given it, too.
+            // Every node that opens the scope registers this name. A node that wrongly believes it is alone would get
+            // it too.
             const first = program.processes[0];
             if (first !== undefined)
               this.promises.watch(member, "aside first", scope.names.register("first", first));
@@ -274,7 +279,7 @@ export class Programs {
     if (index >= 0 && program.member.state === "running") this.spawn(program, index);
   }
 
-  /** Handlers may take a while: the next message of a process waits until there is room for it. */
+  /** Handles a message, and counts the running handlers for the concurrency checks. */
   async #handle(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { pid } = context.self;
     this.hands.begin(pid);
@@ -326,7 +331,7 @@ export class Programs {
       );
   }
 
-  /** Whether what is watched has come to an end. */
+  /** True if the monitored process or node is gone. */
   isOver(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
     if ("pid" in target) return !this.isRunning(target.pid);
     const member = this.#record.members.get(target.node);

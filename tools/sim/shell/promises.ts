@@ -8,18 +8,21 @@ interface Awaited {
   isSettled: boolean;
 }
 
-/** Every promise that the interface has given: each is settled in the end, and with nothing but an error that has a class. */
+/**
+ * Tracks the promises that the public API returns. Each must eventually settle, and may reject only with a
+ * `RollcallError`.
+ */
 export class Promises {
   readonly #record: RunRecord;
   readonly #all: Awaited[] = [];
-  /** Those that left in good order. */
+  /** The nodes that stopped gracefully. */
   readonly #hasStopped = new Set<NodeInstance>();
 
   constructor(record: RunRecord) {
     this.#record = record;
   }
 
-  /** @param check looks at the result at once, before anything else happens */
+  /** @param check callbacks that run as soon as the promise settles */
   watch<T>(
     member: NodeInstance,
     what: string,
@@ -53,7 +56,7 @@ export class Promises {
     );
   }
 
-  /** Whether a program waits for the answer about a name, on any node or on this one. */
+  /** True if a request is pending on the given node, or on any node. Plain calls do not count. */
   isNameAsked(on?: NodeInstance): boolean {
     return this.#all.some(
       ({ what, member, isSettled }) =>
@@ -64,7 +67,7 @@ export class Promises {
     );
   }
 
-  /** What a node was asked to do with names, and has not answered. Without updates, which may have to begin anew. */
+  /** The pending name requests of a node. Excludes updates, because they may be retried. */
   openNamesOf(on: NodeInstance): readonly Pick<Awaited, "what" | "isSettled">[] {
     return this.#all.filter(
       ({ what, member, isSettled }) =>
@@ -78,7 +81,7 @@ export class Promises {
 
   atRest(): void {
     for (const { what, member, isSettled } of this.#all) {
-      // Nobody waits any more where the OS process was killed.
+      // Promises of a crashed node never settle.
       const isKilled = member.state === "gone" && member.node !== undefined && !this.#hasStopped.has(member);
       if (!isSettled && !isKilled) this.#record.fail("every promise is settled", `${what} on ${member.name}`);
     }

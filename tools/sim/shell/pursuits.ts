@@ -3,13 +3,13 @@ import type { Operation, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 
-/** A topic whose presences nobody watches. */
+/** A topic that has no presence watchers. */
 export const UNWATCHED = "yard";
 
-/** Whoever has been there for so long is known to all. */
+/** A node that has run for this long is known to all other nodes. */
 export const KNOWN_MS = 2_100;
 
-/** What programs do with the options that few of them use. Each has a stream of its own. */
+/** Generates operations that exercise rarely used options. Each workload has its own random stream. */
 export function drawPursuits(random: Random, plan: Plan): Operation[] {
   return [
     ...drawWorkers(new RandomPicker(random.fork("workers")), plan),
@@ -21,7 +21,7 @@ export function drawPursuits(random: Random, plan: Plan): Operation[] {
   ];
 }
 
-/** Processes come and go where nobody watches; some go from everywhere at once. */
+/** Tracks and untracks presences in a topic that has no watchers. Some processes untrack all their topics at once. */
 function drawUnwatched(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.5)) return [];
   const fromMs = draw.between(400, restAtMs - 300);
@@ -43,20 +43,20 @@ function drawUnwatched(draw: RandomPicker, { nodes, processes, restAtMs }: Plan)
   });
 }
 
-/** A program that wants more of everything than there is. */
+/** Generates an operation that exhausts a node's resource limits. */
 function drawExcess(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.8)) return [];
   return [{ kind: "useUp", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
 }
 
-/** Somebody starts a program twice. Where one may be out of reach, the second might take its place. */
+/** Starts a node with a duplicate name. Only in fault-free plans, because it could validly replace an unreachable node. */
 function drawNamesakes(draw: RandomPicker, plan: Plan): Operation[] {
   if (!isLosslessPlan(plan) || draw.chance(0.4)) return [];
   const { nodes, restAtMs } = plan;
   return [{ kind: "namesake", atMs: draw.between(400, restAtMs), node: draw.between(0, nodes - 1) }];
 }
 
-/** Some want the same names one after another, as if they were locks; some of them wait, and not all for long enough. */
+/** Processes compete for names as locks. Most wait for the name, and some of those time out. */
 function drawClaims(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   const fromMs = draw.between(400, Math.max(400, restAtMs - 1_500));
@@ -77,7 +77,7 @@ function drawClaims(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): O
   });
 }
 
-/** Calls to several at once, some of whom have ended before. */
+/** Generates multicalls to lists of pids, some of which have already exited. */
 function drawCircular(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   const anyone = () => ({ owner: draw.between(0, nodes - 1), process: draw.between(0, processes - 1) });
   return Array.from({ length: draw.between(0, 3) }, (): Operation[] => {
@@ -88,7 +88,7 @@ function drawCircular(draw: RandomPicker, { nodes, processes, restAtMs }: Plan):
   }).flat();
 }
 
-/** Processes that get more to do than they can take, and some that end over it. */
+/** Generates worker processes that get more tasks than their mailboxes hold. Some tasks make them exit. */
 function drawWorkers(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
   if (draw.chance(0.4)) return [];
   return Array.from({ length: draw.between(1, 2) }, (): Operation => {
@@ -108,7 +108,7 @@ function drawWorkers(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): 
       mailbox: draw.between(1, 5),
       onError: draw.pick(["continue", "exit"] as const),
       concurrency: draw.pick([1, 1, 2, 3]),
-      // Most of them go on.
+      // Most workers get no task that makes them exit.
       tasks: draw.chance(0.3) ? tasks : tasks.filter(({ does }) => does !== "exit"),
     };
   });

@@ -11,48 +11,51 @@ import { Repeats } from "./repeats.ts";
 import { Teller } from "./trace-lines.ts";
 import { Traffic } from "./traffic.ts";
 
-/** No run of a sound core comes near this many events. */
+/** A run with more events than this is in a livelock. Correct runs stay far below it. */
 const LIVELOCK_EVENTS = 400_000;
 
-/** No message is under way for longer, whatever slows it down. */
+/** The longest time that a message can be in flight, including injected delays. */
 const UNDER_WAY_MS = 1_500;
 
-/** The start of a node at a free place, a fault of a link that is too short to take a node down, or any other fault. */
+/** The start of a node in a free slot, a link fault that is too short to take a node down, or any other fault. */
 type Severity = "start" | "survivable" | "fault";
 
 interface Disturbance {
   readonly fromMs: number;
   readonly untilMs: number;
-  /** Undefined: everybody's. */
+  /** The names of the affected nodes. Undefined means all nodes. */
   readonly names: readonly string[] | undefined;
-  /** Nothing but the connection of this node, or of everybody, was gone. */
+  /** The fault was only a lost bus connection, of one node or of all nodes. */
   readonly isOutage: boolean;
-  /** By default a `fault`. */
+  /** The default severity is `fault`. */
   readonly severity?: Severity;
 }
 
-/** What a run has seen, and the first thing that was wrong with it. Everything seen goes into its fingerprint. */
+/**
+ * Records a run's observations, its faults and its first invariant violation. Every observation goes into the run's
+ * fingerprint.
+ */
 export class RunRecord {
   readonly plan: Plan;
   readonly world: SimulatedCluster;
   readonly isCalm: boolean;
-  /** The most that the plan's network adds to the way of a frame. */
+  /** The longest delay that the plan's network adds to a frame. */
   readonly networkMs: number;
   readonly links: readonly ServerLink[];
-  /** Only for plans with a network. */
+  /** The traffic checks. They run only for plans that define a network. */
   readonly traffic: Traffic | undefined;
   readonly trace = new TraceHash();
   readonly marks = new Set<string>();
   readonly injected = new Map<Fault["kind"], number>();
-  /** By the ids that nodes have given themselves. */
+  /** Every node that has joined, by node ID. */
   readonly members = new Map<NodeId, NodeInstance>();
-  /** The nodes beside which a second one of their name was started, and when that has ended. */
+  /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
   readonly namesakes = new Map<NodeId, number>();
   violation: Violation | undefined;
   readonly #disturbances: Disturbance[] = [];
   readonly #teller: Teller | undefined;
 
-  /** @param tell for a reader: a line for each thing that happens */
+  /** @param onTraceLine receives a readable line for each event */
   constructor(plan: Plan, tell?: Tracer) {
     this.plan = plan;
     const teller = tell && new Teller(plan, tell, () => this.world.nowMs);
@@ -83,9 +86,9 @@ export class RunRecord {
   }
 
   /**
-   * Something that a program could see has happened.
+   * Adds an event that a program can observe to the fingerprint and the trace.
    *
-   * @param kind as of a `TraceLine`
+   * @param kind the `kind` of the `TraceLine`
    */
   observe(who: string, what: string, kind = "seen"): void {
     this.trace.add(Math.round(this.world.nowMs * 1_000));
@@ -94,7 +97,7 @@ export class RunRecord {
     this.#teller?.line(who, what, kind);
   }
 
-  /** How long a message is under way at most, where it is not lost. */
+  /** The longest delivery time of a message that is not lost. */
   get wayMs(): number {
     const { delayMs, turnMs, faults } = this.plan;
     const clogged = faults.reduce((sum, fault) => sum + (fault.kind === "clog" ? fault.byMs : 0), 0);
@@ -106,7 +109,10 @@ export class RunRecord {
     this.marks.add(name);
   }
 
-  /** Said from anywhere, also from code whose throws are caught: the run ends after this event. The first one counts. */
+  /**
+   * Records the first invariant violation, which ends the run after the current event. It does not throw, because the
+   * calling code might catch the error.
+   */
   fail(invariant: string, seen: string): void {
     this.violation ??= new Violation(invariant, seen, this.world.nowMs);
   }
@@ -116,7 +122,7 @@ export class RunRecord {
     this.#disturbances.push({ names, fromMs: nowMs, untilMs: nowMs + forMs, isOutage });
   }
 
-  /** Notes a fault of a link between servers. Any node may feel it, through the nodes that it depends on. */
+  /** Records a fault of a link between servers. It can affect any node, through the nodes that it depends on. */
   disturbLink(forMs: number, isSurvivable: boolean): void {
     const { nowMs } = this.world;
     const untilMs = nowMs + forMs + this.networkMs;
@@ -124,14 +130,14 @@ export class RunRecord {
     this.#disturbances.push({ names: undefined, fromMs: nowMs, untilMs, isOutage: false, severity });
   }
 
-  /** Notes that a node starts at a free place. On a plan's own network, that is no excuse for the rules about faults. */
+  /** Records that a node starts in a free slot. In plans that define a network, this does not count as a fault. */
   disturbByStart(name: string): void {
     const { nowMs } = this.world;
     const severity = this.plan.network === undefined ? "fault" : "start";
     this.#disturbances.push({ names: [name], fromMs: nowMs, untilMs: nowMs, isOutage: false, severity });
   }
 
-  /** The worst fault that these nodes could feel from `fromMs` until now. */
+  /** The severity of the worst fault that could affect these nodes from `fromMs` until now. */
   worstFault(fromMs: number, names: readonly string[]): "survivable" | "fault" | undefined {
     const felt = this.#disturbances
       .filter((each) => each.untilMs >= fromMs && (each.names?.some((name) => names.includes(name)) ?? true))
@@ -140,9 +146,9 @@ export class RunRecord {
   }
 
   /**
-   * Whether anything that went wrong could be felt by these nodes in this time.
+   * True if any fault could have affected these nodes in this period.
    *
-   * @param but the outages of this node do not count, nor those of the whole bus
+   * @param ignoreOutagesOf ignore disconnects of this node, and outages of the whole bus
    */
   wasDisturbed(fromMs: number, untilMs: number, names?: readonly string[], but?: string): boolean {
     return this.#disturbances.some(
@@ -154,7 +160,10 @@ export class RunRecord {
     );
   }
 
-  /** From when on these could hear of what one of them did then: who has no connection tells it when that is back. */
+  /**
+   * The earliest time that a change made at `atMs` can spread between these nodes. A bus outage delays it until the
+   * reconnect.
+   */
   heardFromMs(atMs: number, names: readonly string[]): number {
     const outages = this.#disturbances.filter(
       (each) =>
@@ -166,7 +175,10 @@ export class RunRecord {
     return Math.max(atMs, ...outages.map(({ untilMs }) => untilMs));
   }
 
-  /** Whether the whole bus goes while what is said now is under way: it may have been taken, and not passed on. */
+  /**
+   * True if the whole bus fails while a message sent at `atMs` is in flight. The bus may then accept it but never
+   * deliver it.
+   */
   diesSoonAfter(atMs: number): boolean {
     return this.#disturbances.some(
       ({ fromMs, isOutage, names }) =>
@@ -174,7 +186,7 @@ export class RunRecord {
     );
   }
 
-  /** Ends the run if something was wrong. */
+  /** Throws if an invariant was violated or the run is in a livelock. */
   look(): void {
     if (this.violation !== undefined) throw this.violation;
     if (this.world.events > LIVELOCK_EVENTS)

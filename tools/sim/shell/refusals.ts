@@ -2,10 +2,10 @@ import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.t
 import type { Program } from "./program.ts";
 import type { RunRecord } from "./record.ts";
 
-/** How many of each every other node may have: more than programs need, and few enough to be used up. */
+/** The resource limits on odd-numbered nodes: more than the programs need, but low enough to exhaust. */
 export const FEW = { monitors: 250, processes: 250, subscriptions: 250, watches: 250 } as const;
 
-/** Uses up what a node may have of each kind, and gives it back: the next one is refused, by the name of its limit. */
+/** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
 export function useUp(record: RunRecord, { member, node, topics }: Program): void {
   const make: Readonly<Record<keyof typeof FEW, () => () => void>> = {
     monitors: () => {
@@ -53,7 +53,7 @@ export function useUp(record: RunRecord, { member, node, topics }: Program): voi
   record.mark("limits are used up");
 }
 
-/** A node that has stopped says so to whoever asks it for anything, and does nothing. */
+/** Checks that a stopped node rejects every API call with `BusClosedError`. */
 export function askAfterStop(
   record: RunRecord,
   { aside, member, node, presence, processes, topics }: Program,

@@ -2,7 +2,7 @@ import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import { readFrame } from "../../../src/wire/frame.ts";
 import type { RunRecord } from "./record.ts";
 
-/** How long a connection stands at most before the bus has said what it took. */
+/** On a healthy connection, the bus confirms a frame within this time. */
 const CONFIRMED_MS = 1_500;
 
 interface First {
@@ -10,10 +10,10 @@ interface First {
   readonly atMs: number;
 }
 
-/** After a drop of its connection a node sends again what the bus may not have taken, and nothing else: others may have come since. */
+/** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
 export class Repeats {
   readonly #record: RunRecord;
-  /** By sender and number, where each frame was first seen. */
+  /** When each frame was first seen, by sender and sequence number. */
   readonly #first = new Map<string, First>();
 
   constructor(record: RunRecord) {
@@ -30,7 +30,7 @@ export class Repeats {
       this.#first.set(key, { epoch, atMs: this.#record.world.nowMs });
       return;
     }
-    // A link that delivers twice does so on one connection.
+    // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
     this.#record.mark("a frame is sent again");
     if (!this.#record.wasDisturbed(first.atMs - CONFIRMED_MS, first.atMs + CONFIRMED_MS, [from]))

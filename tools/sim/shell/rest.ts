@@ -8,7 +8,7 @@ import type { Programs } from "./programs.ts";
 import type { RunRecord } from "./record.ts";
 import { groupEntry, presenceEntries } from "./views.ts";
 
-/** What its machine came by, by its counters. */
+/** Node counters, each with the coverage point that a nonzero value proves. */
 const COUNTED = [
   ["tables.refused", "an arbiter refuses"],
   ["tables.pins", "a winner is pinned"],
@@ -20,7 +20,7 @@ const COUNTED = [
   ["membership.refutations", "a suspicion was refuted"],
 ] as const;
 
-/** When the faults have long been over, all nodes see the same, it is true, and nothing is left half done. */
+/** Checks that once the cluster is quiescent, all nodes agree, their state is correct, and no work is pending. */
 export function checkRest(record: RunRecord, programs: Programs): void {
   const { present } = record.world;
   for (const { name, state } of present) {
@@ -51,7 +51,7 @@ export function checkRest(record: RunRecord, programs: Programs): void {
   asidesAgree(record, programs);
 }
 
-/** In the scope that not all have open, those who do see the same, and nothing of the dead. */
+/** Checks that all nodes that opened the second scope agree on it, and that no dead process holds a name there. */
 function asidesAgree(record: RunRecord, programs: Programs): void {
   const open = programs.all.flatMap((program) =>
     program.aside === undefined ? [] : [{ program, scope: program.aside }],
@@ -66,7 +66,7 @@ function asidesAgree(record: RunRecord, programs: Programs): void {
   if (expected.size > 0 && others.length > 0) record.mark("a scope is shared");
 }
 
-/** After everybody has stopped. */
+/** Checks that no node, timer or subscription remains after all nodes have been stopped. */
 export function checkNothingLeft(record: RunRecord): void {
   const { clock, network, present } = record.world;
   if (present.length > 0)
@@ -104,10 +104,10 @@ function nothingLeft(record: RunRecord, { node }: Program): void {
     record.fail("nothing is left half done", `${what} on ${node.id}`);
   for (const [counter, mark] of COUNTED) if ((stats.cluster[counter] ?? 0) > 0) record.mark(mark);
   if (stats.frames.dropped.replayed > 0) record.mark("a copy of a frame was dropped");
-  // Too rare to be asked of 1,000 runs.
+  // This coverage point is too rare to require in 1,000 runs.
   if (stats.frames.dropped.stale > 0) record.mark("a frame of an earlier connection was dropped");
   if (stats.resolverErrors > 0) record.mark("a resolver failed");
-  // Too rare to be asked of 1,000 runs.
+  // This coverage point is too rare to require in 1,000 runs.
   if (stats.messages.tooEarly > 0) record.mark("a message came too early");
 }
 
@@ -129,7 +129,7 @@ function unionOfTheTruth(record: RunRecord, programs: Programs, seen: ReadonlyMa
   const truth = new Map<string, string>();
   for (const { node } of programs.all) {
     for (const group of node.groups.list()) {
-      // Its members stand for the subscribers of their nodes, and are nobody's processes.
+      // The members of a pub/sub group represent each node's subscribers, and are not application processes.
       const isTopic = group.startsWith("pubsub:");
       for (const member of node.groups.localMembers(group)) {
         truth.set(...groupEntry(group, member));

@@ -8,28 +8,34 @@ import { Programs } from "./programs.ts";
 import { RunRecord } from "./record.ts";
 import { checkNothingLeft, checkRest } from "./rest.ts";
 
-/** How long after the last fault everything has come to rest: a bus grace, a death, and repairs. */
+/**
+ * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and
+ * repairs.
+ */
 export const SHELL_REST_MS = 25_000;
-/** How many frames in a row those repairs take, on a slow network. */
+/** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
 const REST_WAYS = 8;
-/** Until everybody has heard what was said last; and how often it is looked meanwhile what waits for the bus. */
+/** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
 const LAST_WORDS_MS = 500;
 const LOOKS = 20;
-/** How long `stop()` takes at most, and until what was under way has arrived. */
+/** Time for `stop()` to finish and for the frames in flight to arrive. */
 const STOP_MS = 5_000;
 
 export interface ShellResult {
   readonly events: number;
-  /** The fingerprint of everything that programs could see, and of the chance that is left. */
+  /** A fingerprint of everything that the programs observed, and of the final random state. */
   readonly hash: string;
   readonly marks: ReadonlySet<string>;
   readonly injected: ReadonlyMap<Fault["kind"], number>;
-  /** How often each kind of fault found something to harm. */
+  /** How often each kind of fault had an effect. */
   readonly effects: Readonly<Record<string, number>>;
   readonly violation?: Violation;
 }
 
-/** Runs a plan on real nodes, by their public interface. One at a time in one OS process: it takes real time's place. */
+/**
+ * Runs a plan on real nodes through their public API. Only one run at a time per OS process, because it patches global
+ * timers.
+ */
 export async function runShellSeed(
   plan: Plan,
   options: { readonly tell?: Tracer | undefined } = {},
@@ -42,7 +48,7 @@ export async function runShellSeed(
   try {
     await carryOut(record, programs);
   } catch (error) {
-    // What the interface may refuse is caught where it is asked for.
+    // Expected API errors are caught where the call is made, so any other error here is a bug.
     if (!(error instanceof Violation)) record.fail("no method throws by surprise", stackOf(error));
     else record.violation ??= error;
   } finally {
@@ -89,7 +95,7 @@ async function carryOut(record: RunRecord, programs: Programs): Promise<void> {
   record.look();
 }
 
-/** What the bus has taken does not wait for it any more: between two heartbeats nothing does. */
+/** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
 async function checkOutbound(record: RunRecord, programs: Programs): Promise<void> {
   const waiting = new Set(programs.all);
   for (let look = 0; look < LOOKS; look += 1) {
@@ -107,14 +113,14 @@ async function checkOutbound(record: RunRecord, programs: Programs): Promise<voi
 const realStacks = new WeakMap<Error, string>();
 
 /**
- * Gives errors a stack without places, and returns a function that ends this. A failed call carries its stack, so a real one would
- * make the sizes of frames, and with them the run, depend on the path of the checkout.
+ * Removes file paths from error stacks, and returns a function that undoes this. A failed call carries its stack, so a
+ * real one would make frame sizes, and with them the run, depend on the path of the checkout.
  */
 function useFixedStacks(): () => void {
   const original = Error.prepareStackTrace;
   Error.prepareStackTrace = (error, sites) => {
     const real = [String(error), ...sites].join("\n    at ");
-    // The determinism guard captures stacks on plain objects, and needs their places.
+    // The determinism guard captures stacks on plain objects, and needs their file paths.
     if (!(error instanceof Error)) return real;
     realStacks.set(error, real);
     return `${error}\n    at the simulation`;

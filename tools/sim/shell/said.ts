@@ -1,9 +1,9 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 
-/** What a process says to another. */
+/** A test message from one process to another. */
 export interface Said {
   readonly from: Pid;
-  /** Counts up for each sender, however it says it and to whomever. */
+  /** A sequence number per sender, shared across all receivers and all ways of sending. */
   readonly number: number;
 }
 

@@ -10,25 +10,25 @@ import type { Program } from "./program.ts";
 import type { Programs } from "./programs.ts";
 import type { RunRecord } from "./record.ts";
 
-/** How long a name may be under way from one node to another, where nothing goes wrong. */
+/** Without faults, a name moves from one node to another within this time. */
 const MOVING_MS = 1_000;
 
-/** How long those wait who have no time. */
+/** The timeout of the `settled()` and `flushed()` calls that are meant to expire early. */
 const HURRY_MS = 40;
 
 type Tables = Pick<Scope, "names" | "groups">;
 
-/** What a node saw under a name when it asked that this be released. */
+/** The registration that a node saw when it asked to unregister the name. */
 interface Release {
   readonly was: Registration;
   isDone: boolean;
 }
 
-/** Programs that wait until the others know what they wrote, or until the bus has what they sent. */
+/** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
 export class Settling {
   readonly #record: RunRecord;
   readonly #programs: Programs;
-  /** What nodes had others register for them. */
+  /** The registrations that each node made for processes on other nodes. */
   readonly #elsewhere = new Map<NodeInstance, Registration[]>();
   readonly #releases = new Map<NodeInstance, Release[]>();
   #begun = 0;
@@ -38,14 +38,18 @@ export class Settling {
     this.#programs = programs;
   }
 
-  /** A node was told that this stands, for a process of another. */
+  /** Records that a node registered a name for a process on another node. */
   registeredElsewhere(member: NodeInstance, registration: Registration): void {
     const known = this.#elsewhere.get(member);
     if (known === undefined) this.#elsewhere.set(member, [registration]);
     else known.push(registration);
   }
 
-  /** A node asks that a name be released. @returns what is to be told the answer */
+  /**
+   * Records that a node is unregistering a name.
+   *
+   * @returns a callback for the result of the request
+   */
   releases(member: NodeInstance, was: Registration | undefined): (isReleased: boolean) => void {
     if (was === undefined) return () => {};
     const release: Release = { was, isDone: false };
@@ -64,7 +68,7 @@ export class Settling {
     else this.#hurry(program, what, result);
   }
 
-  /** Some wait for a moment only. */
+  /** Calls `settled()` or `flushed()` with a short timeout, and checks that it returns on time. */
   #hurry({ member, node }: Program, what: "settled" | "flushed", result: () => void): void {
     const record = this.#record;
     const atMs = record.world.nowMs;
@@ -79,7 +83,7 @@ export class Settling {
     this.#programs.promises.watch(member, `await ${what}`, outcome, {
       result: (isDone) => {
         const tookMs = record.world.nowMs - atMs;
-        // Clocks run up to a tenth too slow. That the bus is away is no excuse.
+        // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
         if (
           tookMs > HURRY_MS * 1.25 + 1 &&
           !record.wasDisturbed(atMs, record.world.nowMs, [member.name], member.name)
@@ -90,7 +94,7 @@ export class Settling {
     });
   }
 
-  /** What the bus has is heard, also when its node dies at that. */
+  /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
   #flushed({ node, member }: Program, thenDies: boolean): () => void {
     const record = this.#record;
     const lastWords = this.#programs.mail.lastWords(node.id);
@@ -100,13 +104,16 @@ export class Settling {
       record.mark("a node dies that has said it all");
       lastWords();
       record.disturb([member.name], 0);
-      // With its connection: what is still under way to the bus is gone.
+      // Drop the connection too, so that frames which have not reached the bus are lost.
       record.world.network.disconnectUnnoticed(member.name);
       record.world.kill(member.name);
     };
   }
 
-  /** What this node holds now; and the look at the others, when they are said to have it. */
+  /**
+   * Captures a node's entries, and returns a callback that checks that the other nodes have them once `settled()`
+   * resolves.
+   */
   #written(program: Program): () => void {
     const { node, member, aside } = program;
     const begunMs = this.#record.world.nowMs;
@@ -119,7 +126,7 @@ export class Settling {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
       record.mark("a node has settled");
-      // By the next moment whoever was answered with it has been told.
+      // Wait one tick, so that requests that were answered together with `settled()` have resolved too.
       record.world.clock.after(0, () => {
         const open = before.find(({ isSettled }) => !isSettled);
         if (open !== undefined && member.state === "running")
@@ -132,7 +139,7 @@ export class Settling {
           !node.nodes().some(({ id, state }) => id === other.node.id && state === "up")
         )
           continue;
-        // Where nobody ever parts, what is lost for a moment is no excuse.
+        // In plans without partitions, a brief frame loss does not justify missing entries.
         const mayHaveParted = record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, [
           member.name,
           other.member.name,
@@ -174,7 +181,7 @@ export class Settling {
     });
   }
 
-  /** Whoever is handed a name may have lost it again, before the one that had it has read so. */
+  /** True if the name was recently moved or released. Its new holder may have lost it again before other nodes know. */
   #isMoving(name: string, sinceMs: number): boolean {
     const { plan, world } = this.#record;
     return plan.operations.some(
@@ -186,13 +193,17 @@ export class Settling {
     );
   }
 
-  /** What is over is known first to whom it belonged. */
+  /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
   #stands(registration: Registration): boolean {
     const owner = this.#programs.all.find(({ node }) => node.id === registration.node);
     return owner?.member.state === "running" && isStanding(owner.node, registration);
   }
 
-  /** What a node has in one scope. @returns what of that another one lacks, if it stands still */
+  /**
+   * Captures a node's own entries in one scope.
+   *
+   * @returns a function that lists which of them still exist but are missing on another node
+   */
   #tablesOf(here: Tables, self: NodeId): (there: Tables) => readonly string[] {
     const begunMs = this.#record.world.nowMs;
     const names = [...here.names.list()].filter((each) => each.node === self);

@@ -8,7 +8,7 @@ import type { Said } from "./said.ts";
 
 type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
-/** What processes say to each other: one to one, to a group, and with or without an answer. */
+/** Runs and checks the messaging operations: send, call, publish and multicall. */
 export class Speech {
   readonly #record: RunRecord;
   readonly #programs: Programs;
@@ -71,13 +71,13 @@ export class Speech {
     if (count > 1) this.#record.mark("a publish to several");
   }
 
-  /** Each member answers for itself, or fails for itself. */
+  /** Calls all members of a group, and checks that each has its own reply or failure. */
   askAll({ node, member, processes }: Program, { process, group }: Of<"askAll">): void {
     const from = processes[process]?.pid;
     if (from === undefined) return;
     const said = this.#programs.mail.next(from);
     const members = node.groups.members(group).map(({ pid }) => pid);
-    // Whoever asks itself waits for itself.
+    // A process that calls its own group would deadlock.
     if (members.includes(from)) return;
     this.#programs.promises.watch(
       member,
@@ -102,7 +102,7 @@ export class Speech {
     );
   }
 
-  /** Those that run answer, those that have ended fail, and each under its own address. */
+  /** Calls a list of pids, and checks that running processes reply and exited ones fail, each under its own address. */
   askThese({ node, member, processes }: Program, { process, to }: Of<"askThese">): void {
     const from = processes[process]?.pid;
     const addresses = to.flatMap(({ former, owner, process: index }) => {
@@ -138,7 +138,7 @@ export class Speech {
               failsAt(said.number) ||
               !this.#programs.isRunning(pid) ||
               mail.isExcused(node.id, nodeOfPid(pid), nowMs) ||
-              // An answer finds nobody where the caller has no connection.
+              // A reply is lost while the caller is disconnected.
               this.#record.wasDisturbed(nowMs, this.#record.world.nowMs, [member.name]);
             if (failed.includes(pid) ? !mayFail : !wasRunning.has(pid))
               this.#record.fail("who runs answers, and nobody else", `${pid} to ${said.number} of ${from}`);
@@ -148,7 +148,7 @@ export class Speech {
     );
   }
 
-  /** A message to a node that is not known here yet, or not any more, is lost in good order. */
+  /** Expects delivery only if the receiver's node is known. A message to an unknown node may be dropped. */
   #expect({ node }: Program, said: Said, to: Pid, group?: string): void {
     if (node.nodes().some(({ id }) => id === nodeOfPid(to))) this.#programs.mail.expect(said, to, group);
   }

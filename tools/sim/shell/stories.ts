@@ -3,7 +3,7 @@ import { isLosslessPlan } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
 import { KNOWN_MS } from "./pursuits.ts";
 
-/** What programs do in a row, and what goes wrong meanwhile: left to chance, it would be too rare for the rules about it. */
+/** A scripted sequence of operations and faults that random generation would produce too rarely. */
 interface Story {
   readonly operations: readonly Operation[];
   readonly faults: readonly Fault[];
@@ -11,21 +11,21 @@ interface Story {
 
 const NOTHING: Story = { operations: [], faults: [] };
 
-/** What one link may add in calm weather, newcomers or not. */
+/** The longest extra link delay that still counts as fault-free, even while nodes join. */
 const SLOW_MS = 90;
 
-/** The process of each node that takes two messages at once, where there are so many. */
+/** The index of the process that handles messages concurrently, on nodes with enough processes. */
 const TWO_HANDED = 2;
 
-/** One in each plan; most of them in weather in which nobody is parted, as what they are about may fail otherwise. */
+/** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
 export function drawStories(draw: RandomPicker, plan: Plan): Story {
   if (!isLosslessPlan(plan)) return drawUnreadEnd(draw, plan);
   return draw.pick([drawTwoAtOnce, drawSlowRelease, drawLastWords, drawLastWords])(draw, plan);
 }
 
 /**
- * A process is asked by two at once, and asks one of them something on behalf of the other: that one can answer when it has its own
- * answer. There is no circle.
+ * A process handles two calls at once, and one handler calls the sender of the other call. That sender can reply once
+ * it has its own answer, so this is not a call cycle.
  */
 function drawTwoAtOnce(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Story {
   if (processes <= TWO_HANDED) return NOTHING;
@@ -48,7 +48,7 @@ function drawTwoAtOnce(draw: RandomPicker, { nodes, processes, restAtMs }: Plan)
   };
 }
 
-/** A name is released from afar, and a third node is slow to read so. Whoever released it waits until all know. */
+/** A node unregisters another node's name and calls `settled()`, while a third node receives the removal late. */
 function drawSlowRelease(draw: RandomPicker, { nodes, restAtMs }: Plan): Story {
   if (nodes < 3) return NOTHING;
   const node = draw.between(0, nodes - 1);
@@ -66,8 +66,8 @@ function drawSlowRelease(draw: RandomPicker, { nodes, restAtMs }: Plan): Story {
 }
 
 /**
- * A node loses the bus, and its processes go on talking. It waits until the bus has all that, and dies: from when it is back, or
- * from before, and then the bus may go once more before it has everything.
+ * A node loses the bus while its processes keep sending. It calls `flushed()`, before or after it reconnects, and
+ * crashes when that resolves. The connection may drop a second time before the flush is done.
  */
 function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs }: Plan): Story {
   const node = draw.between(0, nodes - 1);
@@ -88,7 +88,7 @@ function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs
   if (draw.chance(0.4)) return { operations: [...words, { ...flushed, atMs: backAtMs }], faults: [outage] };
   const again: Fault = {
     ...{ kind: "disconnect", node, forMs: 150, noticeMs: draw.pick([20, 140]) },
-    // While it looks for the others: that takes them an answer.
+    // Disconnect again during the round trip in which the node rediscovers its peers.
     atMs: atMs + forMs + draw.fraction() * 2 * delayMs[1],
   };
   return {
@@ -98,8 +98,8 @@ function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs
 }
 
 /**
- * A process ends that is in a group of the second scope, while single frames of its node are lost: whoever watches it may hear of
- * its end, and not read what that took away.
+ * A group member of the second scope exits while some of its node's frames are lost. A monitor may then learn of the
+ * exit before the member's removal arrives.
  */
 function drawUnreadEnd(draw: RandomPicker, { processes, restAtMs }: Plan): Story {
   const [node, watcher] = draw.chance(0.5) ? [0, 1] : [1, 0];
@@ -116,7 +116,7 @@ function drawUnreadEnd(draw: RandomPicker, { processes, restAtMs }: Plan): Story
   };
 }
 
-/** What is registered on one side of a cut is so once more before that heals, or another process of that node takes it over. */
+/** During a partition, registers a name a second time, or lets another process on the same node take it over. */
 export function drawAgain(
   draw: RandomPicker,
   { processes }: Plan,
@@ -130,7 +130,7 @@ export function drawAgain(
   });
 }
 
-/** A node has a second one hand a name to a third, which has written more than that, and waits until all know. */
+/** A node transfers a name from a second node to a third, which has many other writes, and then calls `settled()`. */
 export function drawThirdHand(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
   if (nodes < 3 || draw.chance(0.5)) return [];
   const node = draw.between(0, nodes - 1);

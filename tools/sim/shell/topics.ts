@@ -10,34 +10,34 @@ import type { Said } from "./said.ts";
 
 type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
-/** What a process says in a topic. */
+/** A test message that is broadcast to a topic. */
 interface Spoken extends Said {
   readonly topic: string;
   readonly how: Of<"broadcast">["how"];
-  /** The only node that it is for. */
+  /** The only node that should receive the message, if any. */
   readonly only: NodeId | undefined;
-  /** The listener that it is not for. Then it is in nobody's name. */
+  /** The ID of the listener that is excluded from the broadcast. Such a message has no sender pid. */
   readonly spared: string | undefined;
 }
 
 interface Subscribed {
   readonly topic: string;
   readonly fromMs: number;
-  /** When it was ended by hand. It ends with its process, too. */
+  /** When the subscription was cancelled. It also ends when its process exits. */
   untilMs: number | undefined;
 }
 
-/** Somebody who hears what is said in topics: a process, or a listener. */
+/** A subscriber to topics: a process or a listener function. */
 interface Hearer {
   readonly id: string;
   readonly pid: Pid | undefined;
   readonly member: NodeInstance;
   readonly node: NodeId;
   readonly subscribed: Subscribed[];
-  /** How often it has heard each thing. */
+  /** How often the subscriber received each message. */
   readonly heard: Map<string, number>;
   readonly expected: { readonly spoken: Spoken; readonly times: number; readonly atMs: number }[];
-  /** How many it was told that it has missed. */
+  /** How many missed messages were reported to the subscriber. */
   missed: number;
 }
 
@@ -49,16 +49,16 @@ interface Open {
   readonly abort: AbortController;
 }
 
-/** So many wait for a listener that is slow. */
+/** The mailbox size of a slow listener. */
 const SLOW_MAILBOX = 2;
 const SLOW_MS = 7;
 
-/** How long it may take until the nodes that are well know of a subscription. */
+/** Without faults, all nodes learn of a subscription within this time. */
 const SPREAD_MS = 2_000;
 
 /**
- * Who subscribes to what, what is said there, and who hears it: only those who subscribe, once for each subscription, each sender
- * in order, and all of it where nothing goes wrong, save what a listener is told that it has missed.
+ * Checks pub/sub delivery: only subscribers get a broadcast, once per subscription and in order per sender. Without
+ * faults, every broadcast is delivered or reported as missed.
  */
 export class Topics {
   readonly #record: RunRecord;
@@ -67,9 +67,9 @@ export class Topics {
   readonly #hearers: Hearer[] = [];
   readonly #processes = new Map<Pid, Hearer>();
   readonly #open: Open[] = [];
-  /** What was said, in this order, and when. */
+  /** All broadcasts with their send times, oldest first. */
   readonly #spoken = new Map<string, { readonly spoken: Spoken; readonly atMs: number }>();
-  /** Nodes on which somebody slow may have ended: what it had missed nobody was told. */
+  /** The nodes on which a slow receiver may have ended before its missed messages were reported. */
   readonly #untold = new Set<NodeInstance>();
 
   constructor(record: RunRecord, mail: Mail, isRunning: (pid: Pid) => boolean) {
@@ -107,7 +107,7 @@ export class Topics {
     this.#record.mark(`subscribes: ${as}`);
   }
 
-  /** The first of those that were made in this way. */
+  /** Cancels the oldest subscription that matches the operation. */
   unsubscribe({ member }: Program, { as, by, process, topic }: Of<"unsubscribe">): void {
     const index = this.#open.findIndex(
       ({ hearer, operation }) =>
@@ -126,7 +126,7 @@ export class Topics {
     this.#record.mark(`unsubscribes: ${by}`);
   }
 
-  /** Somebody else on this node may miss messages, and never be told. */
+  /** Records that a process on this node may miss messages that are never reported to a subscriber. */
   mayMiss(member: NodeInstance): void {
     this.#untold.add(member);
   }
@@ -162,7 +162,7 @@ export class Topics {
     this.#record.mark(`broadcasts: ${how}`);
   }
 
-  /** Whoever has missed something last is told so with the next message: there is one more for everybody. */
+  /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
   tellMissed(program: Program): void {
     for (const topic of TOPICS) {
       const closing = {
@@ -178,7 +178,7 @@ export class Topics {
     }
   }
 
-  /** To a process, as if it was sent to it. */
+  /** Checks a broadcast that arrived in a process's mailbox. */
   delivered(
     pid: Pid,
     message: Spoken,
@@ -247,7 +247,10 @@ export class Topics {
       record.fail("only the node that is meant hears it", `${what}, not ${spoken.only}`);
   }
 
-  /** What others say may be on its way for any time. But where something is said, it is missed, or heard, in that order. */
+  /**
+   * Checks that only earlier messages are reported as missed. This works only for local senders, because remote
+   * messages can be delayed.
+   */
   #missedBefore(hearer: Hearer, heard: Spoken): void {
     if (nodeOfPid(heard.from) !== hearer.node) return;
     let unheard = 0;
@@ -263,7 +266,7 @@ export class Topics {
       );
   }
 
-  /** Of a subscription that is new, or on a node that is not known here, nothing can be expected. */
+  /** Records which subscribers must get a broadcast. Skips new subscriptions and nodes that the sender does not know. */
   #expect({ member, node }: Program, spoken: Spoken): void {
     const atMs = this.#record.world.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
@@ -305,7 +308,7 @@ export class Topics {
       );
   }
 
-  /** Nodes know of just the subscriptions that there are, and others of the nodes that have some. */
+  /** Checks each node's subscription count, and that all nodes know which nodes have subscribers. */
   #nobodyForgotten(programs: readonly Program[]): void {
     for (const { enlisted, node, member } of programs) {
       const here = this.#hearers.filter((hearer) => hearer.member === member && this.#isThere(hearer));
@@ -315,7 +318,7 @@ export class Topics {
       const { processes, subscriptions } = node.stats();
       if (subscriptions !== live.length)
         this.#record.fail("subscriptions are counted", `${subscriptions} on ${node.id}, of ${live.length}`);
-      // Each listener is one, and another stands for all subscribers.
+      // Each listener uses one process, and one more process represents all the node's subscribers.
       const listeners = here.filter(({ pid, subscribed }) => pid === undefined && isLive(subscribed)).length;
       const others = enlisted.filter(({ signal }) => !signal.aborted).length;
       const allowed = this.#record.plan.processes + others + listeners + (isLive(live) ? 1 : 0);

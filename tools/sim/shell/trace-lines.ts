@@ -18,11 +18,11 @@ import { isSaid } from "./said.ts";
 
 const PID = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
 
-/** Makes of what whole nodes do, and of the frames between them, lines for a reader. */
+/** Turns node events and network frames into readable trace lines. */
 export class Teller {
   readonly #tell: Tracer;
   readonly #nowMs: () => number;
-  /** What a line may be about, besides processes. */
+  /** The names, groups and topics that a trace line can be tagged with, besides pids. */
   readonly #known: ReadonlySet<string>;
 
   constructor(plan: Plan, tell: Tracer, nowMs: () => number) {
@@ -38,8 +38,8 @@ export class Teller {
   }
 
   /**
-   * @param who a node's name, a pid, or `world`
-   * @param kind as of a `TraceLine`
+   * @param source a node's name, a pid, or `world`
+   * @param kind the `kind` of the `TraceLine`
    */
   line(who: string, what: string, kind: string): void {
     const isProcess = PID.test(who);
@@ -70,7 +70,7 @@ export class Teller {
   }
 }
 
-/** What processes say to each other: the programs of a run give each thing they say a number. */
+/** Traces the application messages in a frame segment, each with its sequence number. */
 function tellTalk(segment: RawSegment, line: (text: string, about: readonly string[]) => void): void {
   if (segment.family !== REPEATED_FAMILY) {
     for (const message of userMessages.decodeAll(segment.content)) {
@@ -97,7 +97,7 @@ function tellSaid(
   else line(`${what}: ${said.number} of ${said.from}`, [said.from]);
 }
 
-/** A reader is shown what can be read. Whether it should have been readable is for the rules. */
+/** Decodes a payload for the trace, or returns undefined. Reporting malformed payloads is left to the invariant checks. */
 function readSaid(payload: Uint8Array): unknown {
   try {
     return ownMessage(readPayload(payload, 0, payload.length));
@@ -107,7 +107,7 @@ function readSaid(payload: Uint8Array): unknown {
   }
 }
 
-/** -1: of no node. */
+/** The slot number in a node's name, or -1 if this is not a node's name. */
 function placeOf(name: string): number {
   const place = /^n(\d+)$/.exec(name)?.[1];
   return place === undefined ? -1 : Number(place);

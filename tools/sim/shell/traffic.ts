@@ -7,7 +7,10 @@ import { FAULT_EFFECT_MS } from "../time-bounds.ts";
 /** How long the traffic of the idle cluster is counted. */
 export const IDLE_MS = 5_000;
 
-/** What an idle node may send to one peer in that time: heartbeats, and a few checksums and round-trip measurements. */
+/**
+ * The most that an idle node may send to one peer in `IDLE_MS`: heartbeats, and a few checksums and round-trip
+ * measurements.
+ */
 const MAX_IDLE = { frames: 14, bytes: 4_000 } as const;
 
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
@@ -15,7 +18,7 @@ const MAX_COPIES = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
 const SPARE_ENTRIES = 10;
 
-/** What these rules need of the record of a run. */
+/** The part of `RunRecord` that the traffic checks need. */
 interface TrafficRecord {
   readonly world: SimulatedCluster;
   worstFault(fromMs: number, names: readonly string[]): string | undefined;
@@ -28,7 +31,7 @@ interface Fetched {
   entries: number;
 }
 
-/** The rules about how much nodes send to each other. */
+/** Checks the limits on how much data nodes send to each other. */
 export class Traffic {
   readonly #record: TrafficRecord;
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
@@ -49,7 +52,7 @@ export class Traffic {
     this.#idle.set(pair, { frames: frames + 1, bytes: bytes + observed.data.length });
   }
 
-  /** Runs the cluster, which has come to rest, for `IDLE_MS`. */
+  /** Runs the quiescent cluster for `IDLE_MS`, and checks that it sends little traffic. */
   async checkIdle(): Promise<void> {
     this.#idle = new Map();
     await this.#record.world.runFor(IDLE_MS);

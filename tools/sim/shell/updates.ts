@@ -5,10 +5,10 @@ import { TALLY } from "./generate.ts";
 import type { Program } from "./program.ts";
 import type { RunRecord } from "./record.ts";
 
-/** Metadata made of what was there: each update adds its number. So none may be lost that was said to be made. */
+/** Checks that no acknowledged metadata update is lost. Each update appends its own number to a list. */
 export class Updates {
   readonly #record: RunRecord;
-  /** Of the name that is registered once, and only updated from then on. */
+  /** The acknowledged updates of the name that all nodes update. */
   readonly #made: { readonly number: number; readonly holder: Pid }[] = [];
   #last = 0;
 
@@ -16,7 +16,7 @@ export class Updates {
     this.#record = record;
   }
 
-  /** @returns what is asked for, and what has to be so when it is answered */
+  /** @returns the pending update, and the check to run on its result */
   update(
     names: Names,
     name: string,

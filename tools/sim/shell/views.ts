@@ -14,7 +14,7 @@ import type { Ends } from "./ends.ts";
 import { TOPICS } from "./generate.ts";
 import { placeOf, type RunRecord } from "./record.ts";
 
-/** What is watched. */
+/** The node and the presence tracker to watch. */
 export interface Watched {
   readonly node: ClusterNode;
   readonly presence: Presence;
@@ -23,26 +23,26 @@ export interface Watched {
 export interface ViewsOptions {
   readonly ends: Ends;
   readonly onNode?: ((event: NodeEvent) => void) | undefined;
-  /** Watches a single name and a single group. Default: as the plan has it for this node. */
+  /** Watch only one name and one group. By default, the plan decides this for each node. */
   readonly watchesOne?: boolean | undefined;
   /** How long the reader takes for each event. */
   readonly paceMs?: number | undefined;
-  /** Ends the watches. */
+  /** Aborting this signal closes the watches. */
   readonly signal?: AbortSignal | undefined;
 }
 
-/** In one moment: there may be several turns in one, but not so many. */
+/** More resyncs than this at one instant of virtual time count as an endless loop. */
 const MOST_RESYNCS = 100;
 
-/** What those watch who do not watch everything. */
+/** The name and group that filtered watches use. */
 const ONE = { name: "x", group: "g" } as const;
 
-/** What those who watch a node have made of the events that they were told. */
+/** Rebuilds a node's names, groups, peers and presences from watch events, to compare them with the node's own tables. */
 export class Views {
   readonly names = new Map<string, string>();
   readonly groups = new Map<string, string>();
   readonly nodes = new Map<string, string>();
-  /** By topic and reference. */
+  /** The watched presences, by topic and `phx_ref`. */
   readonly presences = new Map<string, string>();
   readonly #record: RunRecord;
   readonly #member: NodeInstance;
@@ -70,22 +70,22 @@ export class Views {
       this.#follow("presences", presence.watch(topic, { signal }), (event) => this.#presence(topic, event));
   }
 
-  /** How many watches there are. */
+  /** The number of watches that were opened. */
   get size(): number {
     return this.#watches.length;
   }
 
-  /** Whether a slow reader still has something before it. */
+  /** True if a slow reader may still have unread events. */
   get isReading(): boolean {
     return this.#paceMs > 0 && this.#record.world.nowMs <= this.#readAtMs + this.#paceMs;
   }
 
-  /** Ends so many of the watches by hand. */
+  /** Closes the first `count` watches. */
   end(count = this.size): void {
     for (const watch of this.#watches.slice(0, count)) void watch.return();
   }
 
-  /** That a watcher was told enough to know what the tables hold. */
+  /** Checks that the state rebuilt from watch events matches the node's tables. */
   compare({ node, presence }: Watched): void {
     const only = this.#only;
     const names = new Map(
@@ -102,7 +102,7 @@ export class Views {
     this.#same("groups", groups, this.groups);
     const presences = new Map(TOPICS.flatMap((topic) => saidByMembers(node, topic)));
     this.#same("presences", presences, this.presences);
-    // What is listed and what is watched come from one table: so each is held against the members themselves.
+    // `list()` and `watch()` share one table, so compare each with the underlying group members.
     for (const topic of TOPICS) {
       const listed = presence.list(topic);
       const byKey = Object.keys(listed).map(
@@ -143,7 +143,7 @@ export class Views {
           record.mark("a reader falls behind");
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
-          // A reader that is told so for ever never lets anything else happen.
+          // Stop reading, because an endless series of resyncs would block the simulation.
           if (resyncs.count > MOST_RESYNCS) {
             record.fail("who falls behind is told the state once", `${what} on ${this.#member.name}`);
             return;
@@ -281,7 +281,7 @@ export function presenceEntries(topic: string, presences: Presences): readonly [
   );
 }
 
-/** @param of only what this one says */
+/** @param onlyPid return only the presences of this process */
 export function saidByMembers(node: ClusterNode, topic: string, of?: Pid): readonly [string, string][] {
   return node.groups
     .members(`presence:default:${topic}`)
@@ -290,7 +290,7 @@ export function saidByMembers(node: ClusterNode, topic: string, of?: Pid): reado
     .flatMap(({ key, meta }) => presenceEntries(topic, Object.fromEntries([[key, { metas: [meta] }]])));
 }
 
-/** An event in a line, for the fingerprint and for readers. */
+/** Formats an event as one line, for the fingerprint and the trace. */
 function told(event: NameEvent | GroupEvent | NodeEvent | PresenceEvent): string {
   const reason = "reason" in event ? `: ${event.reason.kind}` : "";
   if ("registration" in event)

@@ -16,9 +16,9 @@ import type { RunRecord } from "./record.ts";
 type Work = Extract<Operation, { kind: "work" }>;
 type Task = Work["tasks"][number] & { readonly atMs: number };
 
-/** How long one takes that takes its time. */
+/** The duration of a slow task. */
 const SLOWLY_MS = 20;
-/** And one that can do others meanwhile: longer than these are under way. */
+/** The duration of a slow task on a concurrent worker. It is long enough for other tasks to arrive meanwhile. */
 const VERY_SLOWLY_MS = 150;
 
 interface Worker {
@@ -27,11 +27,11 @@ interface Worker {
   readonly asker: Program;
   readonly atMs: number;
   readonly id: string;
-  /** What it was given, by number, from 1. */
+  /** The tasks sent to the worker. Task numbers start at 1. */
   readonly given: Task[];
-  /** The number of the last one that it has begun. */
+  /** The number of the last task that the worker started. */
   last: number;
-  /** It is to end, or has ended. */
+  /** The worker has exited or is about to exit. */
   isOver: boolean;
 }
 
@@ -41,8 +41,8 @@ interface Given {
 }
 
 /**
- * Processes with a small mailbox, which somebody gives more than they can take, and some of which end at an error or by themselves:
- * everything that is given to them is begun in order, or counted as missed, and each call has the outcome that fits.
+ * Overloads worker processes that have small mailboxes, some of which exit or fail. Checks that each task starts in
+ * order or is counted as missed, and that each call has the right outcome.
  */
 export class Workers {
   readonly #record: RunRecord;
@@ -131,7 +131,7 @@ export class Workers {
     const { id, last, process } = worker;
     const { isCall, missed, self, signal } = context;
     this.#record.observe(id, `begins ${number}, having missed ${missed}`);
-    // One of several that begin together may have thrown, which shows in a moment.
+    // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
     if (signal.aborted || (worker.isOver && this.#programs.hands.mostOf(process.pid) === 1))
       this.#record.fail("who has ended begins nothing", `${id}: ${number}`);
     if (missed > 0) this.#record.mark("a process is told what it missed");
@@ -161,7 +161,7 @@ export class Workers {
     throw error;
   }
 
-  /** Each way to fail has its own cause, and says so. */
+  /** Checks that the error of a failed call matches its cause. */
   #failed(worker: Worker, number: number, error: RollcallError): void {
     const { given, id, isOver, work } = worker;
     const does = given[number - 1]?.does;
@@ -183,7 +183,7 @@ export class Workers {
     }
   }
 
-  /** An answer finds nobody where the caller has no connection. */
+  /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
   #wasCutOff({ asker, atMs }: Worker, sinceMs = atMs): boolean {
     return this.#record.wasDisturbed(sinceMs, this.#record.world.nowMs, [asker.member.name]);
   }
@@ -195,7 +195,7 @@ export class Workers {
     );
   }
 
-  /** Something may have been lost on the way, or come late, from then on; by default since it was spawned. */
+  /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
   #isExcused({ asker, atMs, process }: Worker, sinceMs = atMs): boolean {
     const [here, there] = [asker.node.id, nodeOfPid(process.pid)];
     if (here !== there) return this.#programs.mail.isExcused(here, there, sinceMs);

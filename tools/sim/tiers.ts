@@ -25,9 +25,9 @@ import { runObjectPlan } from "./objects/run.ts";
 import { OBJECT_SHRINK_STEPS } from "./objects/shrink-steps.ts";
 import { type Fault, type Plan, parsePlan } from "./plan.ts";
 import { type RunResult, runSeed } from "./run.ts";
-import { generateForShells } from "./shell/generate.ts";
-import { generateForNetworks } from "./shell/generate-network.ts";
-import { EXPECTED_SHELL_MARKS } from "./shell/marks.ts";
+import { EXPECTED_SHELL_COVERAGE_POINTS } from "./shell/coverage-points.ts";
+import { generateShellPlan } from "./shell/generate.ts";
+import { generateNetworkPlan } from "./shell/generate-network.ts";
 import { runShellSeed } from "./shell/run.ts";
 import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
 import type { Tier } from "./tier.ts";
@@ -72,8 +72,8 @@ export const TIERS: Tiers = {
     name: "shell",
     options: ["--tier", "shell"],
     run: runWholeNodes,
-    generate: generateForShells,
-    expectedCoveragePoints: EXPECTED_SHELL_MARKS,
+    generate: generateShellPlan,
+    expectedCoveragePoints: EXPECTED_SHELL_COVERAGE_POINTS,
     seedsForFullCoverage: 1_000,
   },
   network: {
@@ -81,7 +81,7 @@ export const TIERS: Tiers = {
     name: "network",
     options: ["--tier", "network"],
     run: runWholeNodes,
-    generate: generateForNetworks,
+    generate: generateNetworkPlan,
     expectedCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
     seedsForFullCoverage: 100,
   },

@@ -8,7 +8,7 @@ import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
 import { generateForMachines } from "../../../tools/sim/machine-scenarios.ts";
 import type { Operation } from "../../../tools/sim/plan.ts";
-import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 
 /** What users call, by the word that the docs have for it. */
@@ -90,7 +90,7 @@ test("the table of methods has each that is public, on the tiers whose programs 
   const expected = [...told()].flatMap(([method, column]) => (column === "neither" ? [] : [method]));
   const called = await calledDuring(async (soFar) => {
     for (let seed = 1; seed <= 10 && !expected.every((method) => soFar.has(method)); seed += 1)
-      await runShellSeed(generateForShells(`interface ${seed}`));
+      await runShellSeed(generateShellPlan(`interface ${seed}`));
   });
   const seen = METHODS.map(({ method }) => {
     if (!called.has(method)) return [method, "neither"] as const;

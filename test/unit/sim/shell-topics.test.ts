@@ -8,7 +8,7 @@ import { GroupMessaging } from "../../../src/node/group-messaging.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
-import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 
 afterEach(() => {
@@ -267,7 +267,7 @@ describe("topics on real nodes break a rule", () => {
     });
     const found = new Set<string>();
     for (let seed = 0; seed < 40 && found.size === 0; seed += 1) {
-      const rule = await brokenBy(generateForShells(`astray ${seed}`));
+      const rule = await brokenBy(generateShellPlan(`astray ${seed}`));
       if (rule !== undefined) found.add(rule);
     }
     expect([...found]).toEqual(["no broadcast is lost when nothing goes wrong"]);

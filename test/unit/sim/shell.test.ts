@@ -9,9 +9,9 @@ import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
 import { isLosslessPlan } from "../../../tools/sim/plan-predicates.ts";
 import { buildFailureReport, formatPlan, formatReport } from "../../../tools/sim/report.ts";
-import { generateForShells } from "../../../tools/sim/shell/generate.ts";
+import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
+import type { NumberedMessage } from "../../../tools/sim/shell/numbered-message.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
-import type { Said } from "../../../tools/sim/shell/said.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
 
@@ -56,7 +56,7 @@ describe("plans on real nodes", () => {
   test("keep every rule", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
-      const { violation, marks } = await runShellSeed(generateForShells(`shell ${seed}`));
+      const { violation, marks } = await runShellSeed(generateShellPlan(`shell ${seed}`));
       if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
       for (const mark of marks) reached.set(mark, (reached.get(mark) ?? 0) + 1);
     }
@@ -67,7 +67,7 @@ describe("plans on real nodes", () => {
 
   test("stay calm where those for machines are, and lack nothing of them", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
-      const [plan, more] = [generate(`calm ${seed}`), generateForShells(`calm ${seed}`)];
+      const [plan, more] = [generate(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
       // How a node leaves, and what the bus carries, is for shells alone.
       const faults = more.faults
@@ -82,7 +82,7 @@ describe("plans on real nodes", () => {
 
   test("can be written to a file and read again, as they are drawn", () => {
     for (let seed = 1; seed <= repeated(50); seed += 1) {
-      const plan = generateForShells(`short ${seed}`);
+      const plan = generateShellPlan(`short ${seed}`);
       expect(parsePlan(formatPlan(plan))).toEqual(plan);
     }
   });
@@ -229,7 +229,7 @@ describe("a seed that fails on real nodes", () => {
     const { send } = RunningNode.prototype;
     vi.spyOn(RunningNode.prototype, "send").mockImplementation(function (this: RunningNode, ...what) {
       const [to, message] = what;
-      const isLost = typeof to === "object" && "name" in to && (message as Said).number % 2 === 0;
+      const isLost = typeof to === "object" && "name" in to && (message as NumberedMessage).number % 2 === 0;
       if (!isLost) send.apply(this, what);
     });
   });

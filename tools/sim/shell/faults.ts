@@ -3,16 +3,16 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeFault } from "../machine/trace-lines.ts";
 import { isSurvivable } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
-import type { Programs } from "./programs.ts";
-import { nameOfPlace, type RunRecord } from "./record.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import { nodeNameAt, type RunRecord } from "./run-record.ts";
 
 /** Injects the plan's faults, and records how long each one can affect the nodes. */
-export class Faults {
+export class FaultInjector {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
-  readonly #ends = new Set<() => void>();
+  readonly #programs: NodePrograms;
+  readonly #activeFaultEnders = new Set<() => void>();
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
@@ -22,26 +22,26 @@ export class Faults {
     if (fault.kind === "successor") return;
     const record = this.#record;
     record.injected.set(fault.kind, (record.injected.get(fault.kind) ?? 0) + 1);
-    record.observe("node" in fault ? nameOfPlace(fault.node) : "world", describeFault(fault), "fault");
+    record.observe("node" in fault ? nodeNameAt(fault.node) : "world", describeFault(fault), "fault");
     const { network } = record.world;
     switch (fault.kind) {
       case "cut": {
-        const sides = fault.sides.map((side) => side.map(nameOfPlace));
-        this.#lasting(undefined, fault.forMs, network.cut(sides, { blackHole: fault.blackHole }));
+        const sides = fault.sides.map((side) => side.map(nodeNameAt));
+        this.#recordLastingFault(undefined, fault.forMs, network.cut(sides, { blackHole: fault.blackHole }));
         return;
       }
       case "deaf": {
-        const [from, to] = [nameOfPlace(fault.from), nameOfPlace(fault.to)];
-        this.#lasting([from, to], fault.forMs, network.deafen(from, to, fault.share));
+        const [from, to] = [nodeNameAt(fault.from), nodeNameAt(fault.to)];
+        this.#recordLastingFault([from, to], fault.forMs, network.deafen(from, to, fault.share));
         return;
       }
       case "clog": {
-        const [from, to] = [nameOfPlace(fault.from), nameOfPlace(fault.to)];
-        this.#lasting([from, to], fault.forMs, network.clog(from, to, fault.byMs));
+        const [from, to] = [nodeNameAt(fault.from), nodeNameAt(fault.to)];
+        this.#recordLastingFault([from, to], fault.forMs, network.clog(from, to, fault.byMs));
         return;
       }
       case "repeat":
-        this.#endAfter(fault.forMs, network.repeat(nameOfPlace(fault.from), nameOfPlace(fault.to)));
+        this.#endAfter(fault.forMs, network.repeat(nodeNameAt(fault.from), nodeNameAt(fault.to)));
         return;
       case "busRestart":
         this.#restartBus(fault);
@@ -50,7 +50,7 @@ export class Faults {
       case "break": {
         const link = record.links[fault.link];
         if (link === undefined) return;
-        record.disturbLink(fault.forMs, isSurvivable(fault, record.plan));
+        record.recordLinkFault(fault.forMs, isSurvivable(fault, record.plan));
         this.#endAfter(fault.forMs, link[fault.kind]());
         return;
       }
@@ -58,34 +58,34 @@ export class Faults {
         network.maxPayload = Math.min(network.maxPayload, fault.bytes);
         return;
       case "restart":
-        if (record.world.at(nameOfPlace(fault.node)) === undefined)
-          record.disturbByStart(nameOfPlace(fault.node));
-        else record.disturb([nameOfPlace(fault.node)], 15_000);
+        if (record.world.at(nodeNameAt(fault.node)) === undefined)
+          record.recordNodeStart(nodeNameAt(fault.node));
+        else record.recordFault([nodeNameAt(fault.node)], 15_000);
         this.#programs.start(fault.node);
         return;
       default:
-        this.#injectInto(fault);
+        this.#injectIntoNode(fault);
     }
   }
 
   /** Ends all faults that are still active, so that the cluster can become quiescent. */
   endAll(): void {
     const { world } = this.#record;
-    for (const end of this.#ends) end();
+    for (const end of this.#activeFaultEnders) end();
     for (const member of world.present) {
       world.resume(member);
       world.network.reconnect(member.name);
     }
   }
 
-  #injectInto(
+  #injectIntoNode(
     fault: Extract<
       Fault,
       { kind: "disconnect" | "slowConsumer" | "pause" | "crash" | "depart" | "drift" | "step" }
     >,
   ): void {
     const { world } = this.#record;
-    const member = world.at(nameOfPlace(fault.node));
+    const member = world.at(nodeNameAt(fault.node));
     if (member === undefined) return;
     switch (fault.kind) {
       case "disconnect":
@@ -95,19 +95,19 @@ export class Faults {
         this.#disconnect(member, fault.forMs, 0);
         return;
       case "pause":
-        this.#record.disturb([member.name], fault.forMs);
+        this.#record.recordFault([member.name], fault.forMs);
         world.pause(member);
         this.#endAfter(fault.forMs, () => world.resume(member));
         return;
       case "crash":
-        this.#record.disturb([member.name], 0);
+        this.#record.recordFault([member.name], 0);
         world.kill(member.name);
         return;
       case "depart":
         if (member.state === "running" && !member.clock.isPaused)
           void this.#programs.stop(member, fault.drains);
         else {
-          this.#record.disturb([member.name], 0);
+          this.#record.recordFault([member.name], 0);
           world.kill(member.name);
         }
         return;
@@ -123,7 +123,7 @@ export class Faults {
 
   #disconnect({ name }: NodeInstance, forMs: number, noticeMs: number): void {
     const { network, clock } = this.#record.world;
-    this.#record.disturb([name], forMs, true);
+    this.#record.recordFault([name], forMs, true);
     network.disconnectUnnoticed(name);
     if (noticeMs === 0) this.#noticeDrop(name);
     else clock.after(noticeMs, () => this.#noticeDrop(name));
@@ -133,31 +133,33 @@ export class Faults {
   #noticeDrop(name: string): void {
     const { world } = this.#record;
     const member = world.at(name);
-    if (member !== undefined && this.#programs.promises.isNameAsked(member))
+    if (member !== undefined && this.#programs.promises.hasPendingRequest(member))
       this.#record.mark("the bus goes while an answer is awaited");
     world.network.noticeDrop(name);
   }
 
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
     const { world } = this.#record;
-    this.#record.disturb(undefined, fault.forMs + fault.spreadMs, true);
-    const draw = world.random.fork(`bus restart:${fault.atMs}`);
+    this.#record.recordFault(undefined, fault.forMs + fault.spreadMs, true);
+    const restartRandom = world.random.fork(`bus restart:${fault.atMs}`);
     for (const { name } of world.present) {
       world.network.disconnectUnnoticed(name);
-      world.clock.after(fraction(draw) * 50, () => this.#noticeDrop(name));
-      this.#endAfter(fault.forMs + fraction(draw) * fault.spreadMs, () => world.network.reconnect(name));
+      world.clock.after(fraction(restartRandom) * 50, () => this.#noticeDrop(name));
+      this.#endAfter(fault.forMs + fraction(restartRandom) * fault.spreadMs, () =>
+        world.network.reconnect(name),
+      );
     }
   }
 
-  #lasting(names: readonly string[] | undefined, forMs: number, end: () => void): void {
-    this.#record.disturb(names, forMs);
+  #recordLastingFault(names: readonly string[] | undefined, forMs: number, end: () => void): void {
+    this.#record.recordFault(names, forMs);
     this.#endAfter(forMs, end);
   }
 
   #endAfter(forMs: number, end: () => void): void {
-    this.#ends.add(end);
+    this.#activeFaultEnders.add(end);
     this.#record.world.clock.after(forMs, () => {
-      this.#ends.delete(end);
+      this.#activeFaultEnders.delete(end);
       end();
     });
   }

@@ -3,7 +3,7 @@ import { byTime } from "../generate.ts";
 import { survivableMs } from "../network-bounds.ts";
 import type { Fault, Operation, Plan } from "../plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { generateForShells } from "./generate.ts";
+import { generateShellPlan } from "./generate.ts";
 
 type Network = NonNullable<Plan["network"]>;
 
@@ -11,64 +11,71 @@ const LINK_DELAYS_MS = [2, 40, 150, 500, 1_000] as const;
 /** 4 and 20 Mbit/s, or unlimited. */
 const BANDWIDTHS = [500_000, 2_500_000, undefined] as const;
 /** The time that the first nodes get to meet, before the operations begin. */
-const LEAD_MS = 8_000;
+const WARM_UP_MS = 8_000;
 /** The time after the operations, in which links fail and a node joins. */
-const TAIL_MS = 12_000;
+const LINK_FAULT_PHASE_MS = 12_000;
 const ENTRY_BYTES = 5_000;
 /** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
 const MAX_ANSWER_BYTES = 3_000;
 
 /** Generates a plan for real nodes on several bus servers, with high-latency or low-bandwidth links between them. */
-export function generateForNetworks(seed: string): Plan {
-  const { frameBytes: _, ...base } = generateForShells(seed);
+export function generateNetworkPlan(seed: string): Plan {
+  const { frameBytes: _, ...base } = generateShellPlan(seed);
   const random = new SeededRandom(seed).fork("network plan");
-  const draw = (part: string): RandomPicker => new RandomPicker(random.fork(part));
-  const later = <T extends { readonly atMs: number }>(each: T): T => ({ ...each, atMs: each.atMs + LEAD_MS });
-  const plan = { ...base, network: drawNetwork(draw("shape")), restAtMs: LEAD_MS + base.restAtMs + TAIL_MS };
+  const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
+  const afterWarmUp = <T extends { readonly atMs: number }>(each: T): T => ({
+    ...each,
+    atMs: each.atMs + WARM_UP_MS,
+  });
+  const plan = {
+    ...base,
+    network: generateNetwork(picker("shape")),
+    restAtMs: WARM_UP_MS + base.restAtMs + LINK_FAULT_PHASE_MS,
+  };
   // Most plans have no other faults, because those switch off many of the checks.
-  const others = draw("others").chance(0.3) ? base.faults.filter(({ kind }) => kind !== "narrow") : [];
-  const starts = drawStarts(draw("starts"), plan);
+  const others = picker("others").chance(0.3) ? base.faults.filter(({ kind }) => kind !== "narrow") : [];
+  const starts = generateLateStarts(picker("starts"), plan);
   return {
     ...plan,
     nodes: plan.nodes - starts.length,
-    operations: [...base.operations.map(withSmallAnswer), ...drawTable(draw("table"))]
-      .map(later)
+    operations: [...base.operations.map(withSmallAnswer), ...generateLargeTable(picker("table"))]
+      .map(afterWarmUp)
       .sort(byTime),
     faults: [
       ...starts,
-      ...others.map(later),
-      ...drawLinkFaults(draw("link faults"), plan),
-      ...drawNewcomer(draw("newcomer"), plan),
+      ...others.map(afterWarmUp),
+      ...generateLinkFaults(picker("link faults"), plan),
+      ...generateLateJoiner(picker("newcomer"), plan),
     ].sort(byTime),
   };
 }
 
-function drawNetwork(draw: RandomPicker): Network {
-  const servers = draw.pick([1, 2, 2, 2, 3, 3]);
+function generateNetwork(picker: RandomPicker): Network {
+  const servers = picker.pick([1, 2, 2, 2, 3, 3]);
   const links: Network["links"] = [];
   for (let right = 1; right < servers; right += 1) {
     for (let left = 0; left < right; left += 1) {
-      const [delayMs, bytesPerSecond] = [draw.pick(LINK_DELAYS_MS), draw.pick(BANDWIDTHS)];
+      const [delayMs, bytesPerSecond] = [picker.pick(LINK_DELAYS_MS), picker.pick(BANDWIDTHS)];
       links.push({ between: [left, right], delayMs, ...(bytesPerSecond && { bytesPerSecond }) });
     }
   }
-  const nodeBytesPerSecond = servers === 1 || draw.chance(0.3) ? draw.pick(BANDWIDTHS) : undefined;
+  const nodeBytesPerSecond = servers === 1 || picker.chance(0.3) ? picker.pick(BANDWIDTHS) : undefined;
   return { servers, links, ...(nodeBytesPerSecond && { nodeBytesPerSecond }) };
 }
 
 /** In half of the plans, the first node runs before the others start. */
-function drawStarts(draw: RandomPicker, { nodes }: Plan): Fault[] {
-  if (draw.chance(0.5)) return [];
+function generateLateStarts(picker: RandomPicker, { nodes }: Plan): Fault[] {
+  if (picker.chance(0.5)) return [];
   return Array.from({ length: nodes - 1 }, (_, index) => ({
     kind: "restart",
-    atMs: draw.between(1_000, 2_000),
+    atMs: picker.between(1_000, 2_000),
     node: index + 1,
   }));
 }
 
 /** Fills the first node's table, so that fetching it takes a while. */
-function drawTable(draw: RandomPicker): Operation[] {
-  return Array.from({ length: draw.pick([0, 20, 100]) }, (_, index) => ({
+function generateLargeTable(picker: RandomPicker): Operation[] {
+  return Array.from({ length: picker.pick([0, 20, 100]) }, (_, index) => ({
     kind: "bulk",
     atMs: 10 * index,
     node: 0,
@@ -79,22 +86,27 @@ function drawTable(draw: RandomPicker): Operation[] {
   }));
 }
 
-function drawLinkFaults(draw: RandomPicker, plan: Plan & { readonly network: Network }): Fault[] {
+function generateLinkFaults(picker: RandomPicker, plan: Plan & { readonly network: Network }): Fault[] {
   const { links } = plan.network;
-  return Array.from({ length: links.length === 0 ? 0 : draw.pick([0, 1, 1, 2]) }, () => {
-    const kind = draw.pick(["stall", "break"] as const);
+  return Array.from({ length: links.length === 0 ? 0 : picker.pick([0, 1, 1, 2]) }, () => {
+    const kind = picker.pick(["stall", "break"] as const);
     const longestMs = Math.floor(survivableMs(kind, plan));
-    const forMs = draw.pick([draw.between(10, 1_000), draw.between(1_000, longestMs), longestMs, TAIL_MS]);
-    const atMs = draw.between(LEAD_MS, plan.restAtMs - forMs);
-    return { kind, atMs, forMs, link: draw.between(0, links.length - 1) };
+    const forMs = picker.pick([
+      picker.between(10, 1_000),
+      picker.between(1_000, longestMs),
+      longestMs,
+      LINK_FAULT_PHASE_MS,
+    ]);
+    const atMs = picker.between(WARM_UP_MS, plan.restAtMs - forMs);
+    return { kind, atMs, forMs, link: picker.between(0, links.length - 1) };
   });
 }
 
 /** Starts one more node after the name and group tables have been filled. */
-function drawNewcomer(draw: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
-  const atMs = draw.between(LEAD_MS + 1_000, restAtMs);
-  // Lower node slots are reserved for the nodes that other faults start.
-  return [{ kind: "restart", atMs, node: nodes + draw.between(3, 5) }];
+function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
+  const atMs = picker.between(WARM_UP_MS + 1_000, restAtMs);
+  // Lower node indexes are reserved for the nodes that other faults start.
+  return [{ kind: "restart", atMs, node: nodes + picker.between(3, 5) }];
 }
 
 function withSmallAnswer(operation: Operation): Operation {

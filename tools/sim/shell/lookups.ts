@@ -2,23 +2,23 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { PickStrategy } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import type { RunRecord } from "./record.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
 
-type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
-export class Lookups {
+export class LookupChecker {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
+  readonly #programs: NodePrograms;
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
-  waitFor({ node, member }: Program, { name, withinMs }: Of<"waitFor">): void {
+  waitFor({ node, member }: NodeProgram, { name, withinMs }: OperationOf<"waitFor">): void {
     const record = this.#record;
     const { nowMs } = record.world;
     const held = node.names.whereis(name)?.pid;
@@ -41,7 +41,7 @@ export class Lookups {
     this.#programs.promises.watch(member, `waitFor ${name}`, waiting);
   }
 
-  pick(program: Program, { group }: Of<"pick">): void {
+  pick(program: NodeProgram, { group }: OperationOf<"pick">): void {
     const { groups, id } = program.node;
     const members = groups.members(group);
     const pids = members.map(({ pid }) => pid);
@@ -53,13 +53,13 @@ export class Lookups {
       groups.count(group, { node: id }) !== here.length
     )
       this.#record.fail("all ways to read say the same", `members of ${group} on ${program.member.name}`);
-    this.#picks(program, group, "nearest", here.length > 0 ? here : pids);
-    this.#picks(program, group, "random", pids);
-    const turns = pids.map(() => this.#picks(program, group, "roundRobin", pids));
-    if (new Set(turns).size !== pids.length)
-      this.#record.fail("all members have their turn", `${turns.join()} of ${pids.join()}`);
+    this.#checkPick(program, group, "nearest", here.length > 0 ? here : pids);
+    this.#checkPick(program, group, "random", pids);
+    const roundRobinPicks = pids.map(() => this.#checkPick(program, group, "roundRobin", pids));
+    if (new Set(roundRobinPicks).size !== pids.length)
+      this.#record.fail("all members have their turn", `${roundRobinPicks.join()} of ${pids.join()}`);
     const strategy = { hash: program.member.name };
-    const picked = this.#picks(program, group, strategy, pids);
+    const picked = this.#checkPick(program, group, strategy, pids);
     for (const other of this.#programs.all) {
       if (other.member.state !== "running") continue;
       const known = other.node.groups.members(group).map(({ pid }) => pid);
@@ -70,7 +70,12 @@ export class Lookups {
     }
   }
 
-  #picks({ node }: Program, group: string, strategy: PickStrategy, among: readonly Pid[]): Pid | undefined {
+  #checkPick(
+    { node }: NodeProgram,
+    group: string,
+    strategy: PickStrategy,
+    among: readonly Pid[],
+  ): Pid | undefined {
     const picked = node.groups.pick(group, strategy)?.pid;
     if (picked === undefined ? among.length > 0 : !among.includes(picked))
       this.#record.fail("a pick is a member", `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`);

@@ -3,15 +3,15 @@ import type { Down } from "../../../src/monitor/types.ts";
 import type { Monitor } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
 import { FAULT_EFFECT_MS } from "../time-bounds.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import type { RunRecord } from "./record.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
 
-type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 type Target = { readonly pid: Pid } | { readonly node: NodeId };
 
-interface Watch {
-  readonly program: Program;
+interface TrackedMonitor {
+  readonly program: NodeProgram;
   readonly target: Target;
   readonly atMs: number;
   /** True if the target's node was known when the monitor was created. A monitor on an unknown node fires at once. */
@@ -23,24 +23,24 @@ interface Watch {
  * Checks that each monitor fires once, only with a cause, and only after the dead process's names and groups are
  * removed.
  */
-export class Monitors {
+export class MonitorChecker {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
-  readonly #watches: Watch[] = [];
+  readonly #programs: NodePrograms;
+  readonly #monitors: TrackedMonitor[] = [];
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
   /** Checks that every monitor on a dead process or node has fired. */
-  atRest(): void {
+  atQuiescence(): void {
     const open = new Map(this.#programs.all.map((program) => [program, 0]));
-    for (const { program, target, state } of this.#watches) {
+    for (const { program, target, state } of this.#monitors) {
       if (program.member.state !== "running" || state !== "open") continue;
       open.set(program, (open.get(program) ?? 0) + 1);
       if (this.#programs.isOver(target))
-        this.#record.fail("every monitor fires", `on ${shown(target)}, of ${program.member.name}`);
+        this.#record.fail("every monitor fires", `on ${formatTarget(target)}, of ${program.member.name}`);
     }
     for (const [{ node }, count] of open) {
       const { monitors, cluster } = node.stats();
@@ -52,11 +52,11 @@ export class Monitors {
     }
   }
 
-  begin(program: Program, operation: Of<"monitor" | "monitorNode" | "monitorHolder">): void {
+  begin(program: NodeProgram, operation: OperationOf<"monitor" | "monitorNode" | "monitorHolder">): void {
     if (operation.kind === "monitorHolder") {
       const pid = program.node.names.whereis(operation.name)?.pid;
       if (pid === undefined) {
-        this.#ofNobody(program, operation.name);
+        this.#monitorUnheldName(program, operation.name);
         return;
       }
       this.#record.mark("a holder is monitored by its name");
@@ -73,24 +73,24 @@ export class Monitors {
   }
 
   /** @param forMs cancel the monitor after this time, or never if 0 */
-  watch(program: Program, target: Target, monitor: Monitor, forMs = 0): void {
+  watch(program: NodeProgram, target: Target, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     const isKnown = program.node.nodes().some(({ id }) => id === node);
-    const watch: Watch = { program, target, atMs: this.#record.world.nowMs, isKnown, state: "open" };
-    this.#watches.push(watch);
-    void monitor.down.then((down) => this.#down(watch, down));
+    const watch: TrackedMonitor = { program, target, atMs: this.#record.world.nowMs, isKnown, state: "open" };
+    this.#monitors.push(watch);
+    void monitor.down.then((down) => this.#onDown(watch, down));
     if (forMs === 0) return;
     program.member.clock.after(forMs, () => {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
-        this.#record.fail("a monitor that has fired is not cancelled", shown(target));
+        this.#record.fail("a monitor that has fired is not cancelled", formatTarget(target));
       if (isCancelled) watch.state = "cancelled";
     });
   }
 
   /** Monitors a name that has no holder. The monitor must fire at once. */
-  #ofNobody({ node, member }: Program, name: string): void {
+  #monitorUnheldName({ node, member }: NodeProgram, name: string): void {
     const monitor = node.monitor({ name });
     if (monitor.cancel()) this.#record.fail("a monitor that has fired is not cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
@@ -101,57 +101,58 @@ export class Monitors {
   }
 
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
-  #reason({ atMs, isKnown, program }: Watch, pid: Pid, { reason }: Down): void {
+  #checkReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
     const { nowMs } = this.#record.world;
     const endedAtMs = this.#programs.endedAtMs(pid) ?? 0;
     const { name } = program.member;
     const names = [name, this.#record.members.get(nodeOfPid(pid))?.name ?? ""];
-    const mustKnow =
+    const mustBeExact =
       isKnown &&
-      endedAtMs >= atMs + BEGUN_MS &&
+      endedAtMs >= atMs + MONITOR_SETUP_MS &&
       !this.#record.wasDisturbed(endedAtMs - FAULT_EFFECT_MS, nowMs, names);
-    this.#programs.ends.told(name, pid, reason, mustKnow);
+    this.#programs.exitReasons.checkReported(name, pid, reason, mustBeExact);
   }
 
-  #down(watch: Watch, down: Down): void {
+  #onDown(watch: TrackedMonitor, down: Down): void {
     const record = this.#record;
     const { target, program } = watch;
-    record.observe(program.member.name, `down ${shown(target)}: ${down.reason.kind}`);
+    record.observe(program.member.name, `down ${formatTarget(target)}: ${down.reason.kind}`);
     if (watch.state !== "open")
-      record.fail("one down for each monitor", `${shown(target)}, which was ${watch.state}`);
+      record.fail("one down for each monitor", `${formatTarget(target)}, which was ${watch.state}`);
     watch.state = "fired";
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     // A stopping node must not fire monitors for its own processes. Return early, because its tables are closed.
     if ("pid" in target && down.reason.kind === "shutdown" && node === program.node.id) {
-      record.fail("a node is not told of its own stop", shown(target));
+      record.fail("a node is not told of its own stop", formatTarget(target));
       return;
     }
     if ("pid" in target) {
       const { pid } = target;
-      const scopes = [program.node, ...(program.aside === undefined ? [] : [program.aside])];
+      const scopes = [program.node, ...(program.secondScope === undefined ? [] : [program.secondScope])];
       const held = scopes.flatMap(({ names, groups }) => [...names.namesOf(pid), ...groups.groupsOf(pid)]);
       if (held.length > 0)
         record.fail(
           "whoever is down holds nothing any more",
-          `${held.join()} on ${program.member.name}, ${shown(target)}`,
+          `${held.join()} on ${program.member.name}, ${formatTarget(target)}`,
         );
     }
     if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
-      record.fail("a down is about what is watched", `${down.pid ?? down.node} for ${shown(target)}`);
+      record.fail("a down is about what is watched", `${down.pid ?? down.node} for ${formatTarget(target)}`);
     record.mark(`a monitor fires: ${down.reason.kind}`);
-    if ("pid" in target) this.#reason(watch, target.pid, down);
+    if ("pid" in target) this.#checkReason(watch, target.pid, down);
     if (this.#programs.isOver(target)) return;
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
-    const fits = down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
-    if (!fits || !record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names))
-      record.fail("no down before a cause", `${shown(target)} runs: ${down.reason.kind}`);
+    const isPlausible =
+      down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
+    if (!isPlausible || !record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names))
+      record.fail("no down before a cause", `${formatTarget(target)} runs: ${down.reason.kind}`);
   }
 }
 
 /** The longest time for a new monitor to reach the target's node. */
-const BEGUN_MS = 1_500;
+const MONITOR_SETUP_MS = 1_500;
 
-function shown(target: Target): string {
+function formatTarget(target: Target): string {
   return "pid" in target ? target.pid : target.node;
 }

@@ -2,72 +2,72 @@ import { LimitExceededError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid } from "../../../src/kernel/ids.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Operation } from "../plan.ts";
-import { Asides } from "./asides.ts";
-import { Claims } from "./claims.ts";
-import { Lookups } from "./lookups.ts";
-import { Monitors } from "./monitors.ts";
-import { startNamesake } from "./namesakes.ts";
-import { Onlookers } from "./onlookers.ts";
-import { Presences } from "./presences.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import { placeOf, type RunRecord } from "./record.ts";
-import { useUp } from "./refusals.ts";
-import { Settling } from "./settling.ts";
-import { Speech } from "./speech.ts";
-import { Updates } from "./updates.ts";
-import { Workers } from "./workers.ts";
+import { checkDuplicateNodeName } from "./duplicate-node-names.ts";
+import { ExtraWatcherChecker } from "./extra-watchers.ts";
+import { LookupChecker } from "./lookups.ts";
+import { MessagingOperations } from "./messaging.ts";
+import { MetadataUpdateChecker } from "./metadata-updates.ts";
+import { MonitorChecker } from "./monitors.ts";
+import { NameClaimChecker } from "./name-claims.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import { OverloadedWorkerChecker } from "./overloaded-workers.ts";
+import { PresenceChecker } from "./presences.ts";
+import { exhaustLimits } from "./rejected-operations.ts";
+import { nodeIndexOf, type RunRecord } from "./run-record.ts";
+import { SecondScopeOperations } from "./second-scope.ts";
+import { SettledAndFlushedChecker } from "./settled-and-flushed.ts";
 
-type Of<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs the plan's operations through the public API. Skips operations whose node is not running. */
-export class Operations {
+export class OperationRunner {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
-  readonly #monitors: Monitors;
-  readonly #speech: Speech;
-  readonly #settling: Settling;
-  readonly #lookups: Lookups;
-  readonly #onlookers: Onlookers;
-  readonly #asides: Asides;
-  readonly #updates: Updates;
-  readonly #workers: Workers;
-  readonly #presences: Presences;
-  readonly #claims: Claims;
+  readonly #programs: NodePrograms;
+  readonly #monitors: MonitorChecker;
+  readonly #messaging: MessagingOperations;
+  readonly #settling: SettledAndFlushedChecker;
+  readonly #lookups: LookupChecker;
+  readonly #extraWatchers: ExtraWatcherChecker;
+  readonly #secondScopeOperations: SecondScopeOperations;
+  readonly #updates: MetadataUpdateChecker;
+  readonly #workers: OverloadedWorkerChecker;
+  readonly #presences: PresenceChecker;
+  readonly #claims: NameClaimChecker;
   /** The kinds of requests that were made for a name. */
-  readonly #asked = new Map<string, Set<string>>();
+  readonly #requestKinds = new Map<string, Set<string>>();
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
-    this.#monitors = new Monitors(record, programs);
-    this.#speech = new Speech(record, programs);
-    this.#settling = new Settling(record, programs);
-    this.#lookups = new Lookups(record, programs);
-    this.#onlookers = new Onlookers(record, programs.ends);
-    this.#asides = new Asides(record, programs, this.#monitors);
-    this.#updates = new Updates(record);
-    this.#claims = new Claims(record, programs);
-    this.#presences = new Presences(record, programs);
-    this.#workers = new Workers(record, programs, this.#monitors);
+    this.#monitors = new MonitorChecker(record, programs);
+    this.#messaging = new MessagingOperations(record, programs);
+    this.#settling = new SettledAndFlushedChecker(record, programs);
+    this.#lookups = new LookupChecker(record, programs);
+    this.#extraWatchers = new ExtraWatcherChecker(record, programs.exitReasons);
+    this.#secondScopeOperations = new SecondScopeOperations(record, programs, this.#monitors);
+    this.#updates = new MetadataUpdateChecker(record);
+    this.#claims = new NameClaimChecker(record, programs);
+    this.#presences = new PresenceChecker(record, programs);
+    this.#workers = new OverloadedWorkerChecker(record, programs, this.#monitors);
   }
 
-  carryOut(operation: Operation): void {
+  run(operation: Operation): void {
     const program = this.#programs.at(operation.node);
     // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
-    for (let count = 0; count < times; count += 1) this.#carryOut(program, operation);
+    for (let count = 0; count < times; count += 1) this.#run(program, operation);
   }
 
-  #carryOut(program: Program, operation: Operation): void {
+  #run(program: NodeProgram, operation: Operation): void {
     switch (operation.kind) {
       case "register":
       case "takeover":
       case "transfer":
       case "unregister":
       case "update":
-        this.#name(program, operation);
+        this.#runNameOperation(program, operation);
         return;
       case "exit":
         this.#programs.exit(program, operation.process);
@@ -89,13 +89,13 @@ export class Operations {
         this.#monitors.begin(program, operation);
         return;
       case "say":
-        this.#speech.say(program, operation);
+        this.#messaging.sendOrCall(program, operation);
         return;
       case "ask":
-        this.#programs.asks.ask(program, operation);
+        this.#programs.timedCalls.call(program, operation);
         return;
       case "askAll":
-        this.#speech.askAll(program, operation);
+        this.#messaging.callGroup(program, operation);
         return;
       case "await":
         this.#settling.begin(program, operation);
@@ -107,37 +107,40 @@ export class Operations {
         this.#lookups.pick(program, operation);
         return;
       case "look":
-        this.#onlookers.begin(program, operation);
+        this.#extraWatchers.begin(program, operation);
         return;
       case "aside":
-        this.#asides.carryOut(program, operation);
+        this.#secondScopeOperations.run(program, operation);
         return;
       case "bulk":
-        this.#bulk(program, operation);
+        this.#writeLargeEntry(program, operation);
         return;
       case "present":
       case "subscribe":
       case "unsubscribe":
       case "broadcast":
-        this.#inTopic(program, operation);
+        this.#runTopicOperation(program, operation);
         return;
       case "publish":
-        this.#speech.publish(program, operation);
+        this.#messaging.publish(program, operation);
         return;
       default:
-        this.#pursue(program, operation);
+        this.#runRareOption(program, operation);
     }
   }
 
   /** Runs the operations that exercise rarely used options. */
-  #pursue(program: Program, operation: Of<"namesake" | "useUp" | "work" | "claim" | "askThese">): void {
+  #runRareOption(
+    program: NodeProgram,
+    operation: OperationOf<"namesake" | "useUp" | "work" | "claim" | "askThese">,
+  ): void {
     switch (operation.kind) {
       case "namesake":
-        startNamesake(this.#record, program);
+        checkDuplicateNodeName(this.#record, program);
         return;
       case "useUp":
         // Only odd-numbered nodes have limits low enough to exhaust.
-        if (placeOf(program.member.name) % 2 === 1) useUp(this.#record, program);
+        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#record, program);
         return;
       case "work":
         this.#workers.begin(program, operation);
@@ -146,16 +149,19 @@ export class Operations {
         this.#claims.begin(program, operation);
         return;
       case "askThese":
-        this.#speech.askThese(program, operation);
+        this.#messaging.callPids(program, operation);
         return;
     }
   }
 
-  #inTopic(program: Program, operation: Of<"present" | "subscribe" | "unsubscribe" | "broadcast">): void {
+  #runTopicOperation(
+    program: NodeProgram,
+    operation: OperationOf<"present" | "subscribe" | "unsubscribe" | "broadcast">,
+  ): void {
     const { topics } = this.#programs;
     switch (operation.kind) {
       case "present":
-        this.#presences.carryOut(program, operation);
+        this.#presences.run(program, operation);
         return;
       case "subscribe":
         topics.subscribe(program, operation);
@@ -172,29 +178,29 @@ export class Operations {
   }
 
   /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
-  atRest(): void {
-    this.#monitors.atRest();
-    this.#onlookers.atRest(this.#programs.all);
-    for (const { hearsay } of this.#programs.all) hearsay.atRest();
-    this.#updates.atRest(this.#programs.all);
-    this.#workers.atRest();
-    this.#claims.atRest();
+  atQuiescence(): void {
+    this.#monitors.atQuiescence();
+    this.#extraWatchers.atQuiescence(this.#programs.all);
+    for (const { filteredWatches } of this.#programs.all) filteredWatches.atQuiescence();
+    this.#updates.atQuiescence(this.#programs.all);
+    this.#workers.atQuiescence();
+    this.#claims.atQuiescence();
   }
 
-  #name(
-    { node, member }: Program,
-    operation: Of<"register" | "takeover" | "transfer" | "unregister" | "update">,
+  #runNameOperation(
+    { node, member }: NodeProgram,
+    operation: OperationOf<"register" | "takeover" | "transfer" | "unregister" | "update">,
   ): void {
     const { promises } = this.#programs;
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
-    this.#note(name, kind);
+    this.#recordRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
       const only = of && this.#programs.at(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
-      const released = this.#settling.releases(member, names.whereis(name));
+      const released = this.#settling.recordRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
       promises.watch(member, only === undefined ? what : `${what} of ${only}`, isDone, { result: released });
       return;
@@ -205,35 +211,35 @@ export class Operations {
     }
     const pid = this.#programs.at(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
-    const asked = `${what} ${pid}`;
-    const { isDone, resolve } = this.#programs.judge.choose(member, name, pid, kind);
+    const label = `${what} ${pid}`;
+    const { onGranted, resolve } = this.#programs.resolverChecker.choose(member, name, pid, kind);
     const result = (registration: Registration): void => {
-      isDone();
+      onGranted();
       if (registration.name !== name || registration.pid !== pid)
-        this.#record.fail("a registration is what was asked for", `${asked}: ${registration.pid}`);
+        this.#record.fail("a registration is what was asked for", `${label}: ${registration.pid}`);
       this.#record.mark(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
         this.#record.mark(`${kind} for a process of another node`);
-        this.#settling.registeredElsewhere(member, registration);
+        this.#settling.recordRemoteRegistration(member, registration);
       }
       // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
       // The process may have exited before its registration was answered.
       if (!this.#programs.isRunning(pid)) return;
       const seen = names.whereis(name)?.pid;
-      if (this.#record.isCalm && this.#isPlain(name) && seen !== undefined && seen !== pid)
+      if (this.#record.isLossless && this.#wasOnlyRegistered(name) && seen !== undefined && seen !== pid)
         this.#record.fail(
           "a caller reads its own writes",
           `${name} is ${seen} on ${member.name}, not ${pid}`,
         );
     };
-    if (kind === "transfer") promises.watch(member, asked, names.transfer(name, pid), { result });
+    if (kind === "transfer") promises.watch(member, label, names.transfer(name, pid), { result });
     else if (kind === "takeover")
-      promises.watch(member, asked, names.reregister(name, pid, { resolve }), { result });
-    else promises.watch(member, asked, names.register(name, pid, { resolve }), { result });
+      promises.watch(member, label, names.reregister(name, pid, { resolve }), { result });
+    else promises.watch(member, label, names.register(name, pid, { resolve }), { result });
   }
 
-  #joinOrLeave({ node, member, processes }: Program, operation: Of<"join" | "leave">): void {
+  #joinOrLeave({ node, member, processes }: NodeProgram, operation: OperationOf<"join" | "leave">): void {
     const process = processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
     const { group } = operation;
@@ -245,7 +251,7 @@ export class Operations {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#programs.mail.left(group, each.pid);
+      for (const each of all) this.#programs.delivery.left(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
     this.#record.observe(member.name, `${operation.kind} ${group}: ${expected}`);
@@ -255,7 +261,10 @@ export class Operations {
   }
 
   /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */
-  #bulk({ node, member, processes }: Program, { process, as, of, bytes }: Of<"bulk">): void {
+  #writeLargeEntry(
+    { node, member, processes }: NodeProgram,
+    { process, as, of, bytes }: OperationOf<"bulk">,
+  ): void {
     const holder = processes[process];
     if (holder === undefined || holder.signal.aborted) return;
     const meta = "m".repeat(bytes);
@@ -272,19 +281,22 @@ export class Operations {
     }
   }
 
-  #updateMember({ node, processes }: Program, { group, process, meta }: Of<"updateMember">): void {
+  #updateMember(
+    { node, processes }: NodeProgram,
+    { group, process, meta }: OperationOf<"updateMember">,
+  ): void {
     const pid = processes[process]?.pid;
     const member = node.groups.localMembers(group).find((each) => each.pid === pid);
     if (member !== undefined) node.groups.update(group, member.pid, () => meta);
   }
 
-  #note(name: string, kind: string): void {
-    const kinds = this.#asked.get(name);
-    if (kinds === undefined) this.#asked.set(name, new Set([kind]));
+  #recordRequestKind(name: string, kind: string): void {
+    const kinds = this.#requestKinds.get(name);
+    if (kinds === undefined) this.#requestKinds.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 
-  #isPlain(name: string): boolean {
-    return [...(this.#asked.get(name) ?? [])].every((kind) => kind === "register");
+  #wasOnlyRegistered(name: string): boolean {
+    return [...(this.#requestKinds.get(name) ?? [])].every((kind) => kind === "register");
   }
 }

@@ -3,52 +3,52 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import { firstDifference } from "../map-difference.ts";
 import type { Operation } from "../plan.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import { UNWATCHED } from "./pursuits.ts";
-import type { RunRecord } from "./record.ts";
-import { presenceEntries, saidByMembers } from "./views.ts";
+import { UNWATCHED_TOPIC } from "./generate-rare-options.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
+import { presenceEntries, presencesFromGroupMembers } from "./watch-views.ts";
 
-type Present = Extract<Operation, { kind: "present" }>;
+type PresenceOperation = Extract<Operation, { kind: "present" }>;
 
 /** The presence that a process last tracked under a key. */
-interface Said {
+interface TrackedPresence {
   readonly meta: number;
   readonly ref: string;
 }
 
 /** Runs presence operations, and checks that each process's presences match what it last tracked. */
-export class Presences {
+export class PresenceChecker {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
+  readonly #programs: NodePrograms;
   /** The expected presences, by process, topic and key. */
-  readonly #said = new Map<Pid, Map<string, Map<string, Said>>>();
+  readonly #tracked = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
-  carryOut(program: Program, operation: Present): void {
+  run(program: NodeProgram, operation: PresenceOperation): void {
     const process = program.processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
-    const said = this.#said.get(process.pid) ?? new Map<string, Map<string, Said>>();
-    this.#said.set(process.pid, said);
-    this.#say(program, process, operation, said);
+    const tracked = this.#tracked.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
+    this.#tracked.set(process.pid, tracked);
+    this.#apply(program, process, operation, tracked);
     this.#record.mark(`presence: ${operation.how}`);
-    for (const topic of new Set([operation.topic, ...said.keys()]))
-      this.#compare(program, process, topic, said.get(topic) ?? new Map());
-    for (const each of this.#programs.all) this.#listed(each);
+    for (const topic of new Set([operation.topic, ...tracked.keys()]))
+      this.#compare(program, process, topic, tracked.get(topic) ?? new Map());
+    for (const each of this.#programs.all) this.#checkUnwatchedList(each);
   }
 
-  #say(
-    { presence }: Program,
+  #apply(
+    { presence }: NodeProgram,
     process: Process,
-    operation: Present,
-    said: Map<string, Map<string, Said>>,
+    operation: PresenceOperation,
+    tracked: Map<string, Map<string, TrackedPresence>>,
   ): void {
     const { how, key, meta, topic } = operation;
-    const keys = said.get(topic) ?? new Map<string, Said>();
+    const keys = tracked.get(topic) ?? new Map<string, TrackedPresence>();
     const before = keys.get(key);
     switch (how) {
       case "untrack":
@@ -61,42 +61,47 @@ export class Presences {
         return;
       case "untrackAll":
         presence.untrack(process);
-        for (const each of said.values()) each.clear();
+        for (const each of tracked.values()) each.clear();
         return;
     }
-    said.set(topic, keys);
+    tracked.set(topic, keys);
     const change = (old: object): object => {
-      if ((old as Partial<Said>).meta !== before?.meta)
-        this.#wrong(operation, process, "another one is changed");
+      if ((old as Partial<TrackedPresence>).meta !== before?.meta)
+        this.#failPresence(operation, process, "another one is changed");
       return { meta };
     };
     try {
-      const made =
+      const result =
         how === "track"
           ? presence.track(process, topic, key, { meta })
           : presence.update(process, topic, key, meta % 2 === 0 ? { meta } : change);
-      if ((how === "track") !== (before === undefined)) this.#wrong(operation, process, "is done");
-      if (made.phx_ref === before?.ref || made.phx_ref_prev !== before?.ref)
-        this.#wrong(
+      if ((how === "track") !== (before === undefined)) this.#failPresence(operation, process, "is done");
+      if (result.phx_ref === before?.ref || result.phx_ref_prev !== before?.ref)
+        this.#failPresence(
           operation,
           process,
-          `${made.phx_ref} after ${made.phx_ref_prev}, in truth ${before?.ref}`,
+          `${result.phx_ref} after ${result.phx_ref_prev}, in truth ${before?.ref}`,
         );
-      keys.set(key, { meta, ref: made.phx_ref });
+      keys.set(key, { meta, ref: result.phx_ref });
     } catch (error) {
-      const isRight =
+      const isExpectedError =
         before === undefined ? error instanceof NotTrackedError : error instanceof AlreadyTrackedError;
-      if (!isRight || (how === "track") === (before === undefined))
-        this.#wrong(operation, process, String(error));
+      if (!isExpectedError || (how === "track") === (before === undefined))
+        this.#failPresence(operation, process, String(error));
     }
   }
 
   /** Compares a process's expected presences with its entry in the group that backs the topic. */
-  #compare({ node }: Program, { pid }: Process, topic: string, said: ReadonlyMap<string, Said>): void {
+  #compare(
+    { node }: NodeProgram,
+    { pid }: Process,
+    topic: string,
+    tracked: ReadonlyMap<string, TrackedPresence>,
+  ): void {
     const group = `presence:default:${topic}`;
-    if (!node.groups.groupsOf(pid).includes(group)) this.#programs.mail.left(group, pid);
-    const expected = [...said].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
-    const found = saidByMembers(node, topic, pid).map(([, entry]): [string, string] => {
+    if (!node.groups.groupsOf(pid).includes(group)) this.#programs.delivery.left(group, pid);
+    const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
+    const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");
       const { meta, phx_ref } = JSON.parse(json.join(" ")) as {
         readonly meta: number;
@@ -113,10 +118,10 @@ export class Presences {
   }
 
   /** Checks `list()` for an unwatched topic. Its table is built on demand and cached, so it could become stale. */
-  #listed({ member, node, presence }: Program): void {
+  #checkUnwatchedList({ member, node, presence }: NodeProgram): void {
     if (member.state !== "running") return;
-    const truth = new Map(saidByMembers(node, UNWATCHED));
-    const listed = new Map(presenceEntries(UNWATCHED, presence.list(UNWATCHED)));
+    const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
+    const listed = new Map(presenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
     if (truth.size > 1) this.#record.mark("a topic that nobody watches is listed");
     if (differing !== undefined)
@@ -126,7 +131,7 @@ export class Presences {
       );
   }
 
-  #wrong({ how, key, topic }: Present, { pid }: Process, what: string): void {
+  #failPresence({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
     this.#record.fail("a presence is what was said last", `${how} ${topic} ${key} of ${pid}: ${what}`);
   }
 }

@@ -2,22 +2,22 @@ import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { Violation } from "../violation.ts";
-import { Faults } from "./faults.ts";
-import { Operations } from "./operations.ts";
-import { Programs } from "./programs.ts";
-import { RunRecord } from "./record.ts";
-import { checkNothingLeft, checkRest } from "./rest.ts";
+import { FaultInjector } from "./faults.ts";
+import { NodePrograms } from "./node-programs.ts";
+import { OperationRunner } from "./operations.ts";
+import { checkNothingLeft, checkQuiescentState } from "./quiescence.ts";
+import { RunRecord } from "./run-record.ts";
 
 /**
  * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and
  * repairs.
  */
-export const SHELL_REST_MS = 25_000;
+export const SHELL_QUIESCENCE_MS = 25_000;
 /** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
-const REST_WAYS = 8;
+const REPAIR_HOPS = 8;
 /** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
-const LAST_WORDS_MS = 500;
-const LOOKS = 20;
+const FINAL_DELIVERY_MS = 500;
+const OUTBOUND_POLLS = 20;
 /** Time for `stop()` to finish and for the frames in flight to arrive. */
 const STOP_MS = 5_000;
 
@@ -33,20 +33,20 @@ export interface ShellResult {
 }
 
 /**
- * Runs a plan on real nodes through their public API. Only one run at a time per OS process, because it patches global
- * timers.
+ * Runs a plan on real nodes through their public API. Only one run at a time per OS process, because its determinism
+ * guard patches globals.
  */
 export async function runShellSeed(
   plan: Plan,
   options: { readonly tell?: Tracer | undefined } = {},
 ): Promise<ShellResult> {
   const record = new RunRecord(plan, options.tell);
-  const programs = new Programs(record);
+  const programs = new NodePrograms(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackOf(cause)));
   const restoreStacks = useFixedStacks();
   guard.install();
   try {
-    await carryOut(record, programs);
+    await runPlan(record, programs);
   } catch (error) {
     // Expected API errors are caught where the call is made, so any other error here is a bug.
     if (!(error instanceof Violation)) record.fail("no method throws by surprise", stackOf(error));
@@ -55,7 +55,7 @@ export async function runShellSeed(
     guard.remove();
     restoreStacks();
   }
-  record.trace.add(programs.judge.unseed);
+  record.trace.add(programs.resolverChecker.nextRandom);
   const { events, network } = record.world;
   return {
     events,
@@ -67,39 +67,38 @@ export async function runShellSeed(
   };
 }
 
-async function carryOut(record: RunRecord, programs: Programs): Promise<void> {
+async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void> {
   const { plan, world } = record;
-  const operations = new Operations(record, programs);
-  const faults = new Faults(record, programs);
-  for (let place = 0; place < plan.nodes; place += 1) programs.start(place);
-  for (const operation of plan.operations)
-    world.clock.after(operation.atMs, () => operations.carryOut(operation));
+  const operations = new OperationRunner(record, programs);
+  const faults = new FaultInjector(record, programs);
+  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) programs.start(nodeIndex);
+  for (const operation of plan.operations) world.clock.after(operation.atMs, () => operations.run(operation));
   for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.inject(fault));
   await world.runFor(plan.restAtMs);
   faults.endAll();
-  await world.runFor(SHELL_REST_MS + REST_WAYS * record.networkMs);
+  await world.runFor(SHELL_QUIESCENCE_MS + REPAIR_HOPS * record.networkMs);
   await record.traffic?.checkIdle();
-  for (const program of programs.all) programs.topics.tellMissed(program);
+  for (const program of programs.all) programs.topics.flushMissedCounts(program);
   await checkOutbound(record, programs);
-  checkRest(record, programs);
-  programs.promises.atRest();
-  programs.mail.atRest();
-  programs.asks.atRest();
-  programs.topics.atRest(programs.all);
-  operations.atRest();
-  record.look();
+  checkQuiescentState(record, programs);
+  programs.promises.atQuiescence();
+  programs.delivery.atQuiescence();
+  programs.timedCalls.atQuiescence();
+  programs.topics.atQuiescence(programs.all);
+  operations.atQuiescence();
+  record.throwIfFailed();
   for (const member of world.present) void programs.stop(member);
   await world.runFor(STOP_MS + record.networkMs);
   checkNothingLeft(record);
-  programs.promises.atRest();
-  record.look();
+  programs.promises.atQuiescence();
+  record.throwIfFailed();
 }
 
 /** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
-async function checkOutbound(record: RunRecord, programs: Programs): Promise<void> {
+async function checkOutbound(record: RunRecord, programs: NodePrograms): Promise<void> {
   const waiting = new Set(programs.all);
-  for (let look = 0; look < LOOKS; look += 1) {
-    await record.world.runFor(LAST_WORDS_MS / LOOKS);
+  for (let poll = 0; poll < OUTBOUND_POLLS; poll += 1) {
+    await record.world.runFor(FINAL_DELIVERY_MS / OUTBOUND_POLLS);
     for (const program of waiting)
       if (program.node.stats().outbound.queuedBytes === 0) waiting.delete(program);
   }

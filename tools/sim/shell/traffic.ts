@@ -16,26 +16,26 @@ const MAX_IDLE = { frames: 14, bytes: 4_000 } as const;
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
 const MAX_COPIES = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
-const SPARE_ENTRIES = 10;
+const SMALL_TABLE_ENTRIES = 10;
 
 /** The part of `RunRecord` that the traffic checks need. */
 interface TrafficRecord {
   readonly world: SimulatedCluster;
   worstFault(fromMs: number, names: readonly string[]): string | undefined;
   mark(name: string): void;
-  fail(invariant: string, seen: string): void;
+  fail(invariant: string, details: string): void;
 }
 
-interface Fetched {
+interface SnapshotCounts {
   readonly distinct: Set<number>;
   entries: number;
 }
 
 /** Checks the limits on how much data nodes send to each other. */
-export class Traffic {
+export class TrafficChecker {
   readonly #record: TrafficRecord;
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
-  readonly #fetched = new Map<string, Fetched>();
+  readonly #fetched = new Map<string, SnapshotCounts>();
   /** The traffic by sender and receiver. Undefined until the cluster is idle. */
   #idle: Map<string, { frames: number; bytes: number }> | undefined;
 
@@ -85,8 +85,8 @@ export class Traffic {
         fetched.entries += message.entries.length;
         for (const { sequence } of message.entries) fetched.distinct.add(sequence);
         const { distinct, entries } = fetched;
-        if (distinct.size > SPARE_ENTRIES) record.mark("a large table is fetched");
-        if (entries > MAX_COPIES * distinct.size + SPARE_ENTRIES)
+        if (distinct.size > SMALL_TABLE_ENTRIES) record.mark("a large table is fetched");
+        if (entries > MAX_COPIES * distinct.size + SMALL_TABLE_ENTRIES)
           record.fail("a table crosses a link about once", `${key}: ${entries} entries for ${distinct.size}`);
       }
     }

@@ -1,21 +1,21 @@
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
-import type { RunRecord } from "./record.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** The exit reasons that a program can pass to `exit()`. */
-const GIVEN: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
+const EXPLICIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
 
 /** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
-export class Ends {
+export class ExitReasonChecker {
   readonly #record: RunRecord;
-  readonly #given = new Map<Pid, string>();
+  readonly #expected = new Map<Pid, string>();
 
   constructor(record: RunRecord) {
     this.#record = record;
   }
 
   /** Picks an exit reason for a process, cycling through all kinds. */
-  reasonFor(pid: Pid): ExitReason {
+  pickReason(pid: Pid): ExitReason {
     const serial = serialOfPid(pid);
     if (serial % 3 === 0) return { kind: "killed" };
     if (serial % 3 === 1) return { kind: "normal" };
@@ -24,12 +24,12 @@ export class Ends {
   }
 
   /** Records the reason that a process is about to exit with. */
-  give(pid: Pid, reason: ExitReason): void {
-    this.#given.set(pid, shown(reason));
+  expectReason(pid: Pid, reason: ExitReason): void {
+    this.#expected.set(pid, formatReason(reason));
   }
 
-  hasGiven(pid: Pid): boolean {
-    return this.#given.has(pid);
+  hasExpectedReason(pid: Pid): boolean {
+    return this.#expected.has(pid);
   }
 
   /**
@@ -37,21 +37,21 @@ export class Ends {
    *
    * @param mustBeExact the process was alive when the observer began to watch it, and no fault has separated them since
    */
-  told(who: string, pid: Pid, reason: { readonly kind: string }, isKnown = false): void {
-    if (!GIVEN.has(reason.kind) && !isKnown) return;
-    const told = shown(reason);
-    const given = this.#given.get(pid);
-    if (told === given) this.#record.mark(`the reason of an end is told: ${reason.kind}`);
-    else if (given !== undefined || GIVEN.has(reason.kind))
+  checkReported(observer: string, pid: Pid, reason: { readonly kind: string }, mustBeExact = false): void {
+    if (!EXPLICIT_REASONS.has(reason.kind) && !mustBeExact) return;
+    const reported = formatReason(reason);
+    const expected = this.#expected.get(pid);
+    if (reported === expected) this.#record.mark(`the reason of an end is told: ${reason.kind}`);
+    else if (expected !== undefined || EXPLICIT_REASONS.has(reason.kind))
       this.#record.fail(
         "who is told of an end is told its reason",
-        `${told} of ${pid} on ${who}, in truth ${given}, from ${nodeOfPid(pid)}`,
+        `${reported} of ${pid} on ${observer}, in truth ${expected}, from ${nodeOfPid(pid)}`,
       );
   }
 }
 
 /** Formats the parts of an exit reason that are sent to other nodes. */
-function shown(reason: { readonly kind: string; readonly error?: unknown }): string {
+function formatReason(reason: { readonly kind: string; readonly error?: unknown }): string {
   const { error, kind } = reason;
   if (!(error instanceof Error)) return kind;
   return `${kind}: ${error.name}, ${error.message}, ${"code" in error ? error.code : ""}`;

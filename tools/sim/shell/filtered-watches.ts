@@ -4,22 +4,22 @@ import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./record.ts";
+import type { RunRecord } from "./run-record.ts";
 
 type Tables = Pick<Scope, "names" | "groups">;
 type Event = NameEvent | GroupEvent;
 
 /** The events that one watch received about one name or group. */
-interface Hearer {
-  readonly told: string[];
+interface EventLog {
+  readonly entries: string[];
   /** The watch fell behind, and got a snapshot instead of the events. */
   isBehind: boolean;
 }
 
-interface Pair {
+interface EventLogPair {
   readonly of: string;
-  readonly ofAll: Hearer;
-  readonly ofOne: Hearer;
+  readonly unfiltered: EventLog;
+  readonly filtered: EventLog;
 }
 
 const NAMES = ["x", "y", "relay 0"];
@@ -29,10 +29,10 @@ const GROUPS = ["g", "h", "workers"];
  * Checks that a watch on one name or group gets the same events for it, in the same order, as a watch on the whole
  * scope.
  */
-export class Hearsay {
+export class FilteredWatchChecker {
   readonly #record: RunRecord;
   readonly #member: NodeInstance;
-  readonly #pairs: Pair[] = [];
+  readonly #pairs: EventLogPair[] = [];
   #watches = 0;
 
   constructor(record: RunRecord, member: NodeInstance) {
@@ -46,16 +46,16 @@ export class Hearsay {
   }
 
   listen(scope: string, { groups, names }: Tables): void {
-    this.#compare(`names in ${scope}`, NAMES, (name) => names.watch(name));
-    this.#compare(`groups in ${scope}`, GROUPS, (group) => groups.watch(group));
+    this.#openWatches(`names in ${scope}`, NAMES, (name) => names.watch(name));
+    this.#openWatches(`groups in ${scope}`, GROUPS, (group) => groups.watch(group));
   }
 
-  atRest(): void {
-    for (const { of, ofAll, ofOne } of this.#pairs) {
-      if (ofAll.isBehind || ofOne.isBehind) continue;
-      const length = Math.max(ofAll.told.length, ofOne.told.length);
+  atQuiescence(): void {
+    for (const { of, unfiltered, filtered } of this.#pairs) {
+      if (unfiltered.isBehind || filtered.isBehind) continue;
+      const length = Math.max(unfiltered.entries.length, filtered.entries.length);
       for (let index = 0; index < length; index += 1) {
-        const [all, one] = [ofAll.told[index], ofOne.told[index]];
+        const [all, one] = [unfiltered.entries[index], filtered.entries[index]];
         if (all !== one)
           this.#record.fail(
             "who watches one thing is told all that is told of it",
@@ -65,39 +65,39 @@ export class Hearsay {
     }
   }
 
-  #compare(what: string, keys: readonly string[], watch: (key?: string) => WatchIterator<Event>): void {
+  #openWatches(what: string, keys: readonly string[], watch: (key?: string) => WatchIterator<Event>): void {
     const pairs = keys.map((key) => ({
       key,
       of: `${key} of the ${what}`,
-      ofAll: { told: [], isBehind: false } as Hearer,
-      ofOne: { told: [], isBehind: false } as Hearer,
+      unfiltered: { entries: [], isBehind: false } as EventLog,
+      filtered: { entries: [], isBehind: false } as EventLog,
     }));
     this.#pairs.push(...pairs);
-    this.#follow(
+    this.#readEvents(
       watch(),
-      pairs.map(({ key, ofAll }) => ({ key, hearer: ofAll })),
+      pairs.map(({ key, unfiltered }) => ({ key, log: unfiltered })),
     );
-    for (const { key, ofOne } of pairs) this.#follow(watch(key), [{ key, hearer: ofOne }]);
+    for (const { key, filtered } of pairs) this.#readEvents(watch(key), [{ key, log: filtered }]);
   }
 
-  #follow(
+  #readEvents(
     events: WatchIterator<Event>,
-    hearers: readonly { readonly key: string; readonly hearer: Hearer }[],
+    logs: readonly { readonly key: string; readonly log: EventLog }[],
   ): void {
     this.#watches += 1;
     const read = async (): Promise<void> => {
       for await (const event of events) {
         if (event.kind === "resync") {
           // A resync skips events, so the two logs can no longer be compared.
-          for (const { hearer } of hearers) hearer.isBehind = true;
+          for (const { log } of logs) log.isBehind = true;
           this.#watches -= 1;
           return;
         }
-        for (const { key, hearer } of hearers) {
-          const about = aboutOne(event, key);
+        for (const { key, log } of logs) {
+          const about = filterEvent(event, key);
           if (about === undefined) continue;
           if (event.kind === "clash") this.#record.mark("who watches one name is told of a clash");
-          hearer.told.push(JSON.stringify(about));
+          log.entries.push(JSON.stringify(about));
         }
       }
     };
@@ -107,7 +107,7 @@ export class Hearsay {
 }
 
 /** Returns the part of an event that concerns this name or group, if any. */
-function aboutOne(event: Event, key: string): Readonly<Record<string, unknown>> | undefined {
+function filterEvent(event: Event, key: string): Readonly<Record<string, unknown>> | undefined {
   if ("registrations" in event)
     return { ...event, registrations: [...event.registrations].filter(({ name }) => name === key) };
   if ("groups" in event) return { ...event, groups: [...event.groups].filter(([group]) => group === key) };

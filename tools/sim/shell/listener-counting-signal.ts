@@ -1,5 +1,5 @@
 /** An abort signal that counts its listeners, to detect listener leaks on long-lived signals. */
-export class CountedSignal {
+export class ListenerCountingSignal {
   readonly signal: AbortSignal;
   readonly #controller = new AbortController();
   #listeners = 0;

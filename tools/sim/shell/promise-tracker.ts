@@ -1,8 +1,8 @@
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./record.ts";
+import type { RunRecord } from "./run-record.ts";
 
-interface Awaited {
+interface TrackedPromise {
   readonly what: string;
   readonly member: NodeInstance;
   isSettled: boolean;
@@ -12,9 +12,9 @@ interface Awaited {
  * Tracks the promises that the public API returns. Each must eventually settle, and may reject only with a
  * `RollcallError`.
  */
-export class Promises {
+export class PromiseTracker {
   readonly #record: RunRecord;
-  readonly #all: Awaited[] = [];
+  readonly #promises: TrackedPromise[] = [];
   /** The nodes that stopped gracefully. */
   readonly #hasStopped = new Set<NodeInstance>();
 
@@ -29,18 +29,18 @@ export class Promises {
     promise: Promise<T>,
     check: { readonly result?: (value: T) => void; readonly error?: (error: RollcallError) => void } = {},
   ): void {
-    const awaited: Awaited = { what, member, isSettled: false };
-    this.#all.push(awaited);
+    const tracked: TrackedPromise = { what, member, isSettled: false };
+    this.#promises.push(tracked);
     const record = this.#record;
     record.observe(member.name, what, "input");
     promise.then(
       (value) => {
-        awaited.isSettled = true;
+        tracked.isSettled = true;
         record.observe(member.name, `${what}: done`);
         check.result?.(value);
       },
       (error: unknown) => {
-        awaited.isSettled = true;
+        tracked.isSettled = true;
         if (!(error instanceof RollcallError)) {
           record.fail("every error has a class", `${what} on ${member.name}: ${String(error)}`);
           return;
@@ -49,7 +49,7 @@ export class Promises {
         record.mark(`${what.split(" ")[0]} fails: ${error.code}`);
         if (error.code === "INVARIANT")
           record.fail("no rule of the library is broken", `${what} on ${member.name}: ${error.message}`);
-        if (error.code === "TIMEOUT" && record.isCalm)
+        if (error.code === "TIMEOUT" && record.isLossless)
           record.fail("nobody waits long when all is well", `${what} on ${member.name}: ${error.message}`);
         check.error?.(error);
       },
@@ -57,8 +57,8 @@ export class Promises {
   }
 
   /** True if a request is pending on the given node, or on any node. Plain calls do not count. */
-  isNameAsked(on?: NodeInstance): boolean {
-    return this.#all.some(
+  hasPendingRequest(on?: NodeInstance): boolean {
+    return this.#promises.some(
       ({ what, member, isSettled }) =>
         !isSettled &&
         !what.startsWith("call ") &&
@@ -68,8 +68,8 @@ export class Promises {
   }
 
   /** The pending name requests of a node. Excludes updates, because they may be retried. */
-  openNamesOf(on: NodeInstance): readonly Pick<Awaited, "what" | "isSettled">[] {
-    return this.#all.filter(
+  pendingNameRequests(on: NodeInstance): readonly Pick<TrackedPromise, "what" | "isSettled">[] {
+    return this.#promises.filter(
       ({ what, member, isSettled }) =>
         !isSettled && member === on && /^(register|takeover|transfer|unregister|bulk|aside) /.test(what),
     );
@@ -79,8 +79,8 @@ export class Promises {
     this.#hasStopped.add(member);
   }
 
-  atRest(): void {
-    for (const { what, member, isSettled } of this.#all) {
+  atQuiescence(): void {
+    for (const { what, member, isSettled } of this.#promises) {
       // Promises of a crashed node never settle.
       const isKilled = member.state === "gone" && member.node !== undefined && !this.#hasStopped.has(member);
       if (!isSettled && !isKilled) this.#record.fail("every promise is settled", `${what} on ${member.name}`);

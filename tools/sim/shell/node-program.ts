@@ -3,11 +3,11 @@ import type { Presence, PubSub } from "../../../src/features/pubsub/types.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import type { Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { Hearsay } from "./hearsay.ts";
-import type { Views } from "./views.ts";
+import type { FilteredWatchChecker } from "./filtered-watches.ts";
+import type { WatchViews } from "./watch-views.ts";
 
 /** The simulated application that runs on one node. */
-export interface Program {
+export interface NodeProgram {
   readonly member: NodeInstance;
   readonly node: ClusterNode;
   readonly topics: PubSub;
@@ -15,14 +15,14 @@ export interface Program {
   /** The processes that the plan refers to by index. A process that exits is replaced at the same index. */
   readonly processes: Process[];
   /** Additional processes, which are not replaced when they exit. */
-  readonly enlisted: Process[];
-  readonly views: Views;
-  readonly hearsay: Hearsay;
+  readonly extraProcesses: Process[];
+  readonly views: WatchViews;
+  readonly filteredWatches: FilteredWatchChecker;
   /** A second scope that two out of three nodes open. Undefined until it is open. */
-  aside: Scope | undefined;
+  secondScope: Scope | undefined;
 }
 
 /** True if the simulated handlers throw on the message with this number. */
-export function failsAt(number: number): boolean {
+export function handlerThrowsOn(number: number): boolean {
   return number % 11 === 5;
 }

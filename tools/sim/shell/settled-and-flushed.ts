@@ -6,42 +6,42 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { FAULT_EFFECT_MS } from "../time-bounds.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import type { RunRecord } from "./record.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** Without faults, a name moves from one node to another within this time. */
-const MOVING_MS = 1_000;
+const NAME_MOVE_MS = 1_000;
 
-/** The timeout of the `settled()` and `flushed()` calls that are meant to expire early. */
-const HURRY_MS = 40;
+/** The timeout of the `settled()` and `prepareFlushedCheck()` calls that are meant to expire early. */
+const SHORT_TIMEOUT_MS = 40;
 
 type Tables = Pick<Scope, "names" | "groups">;
 
 /** The registration that a node saw when it asked to unregister the name. */
 interface Release {
-  readonly was: Registration;
+  readonly seen: Registration;
   isDone: boolean;
 }
 
-/** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
-export class Settling {
+/** Checks that `settled()` waits until other nodes have a node's writes, and `prepareFlushedCheck()` until the bus has its messages. */
+export class SettledAndFlushedChecker {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
+  readonly #programs: NodePrograms;
   /** The registrations that each node made for processes on other nodes. */
-  readonly #elsewhere = new Map<NodeInstance, Registration[]>();
+  readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
   readonly #releases = new Map<NodeInstance, Release[]>();
-  #begun = 0;
+  #waitCount = 0;
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
   /** Records that a node registered a name for a process on another node. */
-  registeredElsewhere(member: NodeInstance, registration: Registration): void {
-    const known = this.#elsewhere.get(member);
-    if (known === undefined) this.#elsewhere.set(member, [registration]);
+  recordRemoteRegistration(member: NodeInstance, registration: Registration): void {
+    const known = this.#remoteRegistrations.get(member);
+    if (known === undefined) this.#remoteRegistrations.set(member, [registration]);
     else known.push(registration);
   }
 
@@ -50,29 +50,36 @@ export class Settling {
    *
    * @returns a callback for the result of the request
    */
-  releases(member: NodeInstance, was: Registration | undefined): (isReleased: boolean) => void {
-    if (was === undefined) return () => {};
-    const release: Release = { was, isDone: false };
+  recordRelease(member: NodeInstance, seen: Registration | undefined): (isReleased: boolean) => void {
+    if (seen === undefined) return () => {};
+    const release: Release = { seen, isDone: false };
     this.#releases.set(member, [...(this.#releases.get(member) ?? []), release]);
     return (isReleased) => {
       release.isDone = isReleased;
     };
   }
 
-  begin(program: Program, { what, thenDies }: Extract<Operation, { kind: "await" }>): void {
+  begin(program: NodeProgram, { what, thenDies }: Extract<Operation, { kind: "await" }>): void {
     const { node, member } = program;
-    const result = what === "settled" ? this.#written(program) : this.#flushed(program, thenDies === true);
-    this.#begun += 1;
-    if (thenDies === true || this.#begun % 4 !== 3)
+    const result =
+      what === "settled"
+        ? this.#prepareSettledCheck(program)
+        : this.#prepareFlushedCheck(program, thenDies === true);
+    this.#waitCount += 1;
+    if (thenDies === true || this.#waitCount % 4 !== 3)
       this.#programs.promises.watch(member, `await ${what}`, node[what](), { result });
-    else this.#hurry(program, what, result);
+    else this.#waitWithShortTimeout(program, what, result);
   }
 
-  /** Calls `settled()` or `flushed()` with a short timeout, and checks that it returns on time. */
-  #hurry({ member, node }: Program, what: "settled" | "flushed", result: () => void): void {
+  /** Calls `settled()` or `prepareFlushedCheck()` with a short timeout, and checks that it returns on time. */
+  #waitWithShortTimeout(
+    { member, node }: NodeProgram,
+    what: "settled" | "flushed",
+    result: () => void,
+  ): void {
     const record = this.#record;
     const atMs = record.world.nowMs;
-    const outcome = node[what]({ timeoutMs: HURRY_MS }).then(
+    const outcome = node[what]({ timeoutMs: SHORT_TIMEOUT_MS }).then(
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
@@ -85,7 +92,7 @@ export class Settling {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
         if (
-          tookMs > HURRY_MS * 1.25 + 1 &&
+          tookMs > SHORT_TIMEOUT_MS * 1.25 + 1 &&
           !record.wasDisturbed(atMs, record.world.nowMs, [member.name], member.name)
         )
           record.fail("a caller waits no longer than it said", `${what} on ${member.name}: ${tookMs} ms`);
@@ -94,16 +101,16 @@ export class Settling {
     });
   }
 
-  /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
-  #flushed({ node, member }: Program, thenDies: boolean): () => void {
+  /** Returns the callback for `prepareFlushedCheck()`. It may crash the node, whose flushed messages must still be delivered. */
+  #prepareFlushedCheck({ node, member }: NodeProgram, thenDies: boolean): () => void {
     const record = this.#record;
-    const lastWords = this.#programs.mail.lastWords(node.id);
+    const expectDeliveryAfterCrash = this.#programs.delivery.expectDeliveryAfterCrash(node.id);
     return () => {
       record.mark("the bus has it all");
       if (!thenDies || member.state !== "running") return;
       record.mark("a node dies that has said it all");
-      lastWords();
-      record.disturb([member.name], 0);
+      expectDeliveryAfterCrash();
+      record.recordFault([member.name], 0);
       // Drop the connection too, so that frames which have not reached the bus are lost.
       record.world.network.disconnectUnnoticed(member.name);
       record.world.kill(member.name);
@@ -114,13 +121,16 @@ export class Settling {
    * Captures a node's entries, and returns a callback that checks that the other nodes have them once `settled()`
    * resolves.
    */
-  #written(program: Program): () => void {
-    const { node, member, aside } = program;
+  #prepareSettledCheck(program: NodeProgram): () => void {
+    const { node, member, secondScope } = program;
     const begunMs = this.#record.world.nowMs;
-    const elsewhere = [...(this.#elsewhere.get(member) ?? [])];
+    const remoteRegistrations = [...(this.#remoteRegistrations.get(member) ?? [])];
     const releases = this.#releases.get(member) ?? [];
-    const tables = [this.#tablesOf(node, node.id), aside && this.#tablesOf(aside, node.id)];
-    const before = this.#programs.promises.openNamesOf(member);
+    const tables = [
+      this.#captureEntries(node, node.id),
+      secondScope && this.#captureEntries(secondScope, node.id),
+    ];
+    const before = this.#programs.promises.pendingNameRequests(member);
     const record = this.#record;
     return () => {
       if (member.state !== "running") return;
@@ -140,26 +150,29 @@ export class Settling {
         )
           continue;
         // In plans without partitions, a brief frame loss does not justify missing entries.
-        const mayHaveParted = record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, [
+        const mayBeSeparated = record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, [
           member.name,
           other.member.name,
         ]);
-        if (mayHaveParted && !isPartitionFreePlan(record.plan)) continue;
+        if (mayBeSeparated && !isPartitionFreePlan(record.plan)) continue;
         const missing = [
           ...(tables[0]?.(other.node) ?? []),
-          ...((other.aside && tables[1]?.(other.aside)) ?? []),
-          ...elsewhere
+          ...((other.secondScope && tables[1]?.(other.secondScope)) ?? []),
+          ...remoteRegistrations
             .filter(
-              (each) => this.#stands(each) && isStanding(node, each) && !this.#isMoving(each.name, begunMs),
+              (each) =>
+                this.#isValidOnOwner(each) &&
+                isCurrent(node, each) &&
+                !this.#mayHaveMoved(each.name, begunMs),
             )
             .filter(({ name }) => other.node.names.whereis(name) === undefined)
             .map(({ name, pid }) => `${name}, for ${pid}`),
         ];
-        const left = releases.find(({ was, isDone }) => isDone && isStanding(other.node, was));
+        const left = releases.find(({ seen, isDone }) => isDone && isCurrent(other.node, seen));
         if (left !== undefined)
           record.fail(
             "what was released is gone everywhere for who has settled",
-            `${left.was.name} of ${left.was.pid}, on ${other.node.id}`,
+            `${left.seen.name} of ${left.seen.pid}, on ${other.node.id}`,
           );
         if (missing.length > 0)
           record.fail(
@@ -182,21 +195,21 @@ export class Settling {
   }
 
   /** True if the name was recently moved or released. Its new holder may have lost it again before other nodes know. */
-  #isMoving(name: string, sinceMs: number): boolean {
+  #mayHaveMoved(name: string, sinceMs: number): boolean {
     const { plan, world } = this.#record;
     return plan.operations.some(
       (each) =>
         (each.kind === "transfer" || each.kind === "takeover" || each.kind === "unregister") &&
         each.name === name &&
-        each.atMs >= sinceMs - MOVING_MS &&
+        each.atMs >= sinceMs - NAME_MOVE_MS &&
         each.atMs <= world.nowMs,
     );
   }
 
   /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
-  #stands(registration: Registration): boolean {
+  #isValidOnOwner(registration: Registration): boolean {
     const owner = this.#programs.all.find(({ node }) => node.id === registration.node);
-    return owner?.member.state === "running" && isStanding(owner.node, registration);
+    return owner?.member.state === "running" && isCurrent(owner.node, registration);
   }
 
   /**
@@ -204,7 +217,7 @@ export class Settling {
    *
    * @returns a function that lists which of them still exist but are missing on another node
    */
-  #tablesOf(here: Tables, self: NodeId): (there: Tables) => readonly string[] {
+  #captureEntries(here: Tables, self: NodeId): (there: Tables) => readonly string[] {
     const begunMs = this.#record.world.nowMs;
     const names = [...here.names.list()].filter((each) => each.node === self);
     const groups = here.groups
@@ -212,7 +225,7 @@ export class Settling {
       .flatMap((group) => here.groups.localMembers(group).map(({ pid }) => ({ group, pid })));
     return (there) => [
       ...names
-        .filter((each) => isStanding(here, each) && !this.#isMoving(each.name, begunMs))
+        .filter((each) => isCurrent(here, each) && !this.#mayHaveMoved(each.name, begunMs))
         .filter(({ name }) => there.names.whereis(name) === undefined)
         .map(({ name }) => name),
       ...groups
@@ -224,6 +237,6 @@ export class Settling {
   }
 }
 
-function isStanding({ names }: Pick<Tables, "names">, { name, revision }: Registration): boolean {
+function isCurrent({ names }: Pick<Tables, "names">, { name, revision }: Registration): boolean {
   return names.whereis(name)?.revision === revision;
 }

@@ -7,17 +7,17 @@ import type { Fault, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { Violation } from "../violation.ts";
-import { Repeats } from "./repeats.ts";
-import { Teller } from "./trace-lines.ts";
-import { Traffic } from "./traffic.ts";
+import { ResentFrameChecker } from "./resent-frames.ts";
+import { ShellTracer } from "./trace-lines.ts";
+import { TrafficChecker } from "./traffic.ts";
 
 /** A run with more events than this is in a livelock. Correct runs stay far below it. */
 const LIVELOCK_EVENTS = 400_000;
 
 /** The longest time that a message can be in flight, including injected delays. */
-const UNDER_WAY_MS = 1_500;
+const MAX_IN_FLIGHT_MS = 1_500;
 
-/** The start of a node in a free slot, a link fault that is too short to take a node down, or any other fault. */
+/** The start of a node at an unused node index, a link fault that is too short to take a node down, or any other fault. */
 type Severity = "start" | "survivable" | "fault";
 
 interface Disturbance {
@@ -38,47 +38,47 @@ interface Disturbance {
 export class RunRecord {
   readonly plan: Plan;
   readonly world: SimulatedCluster;
-  readonly isCalm: boolean;
+  readonly isLossless: boolean;
   /** The longest delay that the plan's network adds to a frame. */
   readonly networkMs: number;
   readonly links: readonly ServerLink[];
   /** The traffic checks. They run only for plans that define a network. */
-  readonly traffic: Traffic | undefined;
+  readonly traffic: TrafficChecker | undefined;
   readonly trace = new TraceHash();
   readonly marks = new Set<string>();
   readonly injected = new Map<Fault["kind"], number>();
   /** Every node that has joined, by node ID. */
   readonly members = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
-  readonly namesakes = new Map<NodeId, number>();
+  readonly duplicateStoppedAtMs = new Map<NodeId, number>();
   violation: Violation | undefined;
   readonly #disturbances: Disturbance[] = [];
-  readonly #teller: Teller | undefined;
+  readonly #tracer: ShellTracer | undefined;
 
   /** @param onTraceLine receives a readable line for each event */
-  constructor(plan: Plan, tell?: Tracer) {
+  constructor(plan: Plan, onTraceLine?: Tracer) {
     this.plan = plan;
-    const teller = tell && new Teller(plan, tell, () => this.world.nowMs);
-    this.#teller = teller;
-    this.isCalm = isLosslessPlan(plan);
+    const tracer = onTraceLine && new ShellTracer(plan, onTraceLine, () => this.world.nowMs);
+    this.#tracer = tracer;
+    this.isLossless = isLosslessPlan(plan);
     this.networkMs = networkDelayMs(plan);
     const { network } = plan;
-    this.traffic = network && new Traffic(this);
-    const repeats = new Repeats(this);
+    this.traffic = network && new TrafficChecker(this);
+    const resentFrames = new ResentFrameChecker(this);
     this.world = new SimulatedCluster({
       seed: plan.seed,
       delayMs: plan.delayMs,
       turnMs: plan.turnMs,
       frameBytes: plan.frameBytes,
       bytesPerSecond: network?.nodeBytesPerSecond,
-      serverOf: network && ((name) => nameOfServer(serverOfPlace(plan, placeOf(name)))),
-      onLog: teller && ((who, what, kind) => teller.line(who, what, kind)),
+      serverOf: network && ((name) => nameOfServer(serverOfPlace(plan, nodeIndexOf(name)))),
+      onLog: tracer && ((source, what, kind) => tracer.line(source, what, kind)),
       onFrame: (frame) => {
-        teller?.frame(frame);
-        repeats.frame(frame);
+        tracer?.frame(frame);
+        resentFrames.frame(frame);
         this.traffic?.frame(frame);
       },
-      afterEvent: () => this.look(),
+      afterEvent: () => this.throwIfFailed(),
     });
     this.links = (network?.links ?? []).map(({ between: [left, right], ...shape }) =>
       this.world.network.linkServers(nameOfServer(left), nameOfServer(right), shape),
@@ -90,15 +90,15 @@ export class RunRecord {
    *
    * @param kind the `kind` of the `TraceLine`
    */
-  observe(who: string, what: string, kind = "seen"): void {
+  observe(source: string, what: string, kind = "seen"): void {
     this.trace.add(Math.round(this.world.nowMs * 1_000));
-    this.trace.addText(who);
+    this.trace.addText(source);
     this.trace.addText(what);
-    this.#teller?.line(who, what, kind);
+    this.#tracer?.line(source, what, kind);
   }
 
   /** The longest delivery time of a message that is not lost. */
-  get wayMs(): number {
+  get maxDeliveryMs(): number {
     const { delayMs, turnMs, faults } = this.plan;
     const clogged = faults.reduce((sum, fault) => sum + (fault.kind === "clog" ? fault.byMs : 0), 0);
     const stalled = faults.reduce((sum, fault) => sum + (fault.kind === "stall" ? fault.forMs : 0), 0);
@@ -113,25 +113,25 @@ export class RunRecord {
    * Records the first invariant violation, which ends the run after the current event. It does not throw, because the
    * calling code might catch the error.
    */
-  fail(invariant: string, seen: string): void {
-    this.violation ??= new Violation(invariant, seen, this.world.nowMs);
+  fail(invariant: string, details: string): void {
+    this.violation ??= new Violation(invariant, details, this.world.nowMs);
   }
 
-  disturb(names: readonly string[] | undefined, forMs: number, isOutage = false): void {
+  recordFault(names: readonly string[] | undefined, forMs: number, isOutage = false): void {
     const { nowMs } = this.world;
     this.#disturbances.push({ names, fromMs: nowMs, untilMs: nowMs + forMs, isOutage });
   }
 
   /** Records a fault of a link between servers. It can affect any node, through the nodes that it depends on. */
-  disturbLink(forMs: number, isSurvivable: boolean): void {
+  recordLinkFault(forMs: number, isSurvivable: boolean): void {
     const { nowMs } = this.world;
     const untilMs = nowMs + forMs + this.networkMs;
     const severity = isSurvivable ? "survivable" : "fault";
     this.#disturbances.push({ names: undefined, fromMs: nowMs, untilMs, isOutage: false, severity });
   }
 
-  /** Records that a node starts in a free slot. In plans that define a network, this does not count as a fault. */
-  disturbByStart(name: string): void {
+  /** Records that a node starts at an unused node index. In plans that define a network, this does not count as a fault. */
+  recordNodeStart(name: string): void {
     const { nowMs } = this.world;
     const severity = this.plan.network === undefined ? "fault" : "start";
     this.#disturbances.push({ names: [name], fromMs: nowMs, untilMs: nowMs, isOutage: false, severity });
@@ -139,10 +139,10 @@ export class RunRecord {
 
   /** The severity of the worst fault that could affect these nodes from `fromMs` until now. */
   worstFault(fromMs: number, names: readonly string[]): "survivable" | "fault" | undefined {
-    const felt = this.#disturbances
+    const severities = this.#disturbances
       .filter((each) => each.untilMs >= fromMs && (each.names?.some((name) => names.includes(name)) ?? true))
       .map(({ severity }) => severity ?? "fault");
-    return (["fault", "survivable"] as const).find((severity) => felt.includes(severity));
+    return (["fault", "survivable"] as const).find((severity) => severities.includes(severity));
   }
 
   /**
@@ -150,12 +150,21 @@ export class RunRecord {
    *
    * @param ignoreOutagesOf ignore disconnects of this node, and outages of the whole bus
    */
-  wasDisturbed(fromMs: number, untilMs: number, names?: readonly string[], but?: string): boolean {
+  wasDisturbed(
+    fromMs: number,
+    untilMs: number,
+    names?: readonly string[],
+    ignoreOutagesOf?: string,
+  ): boolean {
     return this.#disturbances.some(
       (each) =>
         each.fromMs <= untilMs + this.networkMs &&
         each.untilMs >= fromMs &&
-        !(but !== undefined && each.isOutage && (each.names === undefined || each.names[0] === but)) &&
+        !(
+          ignoreOutagesOf !== undefined &&
+          each.isOutage &&
+          (each.names === undefined || each.names[0] === ignoreOutagesOf)
+        ) &&
         (each.names === undefined || names === undefined || each.names.some((name) => names.includes(name))),
     );
   }
@@ -164,11 +173,11 @@ export class RunRecord {
    * The earliest time that a change made at `atMs` can spread between these nodes. A bus outage delays it until the
    * reconnect.
    */
-  heardFromMs(atMs: number, names: readonly string[]): number {
+  earliestSpreadMs(atMs: number, names: readonly string[]): number {
     const outages = this.#disturbances.filter(
       (each) =>
         each.isOutage &&
-        each.fromMs <= atMs + UNDER_WAY_MS + this.networkMs &&
+        each.fromMs <= atMs + MAX_IN_FLIGHT_MS + this.networkMs &&
         each.untilMs >= atMs &&
         (each.names === undefined || each.names.some((name) => names.includes(name))),
     );
@@ -179,22 +188,25 @@ export class RunRecord {
    * True if the whole bus fails while a message sent at `atMs` is in flight. The bus may then accept it but never
    * deliver it.
    */
-  diesSoonAfter(atMs: number): boolean {
+  busFailsSoonAfter(atMs: number): boolean {
     return this.#disturbances.some(
       ({ fromMs, isOutage, names }) =>
-        isOutage && names === undefined && fromMs >= atMs && fromMs <= atMs + UNDER_WAY_MS + this.networkMs,
+        isOutage &&
+        names === undefined &&
+        fromMs >= atMs &&
+        fromMs <= atMs + MAX_IN_FLIGHT_MS + this.networkMs,
     );
   }
 
   /** Throws if an invariant was violated or the run is in a livelock. */
-  look(): void {
+  throwIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
     if (this.world.events > LIVELOCK_EVENTS)
       throw new Violation("no livelock", `${this.world.events} events`, this.world.nowMs);
   }
 }
 
-export function placeOf(name: string): number {
+export function nodeIndexOf(name: string): number {
   return Number(name.slice(1));
 }
 
@@ -202,6 +214,6 @@ function nameOfServer(server: number): string {
   return `server ${server}`;
 }
 
-export function nameOfPlace(place: number): string {
-  return `n${place}`;
+export function nodeNameAt(nodeIndex: number): string {
+  return `n${nodeIndex}`;
 }

@@ -3,13 +3,13 @@ import type { Scope } from "../../../src/node/types.ts";
 import { firstDifference } from "../map-difference.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 import { TOPICS } from "./generate.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import type { RunRecord } from "./record.ts";
-import { groupEntry, presenceEntries } from "./views.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
+import { groupEntry, presenceEntries } from "./watch-views.ts";
 
 /** Node counters, each with the coverage point that a nonzero value proves. */
-const COUNTED = [
+const COVERAGE_BY_COUNTER = [
   ["tables.refused", "an arbiter refuses"],
   ["tables.pins", "a winner is pinned"],
   ["tables.snapshots", "a snapshot was taken"],
@@ -21,46 +21,53 @@ const COUNTED = [
 ] as const;
 
 /** Checks that once the cluster is quiescent, all nodes agree, their state is correct, and no work is pending. */
-export function checkRest(record: RunRecord, programs: Programs): void {
+export function checkQuiescentState(record: RunRecord, programs: NodePrograms): void {
   const { present } = record.world;
   for (const { name, state } of present) {
     if (state !== "running") record.fail("every node joins", `${name} is ${state}`);
   }
   const all = programs.all;
   for (const program of all) {
-    sameMembership(record, program, all);
+    checkMembership(record, program, all);
     program.views.compare(program);
-    nothingLeft(record, program);
+    checkNoPendingWork(record, program);
   }
   const [first, ...others] = all;
   if (first === undefined) return;
   const [names, groups] = [namesOf(first), groupsOf(first)];
   for (const other of others) {
-    same(record, "all nodes agree on the names", first, names, other, namesOf(other));
-    same(record, "all nodes agree on the groups", first, groups, other, groupsOf(other));
+    checkEqual(record, "all nodes agree on the names", first, names, other, namesOf(other));
+    checkEqual(record, "all nodes agree on the groups", first, groups, other, groupsOf(other));
   }
   for (const other of others) {
     const [here, there] = [presencesOf(first), presencesOf(other)];
-    same(record, "all nodes list the same presences", first, here, other, there);
+    checkEqual(record, "all nodes list the same presences", first, here, other, there);
   }
   for (const { name, pid } of first.node.names.list()) {
     if (!programs.isRunning(pid)) record.fail("no name is held by the dead", `${name} by ${pid}`);
   }
-  unionOfTheTruth(record, programs, groups);
-  programs.judge.atRest(first.node.names);
-  asidesAgree(record, programs);
+  checkGroupsMatchLocalMembers(record, programs, groups);
+  programs.resolverChecker.atQuiescence(first.node.names);
+  checkSecondScope(record, programs);
 }
 
 /** Checks that all nodes that opened the second scope agree on it, and that no dead process holds a name there. */
-function asidesAgree(record: RunRecord, programs: Programs): void {
+function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
   const open = programs.all.flatMap((program) =>
-    program.aside === undefined ? [] : [{ program, scope: program.aside }],
+    program.secondScope === undefined ? [] : [{ program, scope: program.secondScope }],
   );
   const [first, ...others] = open;
   if (first === undefined) return;
   const expected = tablesOf(first.scope);
   for (const { program, scope } of others)
-    same(record, "all who have a scope open agree on it", first.program, expected, program, tablesOf(scope));
+    checkEqual(
+      record,
+      "all who have a scope open agree on it",
+      first.program,
+      expected,
+      program,
+      tablesOf(scope),
+    );
   for (const { name, pid } of first.scope.names.list())
     if (!programs.isRunning(pid)) record.fail("no name is held by the dead", `${name} by ${pid}, in a scope`);
   if (expected.size > 0 && others.length > 0) record.mark("a scope is shared");
@@ -76,7 +83,7 @@ export function checkNothingLeft(record: RunRecord): void {
     record.fail("a stop leaves no subscription", `${network.subscriptions} are left`);
 }
 
-function sameMembership(record: RunRecord, { node }: Program, all: readonly Program[]): void {
+function checkMembership(record: RunRecord, { node }: NodeProgram, all: readonly NodeProgram[]): void {
   const ids = all
     .map((other) => other.node.id)
     .sort()
@@ -89,9 +96,9 @@ function sameMembership(record: RunRecord, { node }: Program, all: readonly Prog
   if (seen !== ids) record.fail("all nodes find each other", `${node.id} sees ${seen}, of ${ids}`);
 }
 
-function nothingLeft(record: RunRecord, { node }: Program): void {
+function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
   const stats = node.stats();
-  const ofShell = {
+  const pendingCounts = {
     bugs: stats.bugs,
     pendingCalls: stats.pendingCalls,
     pendingRequests: stats.pendingRequests,
@@ -99,10 +106,12 @@ function nothingLeft(record: RunRecord, { node }: Program): void {
     awaitingNames: stats.awaitingNames,
     malformed: stats.messages.malformed + stats.frames.dropped.malformed,
   };
-  const left = Object.entries(ofShell).flatMap(([key, count]) => (count === 0 ? [] : [`${key} is ${count}`]));
+  const left = Object.entries(pendingCounts).flatMap(([key, count]) =>
+    count === 0 ? [] : [`${key} is ${count}`],
+  );
   for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
     record.fail("nothing is left half done", `${what} on ${node.id}`);
-  for (const [counter, mark] of COUNTED) if ((stats.cluster[counter] ?? 0) > 0) record.mark(mark);
+  for (const [counter, mark] of COVERAGE_BY_COUNTER) if ((stats.cluster[counter] ?? 0) > 0) record.mark(mark);
   if (stats.frames.dropped.replayed > 0) record.mark("a copy of a frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
   if (stats.frames.dropped.stale > 0) record.mark("a frame of an earlier connection was dropped");
@@ -111,12 +120,12 @@ function nothingLeft(record: RunRecord, { node }: Program): void {
   if (stats.messages.tooEarly > 0) record.mark("a message came too early");
 }
 
-function same(
+function checkEqual(
   record: RunRecord,
   what: string,
-  first: Program,
+  first: NodeProgram,
   expected: ReadonlyMap<string, string>,
-  other: Program,
+  other: NodeProgram,
   found: ReadonlyMap<string, string>,
 ): void {
   const differing = firstDifference(expected, found);
@@ -125,26 +134,30 @@ function same(
   record.fail(what, `${key}: ${left} on ${first.node.id}, ${right} on ${other.node.id}`);
 }
 
-function unionOfTheTruth(record: RunRecord, programs: Programs, seen: ReadonlyMap<string, string>): void {
-  const truth = new Map<string, string>();
+function checkGroupsMatchLocalMembers(
+  record: RunRecord,
+  programs: NodePrograms,
+  seen: ReadonlyMap<string, string>,
+): void {
+  const localEntries = new Map<string, string>();
   for (const { node } of programs.all) {
     for (const group of node.groups.list()) {
       // The members of a pub/sub group represent each node's subscribers, and are not application processes.
       const isTopic = group.startsWith("pubsub:");
       for (const member of node.groups.localMembers(group)) {
-        truth.set(...groupEntry(group, member));
+        localEntries.set(...groupEntry(group, member));
         if (!isTopic && !programs.isRunning(member.pid as Pid))
           record.fail("no member is dead", `${member.pid} in ${group}`);
       }
     }
   }
-  const differing = firstDifference(seen, truth);
+  const differing = firstDifference(seen, localEntries);
   if (differing === undefined) return;
   const { key, left, right } = differing;
   record.fail("groups are the union of what their nodes say", `${key}: ${left}, in truth ${right}`);
 }
 
-function namesOf({ node }: Program): ReadonlyMap<string, string> {
+function namesOf({ node }: NodeProgram): ReadonlyMap<string, string> {
   return new Map(
     [...node.names.list()].map(({ name, pid, meta }) => [name, `${pid} ${JSON.stringify(meta)}`]),
   );
@@ -157,11 +170,11 @@ function tablesOf({ names, groups }: Scope): ReadonlyMap<string, string> {
   ]);
 }
 
-function presencesOf({ presence }: Program): ReadonlyMap<string, string> {
+function presencesOf({ presence }: NodeProgram): ReadonlyMap<string, string> {
   return new Map(TOPICS.flatMap((topic) => presenceEntries(topic, presence.list(topic))));
 }
 
-function groupsOf({ node }: Program): ReadonlyMap<string, string> {
+function groupsOf({ node }: NodeProgram): ReadonlyMap<string, string> {
   return new Map(
     node.groups.list().flatMap((group) => node.groups.members(group).map((one) => groupEntry(group, one))),
   );

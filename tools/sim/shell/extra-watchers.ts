@@ -1,33 +1,33 @@
 import type { Operation } from "../plan.ts";
-import { CountedSignal } from "./counted-signal.ts";
-import type { Ends } from "./ends.ts";
-import type { Program } from "./program.ts";
-import type { RunRecord } from "./record.ts";
-import { Views } from "./views.ts";
+import type { ExitReasonChecker } from "./exit-reasons.ts";
+import { ListenerCountingSignal } from "./listener-counting-signal.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { RunRecord } from "./run-record.ts";
+import { WatchViews } from "./watch-views.ts";
 
 /**
  * Adds extra watchers to a node, and checks that their events match the tables and that closing them does not affect
  * other watchers. Some read slowly, fall behind and resync.
  */
-export class Onlookers {
+export class ExtraWatcherChecker {
   readonly #record: RunRecord;
-  readonly #ends: Ends;
-  readonly #staying: { readonly program: Program; readonly views: Views }[] = [];
+  readonly #exitReasons: ExitReasonChecker;
+  readonly #permanent: { readonly program: NodeProgram; readonly views: WatchViews }[] = [];
 
-  constructor(record: RunRecord, ends: Ends) {
+  constructor(record: RunRecord, exitReasons: ExitReasonChecker) {
     this.#record = record;
-    this.#ends = ends;
+    this.#exitReasons = exitReasons;
   }
 
-  begin(program: Program, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
+  begin(program: NodeProgram, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
     const { member } = program;
-    const ending = new CountedSignal();
-    const views = new Views(this.#record, member, program, {
-      ...{ ends: this.#ends, watchesOne: one, paceMs },
-      signal: ending.signal,
+    const cancellation = new ListenerCountingSignal();
+    const views = new WatchViews(this.#record, member, program, {
+      ...{ exitReasons: this.#exitReasons, watchesOne: one, paceMs },
+      signal: cancellation.signal,
     });
     if (forMs === 0) {
-      this.#staying.push({ program, views });
+      this.#permanent.push({ program, views });
       return;
     }
     const end = (): void => {
@@ -35,8 +35,8 @@ export class Onlookers {
       if (paceMs === 0) views.compare(program);
       // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.end(1);
-      if (by === "signal") member.clock.after(1, () => ending.abort());
-      else this.#endByHand(program, views, ending);
+      if (by === "signal") member.clock.after(1, () => cancellation.abort());
+      else this.#closeAndCheckListeners(program, views, cancellation);
       this.#record.mark(`looks on for a while, until ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
@@ -44,17 +44,23 @@ export class Onlookers {
   }
 
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
-  #endByHand({ member }: Program, views: Views, ending: CountedSignal): void {
+  #closeAndCheckListeners(
+    { member }: NodeProgram,
+    views: WatchViews,
+    cancellation: ListenerCountingSignal,
+  ): void {
     views.end();
     member.clock.after(1, () => {
-      if (member.state === "running" && ending.listeners > 0)
+      if (member.state === "running" && cancellation.listeners > 0)
         this.#record.fail("who has ended lets go of its signal", `a watch on ${member.name}`);
     });
   }
 
-  atRest(programs: readonly Program[]): void {
-    const open = new Map(programs.map((program) => [program, program.views.size + program.hearsay.size]));
-    for (const { program, views } of this.#staying) {
+  atQuiescence(programs: readonly NodeProgram[]): void {
+    const open = new Map(
+      programs.map((program) => [program, program.views.size + program.filteredWatches.size]),
+    );
+    for (const { program, views } of this.#permanent) {
       if (program.member.state !== "running") continue;
       if (!views.isReading) views.compare(program);
       open.set(program, (open.get(program) ?? 0) + views.size);

@@ -10,18 +10,18 @@ import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeUnregisterReason, describeVerdict } from "../coverage-recorder.ts";
 import { firstDifference } from "../map-difference.ts";
-import type { Ends } from "./ends.ts";
+import type { ExitReasonChecker } from "./exit-reasons.ts";
 import { TOPICS } from "./generate.ts";
-import { placeOf, type RunRecord } from "./record.ts";
+import { nodeIndexOf, type RunRecord } from "./run-record.ts";
 
 /** The node and the presence tracker to watch. */
-export interface Watched {
+export interface WatchTargets {
   readonly node: ClusterNode;
   readonly presence: Presence;
 }
 
-export interface ViewsOptions {
-  readonly ends: Ends;
+export interface WatchViewsOptions {
+  readonly exitReasons: ExitReasonChecker;
   readonly onNode?: ((event: NodeEvent) => void) | undefined;
   /** Watch only one name and one group. By default, the plan decides this for each node. */
   readonly watchesOne?: boolean | undefined;
@@ -32,13 +32,13 @@ export interface ViewsOptions {
 }
 
 /** More resyncs than this at one instant of virtual time count as an endless loop. */
-const MOST_RESYNCS = 100;
+const MAX_RESYNCS = 100;
 
 /** The name and group that filtered watches use. */
-const ONE = { name: "x", group: "g" } as const;
+const WATCH_FILTER = { name: "x", group: "g" } as const;
 
 /** Rebuilds a node's names, groups, peers and presences from watch events, to compare them with the node's own tables. */
-export class Views {
+export class WatchViews {
   readonly names = new Map<string, string>();
   readonly groups = new Map<string, string>();
   readonly nodes = new Map<string, string>();
@@ -46,28 +46,39 @@ export class Views {
   readonly presences = new Map<string, string>();
   readonly #record: RunRecord;
   readonly #member: NodeInstance;
-  readonly #ends: Ends;
-  readonly #only: typeof ONE | undefined;
+  readonly #exitReasons: ExitReasonChecker;
+  readonly #filter: typeof WATCH_FILTER | undefined;
   readonly #paceMs: number;
   readonly #watches: WatchIterator<unknown>[] = [];
   #readAtMs = 0;
 
-  constructor(record: RunRecord, member: NodeInstance, { node, presence }: Watched, options: ViewsOptions) {
-    const { ends, onNode, paceMs = 0, signal } = options;
-    const isOne = options.watchesOne ?? record.plan.watchingOne?.includes(placeOf(member.name));
+  constructor(
+    record: RunRecord,
+    member: NodeInstance,
+    { node, presence }: WatchTargets,
+    options: WatchViewsOptions,
+  ) {
+    const { exitReasons, onNode, paceMs = 0, signal } = options;
+    const isFiltered = options.watchesOne ?? record.plan.watchingOne?.includes(nodeIndexOf(member.name));
     this.#record = record;
     this.#member = member;
-    this.#ends = ends;
+    this.#exitReasons = exitReasons;
     this.#paceMs = paceMs;
-    this.#only = isOne === true ? ONE : undefined;
-    this.#follow("names", node.names.watch(this.#only?.name, { signal }), (event) => this.#name(event));
-    this.#follow("groups", node.groups.watch(this.#only?.group, { signal }), (event) => this.#group(event));
-    this.#follow("nodes", node.watchNodes({ signal }), (event) => {
-      this.#node(event);
+    this.#filter = isFiltered === true ? WATCH_FILTER : undefined;
+    this.#readEvents("names", node.names.watch(this.#filter?.name, { signal }), (event) =>
+      this.#applyNameEvent(event),
+    );
+    this.#readEvents("groups", node.groups.watch(this.#filter?.group, { signal }), (event) =>
+      this.#applyGroupEvent(event),
+    );
+    this.#readEvents("nodes", node.watchNodes({ signal }), (event) => {
+      this.#applyNodeEvent(event);
       onNode?.(event);
     });
     for (const topic of TOPICS)
-      this.#follow("presences", presence.watch(topic, { signal }), (event) => this.#presence(topic, event));
+      this.#readEvents("presences", presence.watch(topic, { signal }), (event) =>
+        this.#applyPresenceEvent(topic, event),
+      );
   }
 
   /** The number of watches that were opened. */
@@ -86,8 +97,8 @@ export class Views {
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
-  compare({ node, presence }: Watched): void {
-    const only = this.#only;
+  compare({ node, presence }: WatchTargets): void {
+    const only = this.#filter;
     const names = new Map(
       [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(nameEntry),
     );
@@ -98,25 +109,29 @@ export class Views {
         .flatMap((group) => node.groups.members(group).map((member) => groupEntry(group, member))),
     );
     const nodes = new Map(node.nodes().map(nodeEntry));
-    this.#same("names", names, this.names);
-    this.#same("groups", groups, this.groups);
-    const presences = new Map(TOPICS.flatMap((topic) => saidByMembers(node, topic)));
-    this.#same("presences", presences, this.presences);
+    this.#checkEqual("names", names, this.names);
+    this.#checkEqual("groups", groups, this.groups);
+    const presences = new Map(TOPICS.flatMap((topic) => presencesFromGroupMembers(node, topic)));
+    this.#checkEqual("presences", presences, this.presences);
     // `list()` and `watch()` share one table, so compare each with the underlying group members.
     for (const topic of TOPICS) {
       const listed = presence.list(topic);
       const byKey = Object.keys(listed).map(
         (key) => [key, { metas: presence.getByKey(topic, key) }] as const,
       );
-      const truth = new Map(saidByMembers(node, topic));
-      this.#same("presences, listed", truth, new Map(presenceEntries(topic, listed)));
-      this.#same("presences by key", truth, new Map(presenceEntries(topic, Object.fromEntries(byKey))));
+      const actual = new Map(presencesFromGroupMembers(node, topic));
+      this.#checkEqual("presences, listed", actual, new Map(presenceEntries(topic, listed)));
+      this.#checkEqual(
+        "presences by key",
+        actual,
+        new Map(presenceEntries(topic, Object.fromEntries(byKey))),
+      );
     }
-    this.#same("nodes", nodes, this.nodes);
+    this.#checkEqual("nodes", nodes, this.nodes);
   }
 
-  #same(what: string, truth: ReadonlyMap<string, string>, seen: ReadonlyMap<string, string>): void {
-    const differing = firstDifference(truth, seen);
+  #checkEqual(what: string, actual: ReadonlyMap<string, string>, seen: ReadonlyMap<string, string>): void {
+    const differing = firstDifference(actual, seen);
     if (differing === undefined) return;
     const { key, left, right } = differing;
     this.#record.fail(
@@ -125,7 +140,7 @@ export class Views {
     );
   }
 
-  #follow<E extends NameEvent | GroupEvent | NodeEvent | PresenceEvent>(
+  #readEvents<E extends NameEvent | GroupEvent | NodeEvent | PresenceEvent>(
     what: string,
     events: WatchIterator<E>,
     apply: (event: E) => void,
@@ -144,12 +159,16 @@ export class Views {
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
           // Stop reading, because an endless series of resyncs would block the simulation.
-          if (resyncs.count > MOST_RESYNCS) {
+          if (resyncs.count > MAX_RESYNCS) {
             record.fail("who falls behind is told the state once", `${what} on ${this.#member.name}`);
             return;
           }
         }
-        record.observe(this.#member.name, `sees ${told(event)}`, what === "nodes" ? "nodeEvent" : "seen");
+        record.observe(
+          this.#member.name,
+          `sees ${formatEvent(event)}`,
+          what === "nodes" ? "nodeEvent" : "seen",
+        );
         apply(event);
         this.#readAtMs = record.world.nowMs;
         if (this.#paceMs > 0)
@@ -161,7 +180,7 @@ export class Views {
     });
   }
 
-  #name(event: NameEvent): void {
+  #applyNameEvent(event: NameEvent): void {
     switch (event.kind) {
       case "state":
       case "resync":
@@ -183,7 +202,7 @@ export class Views {
       }
       case "unregistered": {
         this.#record.mark(`a name ends: ${describeUnregisterReason(event.reason)}`);
-        this.#ends.told(this.#member.name, event.registration.pid, event.reason);
+        this.#exitReasons.checkReported(this.#member.name, event.registration.pid, event.reason);
         const [name, entry] = nameEntry(event.registration);
         const before = this.names.get(name);
         if (before !== entry)
@@ -200,7 +219,7 @@ export class Views {
     }
   }
 
-  #group(event: GroupEvent): void {
+  #applyGroupEvent(event: GroupEvent): void {
     switch (event.kind) {
       case "state":
       case "resync":
@@ -213,14 +232,14 @@ export class Views {
         this.groups.set(...groupEntry(event.group, event.member));
         return;
       case "left":
-        this.#ends.told(this.#member.name, event.member.pid, event.reason);
+        this.#exitReasons.checkReported(this.#member.name, event.member.pid, event.reason);
         if (!this.groups.delete(groupEntry(event.group, event.member)[0]))
           this.#record.fail("only who joined leaves", `${event.group} on ${this.#member.name}`);
         return;
     }
   }
 
-  #presence(topic: string, event: PresenceEvent): void {
+  #applyPresenceEvent(topic: string, event: PresenceEvent): void {
     if (event.kind !== "diff") {
       for (const key of [...this.presences.keys()])
         if (key.startsWith(`${topic} `)) this.presences.delete(key);
@@ -242,7 +261,7 @@ export class Views {
     }
   }
 
-  #node(event: NodeEvent): void {
+  #applyNodeEvent(event: NodeEvent): void {
     switch (event.kind) {
       case "state":
       case "resync":
@@ -282,7 +301,11 @@ export function presenceEntries(topic: string, presences: Presences): readonly [
 }
 
 /** @param onlyPid return only the presences of this process */
-export function saidByMembers(node: ClusterNode, topic: string, of?: Pid): readonly [string, string][] {
+export function presencesFromGroupMembers(
+  node: ClusterNode,
+  topic: string,
+  of?: Pid,
+): readonly [string, string][] {
   return node.groups
     .members(`presence:default:${topic}`)
     .filter(({ pid }) => of === undefined || pid === of)
@@ -291,7 +314,7 @@ export function saidByMembers(node: ClusterNode, topic: string, of?: Pid): reado
 }
 
 /** Formats an event as one line, for the fingerprint and the trace. */
-function told(event: NameEvent | GroupEvent | NodeEvent | PresenceEvent): string {
+function formatEvent(event: NameEvent | GroupEvent | NodeEvent | PresenceEvent): string {
   const reason = "reason" in event ? `: ${event.reason.kind}` : "";
   if ("registration" in event)
     return `${event.kind} ${event.registration.name} ${event.registration.pid}${reason}`;

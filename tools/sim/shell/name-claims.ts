@@ -3,20 +3,20 @@ import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
-import { CountedSignal } from "./counted-signal.ts";
-import type { Program } from "./program.ts";
-import type { Programs } from "./programs.ts";
-import type { RunRecord } from "./record.ts";
+import { ListenerCountingSignal } from "./listener-counting-signal.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
 
-type Claiming = Extract<Operation, { kind: "claim" }>;
+type ClaimOperation = Extract<Operation, { kind: "claim" }>;
 
 interface Claim {
-  readonly program: Program;
-  readonly claiming: Claiming;
+  readonly program: NodeProgram;
+  readonly operation: ClaimOperation;
   readonly pid: Pid;
   readonly meta: string;
   readonly atMs: number;
-  state: "open" | "held" | "released" | "refused" | "given up";
+  state: "open" | "held" | "released" | "refused" | "cancelled";
   /** An earlier release of this name by the same process was in flight, and may have released this claim too. */
   mayBeReleased: boolean;
 }
@@ -29,47 +29,47 @@ interface Release {
 }
 
 /** Without faults, a released name passes to the next waiting process within this time. */
-const TURN_MS = 1_500;
+const NAME_HANDOVER_MS = 1_500;
 
 /** Uses names as locks, and checks that each has one holder at a time and that waiting processes eventually get it. */
-export class Claims {
+export class NameClaimChecker {
   readonly #record: RunRecord;
-  readonly #programs: Programs;
-  readonly #all: Claim[] = [];
+  readonly #programs: NodePrograms;
+  readonly #claims: Claim[] = [];
   /** When each name was last released by its holder. */
   readonly #freeSinceMs = new Map<string, number>();
   readonly #releases: Release[] = [];
 
-  constructor(record: RunRecord, programs: Programs) {
+  constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
-  begin(program: Program, claiming: Claiming): void {
-    const pid = this.#programs.at(claiming.owner)?.processes[claiming.process]?.pid;
+  begin(program: NodeProgram, operation: ClaimOperation): void {
+    const pid = this.#programs.at(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
-    const { by, name, waits, withinMs } = claiming;
+    const { by, name, waits, withinMs } = operation;
     const { member, node } = program;
-    const meta = `claim ${this.#all.length}`;
+    const meta = `claim ${this.#claims.length}`;
     const { nowMs: atMs } = this.#record.world;
-    const claim: Claim = { program, claiming, pid, meta, atMs, state: "open", mayBeReleased: false };
-    this.#all.push(claim);
-    const ending = new CountedSignal();
+    const claim: Claim = { program, operation, pid, meta, atMs, state: "open", mayBeReleased: false };
+    this.#claims.push(claim);
+    const cancellation = new ListenerCountingSignal();
     const reason = new TimeoutError("a program's patience", withinMs);
-    if (by === "signal") member.clock.after(withinMs, () => ending.abort(reason));
-    const limits = by === "signal" ? { signal: ending.signal } : { timeoutMs: withinMs };
+    if (by === "signal") member.clock.after(withinMs, () => cancellation.abort(reason));
+    const limits = by === "signal" ? { signal: cancellation.signal } : { timeoutMs: withinMs };
     const registered = node.names.register(name, pid, { meta, wait: waits, ...limits }).then(
-      (registration) => this.#held(claim, registration),
+      (registration) => this.#onGranted(claim, registration),
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
-        claim.state = "given up";
+        claim.state = "cancelled";
         if (by === "signal" && error !== reason)
           this.#record.fail("who gives up is told its own reason", `${meta}: ${error.message}`);
-        this.#inVain(claim);
+        this.#checkTimeoutIsJustified(claim);
       },
     );
     const settled = registered.finally(() => {
-      if (!ending.signal.aborted && ending.listeners > 0)
+      if (!cancellation.signal.aborted && cancellation.listeners > 0)
         this.#record.fail("who has ended lets go of its signal", meta);
     });
     this.#programs.promises.watch(member, meta, settled, {
@@ -82,26 +82,28 @@ export class Claims {
   }
 
   /** Checks that cancelled claims left no registration behind. */
-  atRest(): void {
-    for (const { claiming, pid, program, state } of this.#all) {
-      if (state !== "given up" || program.member.state !== "running") continue;
-      const found = program.node.names.whereis(claiming.name);
-      const isWanted = this.#all.some(
-        (other) => other.pid === pid && other.claiming.name === claiming.name && other.state !== "given up",
+  atQuiescence(): void {
+    for (const { operation, pid, program, state } of this.#claims) {
+      if (state !== "cancelled" || program.member.state !== "running") continue;
+      const found = program.node.names.whereis(operation.name);
+      const isWanted = this.#claims.some(
+        (other) =>
+          other.pid === pid && other.operation.name === operation.name && other.state !== "cancelled",
       );
       if (found?.pid === pid && !isWanted)
-        this.#record.fail("what was given up does not stand", `${claiming.name} of ${pid}`);
+        this.#record.fail("what was given up does not stand", `${operation.name} of ${pid}`);
     }
   }
 
-  #held(claim: Claim, { meta, name, pid }: Registration): void {
-    const { claiming, program } = claim;
+  #onGranted(claim: Claim, { meta, name, pid }: Registration): void {
+    const { operation, program } = claim;
     const { node } = program;
     // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
-    const isMeant = meta === claim.meta || this.#programs.judge.hasSaid(name, pid, meta);
-    if (name !== claiming.name || pid !== claim.pid || !isMeant)
+    const hasExpectedMeta =
+      meta === claim.meta || this.#programs.resolverChecker.matchesLastVerdict(name, pid, meta);
+    if (name !== operation.name || pid !== claim.pid || !hasExpectedMeta)
       this.#record.fail("a registration is what was asked for", `${name}, ${pid}, ${JSON.stringify(meta)}`);
-    const others = this.#all.filter(
+    const others = this.#claims.filter(
       (other) => other !== claim && other.pid !== pid && this.#holds(other, name) && !other.mayBeReleased,
     );
     if (others.length > 0 && isPartitionFreePlan(this.#record.plan))
@@ -110,10 +112,11 @@ export class Claims {
     claim.mayBeReleased = this.#releases.some(
       (release) => release.name === name && release.pid === pid && release.untilMs >= claim.atMs,
     );
-    this.#record.mark(claiming.waits ? "a name is had by who waits" : "a name is had at once");
-    program.member.clock.after(claiming.keepsMs, () => {
+    this.#record.mark(operation.waits ? "a name is had by who waits" : "a name is had at once");
+    program.member.clock.after(operation.keepsMs, () => {
       if (program.member.state !== "running" || claim.state !== "held") return;
-      for (const each of this.#all) if (each.pid === pid && this.#holds(each, name)) each.state = "released";
+      for (const each of this.#claims)
+        if (each.pid === pid && this.#holds(each, name)) each.state = "released";
       this.#freeSinceMs.set(name, this.#record.world.nowMs);
       const release: Release = { name, pid, untilMs: Number.POSITIVE_INFINITY };
       this.#releases.push(release);
@@ -126,30 +129,30 @@ export class Claims {
     });
   }
 
-  #holds({ claiming, pid, state }: Claim, name: string): boolean {
-    return state === "held" && claiming.name === name && this.#programs.isRunning(pid);
+  #holds({ operation, pid, state }: Claim, name: string): boolean {
+    return state === "held" && operation.name === name && this.#programs.isRunning(pid);
   }
 
   /** Checks that a claim timed out only because another process held the name, or had held it recently. */
-  #inVain({ atMs, claiming, meta, pid }: Claim): void {
-    const { isCalm, world } = this.#record;
-    const { name, withinMs } = claiming;
+  #checkTimeoutIsJustified({ atMs, operation, meta, pid }: Claim): void {
+    const { isLossless, world } = this.#record;
+    const { name, withinMs } = operation;
     this.#record.mark("a name is waited for in vain");
-    if (!isCalm || withinMs < TURN_MS || !this.#programs.isRunning(pid)) return;
-    if (this.#all.some((other) => this.#holds(other, name))) return;
-    const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastEndMs(name));
-    if (world.nowMs - freeSinceMs > TURN_MS)
+    if (!isLossless || withinMs < NAME_HANDOVER_MS || !this.#programs.isRunning(pid)) return;
+    if (this.#claims.some((other) => this.#holds(other, name))) return;
+    const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));
+    if (world.nowMs - freeSinceMs > NAME_HANDOVER_MS)
       this.#record.fail("who waits for a name has its turn", `${meta}: ${name} is free`);
   }
 
   /** When the last holder of this name exited. */
-  #lastEndMs(name: string): number {
-    const ends = this.#all
-      .filter(({ claiming, state }) => claiming.name === name && state === "held")
+  #lastHolderExitMs(name: string): number {
+    const exitTimesMs = this.#claims
+      .filter(({ operation, state }) => operation.name === name && state === "held")
       .map(({ pid }) => {
         const isGone = this.#record.members.get(nodeOfPid(pid))?.state !== "running";
         return isGone ? this.#record.world.nowMs : (this.#programs.endedAtMs(pid) ?? 0);
       });
-    return Math.max(0, ...ends);
+    return Math.max(0, ...exitTimesMs);
   }
 }

@@ -1,12 +1,12 @@
 import { RESOLVERS } from "../plan.ts";
 
 /*
- * What runs on whole nodes have to come by, as far as programs can see it or nodes count it. As in `../coverage-points.ts`, a mark that
- * none reaches says that the plans have become too tame for some rule.
+ * Coverage points: situations that a batch of shell-tier runs must reach, as seen by programs or in node counters. If no
+ * run reaches one, the generated plans no longer exercise some invariant.
  */
 
 /** Reached in at least 10% of runs. */
-const OFTEN = [
+const COMMON_POINTS = [
   "a broadcast was lost, with cause",
   "a call is answered",
   "a caller gives up, by signal",
@@ -99,7 +99,7 @@ const OFTEN = [
 ] as const;
 
 /** Reached in at least 1% of runs. Rarer coverage points are not required. */
-const SOMETIMES = [
+const RARE_POINTS = [
   "a call is refused as a circle",
   "a callee ends while it is waited for",
   "a clash of 3",
@@ -143,8 +143,8 @@ const SOMETIMES = [
   "who subscribes twice hears twice",
 ] as const;
 
-export const EXPECTED_SHELL_MARKS: readonly string[] = [
-  ...OFTEN,
-  ...SOMETIMES,
-  ...RESOLVERS.map((mood) => `clash shown to a resolver that is ${mood}`),
+export const EXPECTED_SHELL_COVERAGE_POINTS: readonly string[] = [
+  ...COMMON_POINTS,
+  ...RARE_POINTS,
+  ...RESOLVERS.map((behaviour) => `clash shown to a resolver that is ${behaviour}`),
 ];

@@ -1,20 +1,20 @@
 import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import { readFrame } from "../../../src/wire/frame.ts";
-import type { RunRecord } from "./record.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** On a healthy connection, the bus confirms a frame within this time. */
-const CONFIRMED_MS = 1_500;
+const BUS_CONFIRM_MS = 1_500;
 
-interface First {
+interface FirstSighting {
   readonly epoch: number;
   readonly atMs: number;
 }
 
 /** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
-export class Repeats {
+export class ResentFrameChecker {
   readonly #record: RunRecord;
   /** When each frame was first seen, by sender and sequence number. */
-  readonly #first = new Map<string, First>();
+  readonly #first = new Map<string, FirstSighting>();
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -33,7 +33,7 @@ export class Repeats {
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
     this.#record.mark("a frame is sent again");
-    if (!this.#record.wasDisturbed(first.atMs - CONFIRMED_MS, first.atMs + CONFIRMED_MS, [from]))
+    if (!this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_MS, first.atMs + BUS_CONFIRM_MS, [from]))
       this.#record.fail(
         "what the bus has taken is not sent again",
         `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,

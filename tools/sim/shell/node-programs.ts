@@ -8,77 +8,77 @@ import type { NodeEvent } from "../../../src/monitor/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { FAULT_EFFECT_MS } from "../time-bounds.ts";
-import { Asks, isAsked } from "./asks.ts";
-import { Ends } from "./ends.ts";
-import { Hands } from "./hands.ts";
-import { Hearsay } from "./hearsay.ts";
-import { Judge } from "./judge.ts";
-import { Mail } from "./mail.ts";
-import { failsAt, type Program } from "./program.ts";
-import { Promises } from "./promises.ts";
-import { nameOfPlace, placeOf, type RunRecord } from "./record.ts";
-import { askAfterStop, FEW } from "./refusals.ts";
-import { checkNotAlone } from "./starts.ts";
-import { isSpoken, Topics } from "./topics.ts";
-import { Views } from "./views.ts";
+import { ResolverChecker } from "./clash-resolvers.ts";
+import { ExitReasonChecker } from "./exit-reasons.ts";
+import { FilteredWatchChecker } from "./filtered-watches.ts";
+import { ConcurrencyChecker } from "./handler-concurrency.ts";
+import { DeliveryChecker } from "./message-delivery.ts";
+import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
+import { checkNotAlone } from "./node-start.ts";
+import { PromiseTracker } from "./promise-tracker.ts";
+import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
+import { checkRejectsAfterStop, LOW_LIMITS } from "./rejected-operations.ts";
+import { nodeIndexOf, nodeNameAt, type RunRecord } from "./run-record.ts";
+import { isTimedCallRequest, TimedCallChecker } from "./timed-calls.ts";
+import { WatchViews } from "./watch-views.ts";
 
 /** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
-const SHORT_QUEUE = 4;
+const SMALL_WATCH_QUEUE = 4;
 
 /** The default timeout of `drain()`. */
-const DRAIN_MS = 30_000;
+const DRAIN_TIMEOUT_MS = 30_000;
 
 /**
  * How long processes take to clean up during a drain. The times differ, so that a node's processes do not finish
  * together.
  */
-const SEEING_TO_MS = [20, 600, 300] as const;
+const CLEANUP_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
-export class Programs {
-  readonly promises: Promises;
-  readonly mail: Mail;
-  readonly topics: Topics;
-  readonly judge: Judge;
-  readonly asks: Asks;
-  readonly ends: Ends;
-  readonly hands: Hands;
+export class NodePrograms {
+  readonly promises: PromiseTracker;
+  readonly delivery: DeliveryChecker;
+  readonly topics: PubSubChecker;
+  readonly resolverChecker: ResolverChecker;
+  readonly timedCalls: TimedCallChecker;
+  readonly exitReasons: ExitReasonChecker;
+  readonly handlers: ConcurrencyChecker;
   readonly #record: RunRecord;
-  readonly #running = new Map<NodeInstance, Program>();
+  readonly #running = new Map<NodeInstance, NodeProgram>();
   readonly #processes = new Map<Pid, Process>();
   /** Exit times of the processes that exited while their node kept running. */
   readonly #endedAtMs = new Map<Pid, number>();
   /** The last process that exited, by node name and process index. */
-  readonly #former = new Map<string, Pid>();
+  readonly #lastExited = new Map<string, Pid>();
   /** The nodes that finished draining before the timeout. */
   readonly #drains = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
   /** The processes that are still cleaning up during their node's drain. */
-  readonly #seeingTo = new Set<Pid>();
+  readonly #cleaningUp = new Set<Pid>();
 
   constructor(record: RunRecord) {
     this.#record = record;
-    this.promises = new Promises(record);
-    this.ends = new Ends(record);
-    this.hands = new Hands(record);
-    this.mail = new Mail(record, (pid) => this.isRunning(pid));
-    this.topics = new Topics(record, this.mail, (pid) => this.isRunning(pid));
-    this.asks = new Asks(record, this);
-    this.judge = new Judge(record, (pid) => this.isRunning(pid));
+    this.promises = new PromiseTracker(record);
+    this.exitReasons = new ExitReasonChecker(record);
+    this.handlers = new ConcurrencyChecker(record);
+    this.delivery = new DeliveryChecker(record, (pid) => this.isRunning(pid));
+    this.topics = new PubSubChecker(record, this.delivery, (pid) => this.isRunning(pid));
+    this.timedCalls = new TimedCallChecker(record, this);
+    this.resolverChecker = new ResolverChecker(record, (pid) => this.isRunning(pid));
   }
 
-  /** The program in this node slot, if its node is running. */
-  at(place: number): Program | undefined {
-    const member = this.#record.world.at(nameOfPlace(place));
+  /** The program at this node index, if its node is running. */
+  at(nodeIndex: number): NodeProgram | undefined {
+    const member = this.#record.world.at(nodeNameAt(nodeIndex));
     return member?.state === "running" ? this.#running.get(member) : undefined;
   }
 
-  get all(): readonly Program[] {
+  get all(): readonly NodeProgram[] {
     return this.#record.world.present.flatMap((member) => this.#running.get(member) ?? []);
   }
 
   isRunning(pid: Pid): boolean {
     const member = this.#record.members.get(nodeOfPid(pid));
-    return member !== undefined && isThere(member) && this.#processes.get(pid)?.signal.aborted === false;
+    return member !== undefined && isAlive(member) && this.#processes.get(pid)?.signal.aborted === false;
   }
 
   endedAtMs(pid: Pid): number | undefined {
@@ -86,35 +86,35 @@ export class Programs {
   }
 
   /** The last process that exited at this index on this node. */
-  formerOf({ member }: Program, index: number): Pid | undefined {
-    return this.#former.get(`${member.name} ${index}`);
+  lastExitedAt({ member }: NodeProgram, index: number): Pid | undefined {
+    return this.#lastExited.get(`${member.name} ${index}`);
   }
 
   drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined {
     return this.#drains.get(member);
   }
 
-  start(place: number): NodeInstance {
+  start(nodeIndex: number): NodeInstance {
     const record = this.#record;
     const { plan, world } = record;
-    if (this.promises.isNameAsked()) record.mark("a node comes while names are asked for");
-    const resolve = this.judge.resolver(() => member);
-    const member: NodeInstance = world.start(nameOfPlace(place), {
+    if (this.promises.hasPendingRequest()) record.mark("a node comes while names are asked for");
+    const resolve = this.resolverChecker.resolver(() => member);
+    const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
       resolve,
       failureDetection: { probeEveryMs: plan.probeEveryMs, arbiterTimeoutMs: 3_000 },
-      limits: place % 2 === 1 ? { ...FEW, watchQueue: SHORT_QUEUE } : undefined,
+      limits: nodeIndex % 2 === 1 ? { ...LOW_LIMITS, watchQueue: SMALL_WATCH_QUEUE } : undefined,
     });
     member.started.then(
-      (node) => this.#begin(member, node),
+      (node) => this.#onJoined(member, node),
       (error: unknown) => record.fail("every node joins", `${member.name}: ${String(error)}`),
     );
     return member;
   }
 
-  spawn(program: Program, index: number): void {
+  spawn(program: NodeProgram, index: number): void {
     const { node, member } = program;
     // Only the third process of a node handles messages concurrently.
-    const concurrency = index === 2 ? 2 + (placeOf(member.name) % 2) : 1;
+    const concurrency = index === 2 ? 2 + (nodeIndexOf(member.name) % 2) : 1;
     const process = node.spawn((message, context) => this.#handle(member, message, context), {
       concurrency,
       onNotice: (notice) => {
@@ -122,14 +122,14 @@ export class Programs {
         this.#record.mark(`a process is told: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
-        const throws = index % 2 === 1 && placeOf(member.name) % 2 === 0;
-        if (notice.kind === "draining" && !throws) return this.#beforeItStops(program, process, index);
+        const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
+        if (notice.kind === "draining" && !throws) return this.#cleanUpForDrain(program, process, index);
         if (index % 2 === 1) throw new Error("an onNotice that throws");
         return undefined;
       },
     });
     program.processes[index] = process;
-    this.hands.hire(process.pid, concurrency);
+    this.handlers.addProcess(process.pid, concurrency);
     this.#processes.set(process.pid, process);
     let isAborted = false;
     process.signal.addEventListener("abort", () => {
@@ -137,50 +137,50 @@ export class Programs {
     });
     void process.exited.then((reason) => {
       if (!isAborted) this.#record.fail("the signal of who has ended is aborted", process.pid);
-      this.#ended(program, process, reason);
+      this.#onExited(program, process, reason);
     });
   }
 
   /** Tracks an additional process, which may exit for any reason. */
-  enlist({ enlisted, member }: Program, process: Process): void {
-    enlisted.push(process);
+  trackExtraProcess({ extraProcesses, member }: NodeProgram, process: Process): void {
+    extraProcesses.push(process);
     this.#processes.set(process.pid, process);
     void process.exited.then((reason) => {
-      this.ends.told(member.name, process.pid, reason);
+      this.exitReasons.checkReported(member.name, process.pid, reason);
       if (member.state === "running") this.#endedAtMs.set(process.pid, this.#record.world.nowMs);
     });
   }
 
   /** Spawns a process that only cleans up during a drain, so that every node has at least two such processes. */
-  #employSteward(program: Program): void {
-    const steward = program.node.spawn(undefined, {
-      onNotice: ({ kind }) => (kind === "draining" ? this.#beforeItStops(program, steward, 1) : undefined),
+  #spawnCleanupProcess(program: NodeProgram): void {
+    const cleaner = program.node.spawn(undefined, {
+      onNotice: ({ kind }) => (kind === "draining" ? this.#cleanUpForDrain(program, cleaner, 1) : undefined),
     });
-    this.enlist(program, steward);
+    this.trackExtraProcess(program, cleaner);
   }
 
   /** Simulates cleanup work that a drain must wait for, and checks that the draining node rejects new joins. */
-  async #beforeItStops({ node, member }: Program, process: Process, index: number): Promise<void> {
-    this.#seeingTo.add(process.pid);
+  async #cleanUpForDrain({ node, member }: NodeProgram, process: Process, index: number): Promise<void> {
+    this.#cleaningUp.add(process.pid);
     try {
       node.groups.join("too late", process);
       this.#record.fail("who drains takes no new work", process.pid);
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
-    const forMs = SEEING_TO_MS[(index + placeOf(member.name)) % SEEING_TO_MS.length];
+    const forMs = CLEANUP_MS[(index + nodeIndexOf(member.name)) % CLEANUP_MS.length];
     await new Promise<void>((resolve) => member.clock.after(forMs ?? 0, resolve));
-    this.#seeingTo.delete(process.pid);
+    this.#cleaningUp.delete(process.pid);
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");
   }
 
   /** Exits a process and spawns a replacement at the same index. */
-  exit(program: Program, index: number): void {
+  exit(program: NodeProgram, index: number): void {
     const process = program.processes[index];
     if (process === undefined) return;
-    const reason = this.ends.reasonFor(process.pid);
-    this.ends.give(process.pid, reason);
-    this.#former.set(`${program.member.name} ${index}`, process.pid);
+    const reason = this.exitReasons.pickReason(process.pid);
+    this.exitReasons.expectReason(process.pid, reason);
+    this.#lastExited.set(`${program.member.name} ${index}`, process.pid);
     process.exit(reason);
     if (program.node.names.namesOf(process.pid).length > 0)
       this.#record.fail("the dead hold no names on their own node", process.pid);
@@ -192,64 +192,64 @@ export class Programs {
   async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#record;
     const begunMs = record.world.nowMs;
-    if (this.promises.isNameAsked()) record.mark("a node leaves while names are asked for");
+    if (this.promises.hasPendingRequest()) record.mark("a node leaves while names are asked for");
     if (drains) record.mark("a node drains");
     await record.world.stop(member, drains);
     this.promises.stopped(member);
     const program = this.#running.get(member);
-    if (program !== undefined) askAfterStop(record, program);
+    if (program !== undefined) checkRejectsAfterStop(record, program);
     const endedMs = record.world.nowMs;
-    if (drains && endedMs - begunMs < DRAIN_MS) {
+    if (drains && endedMs - begunMs < DRAIN_TIMEOUT_MS) {
       this.#drains.set(member, { begunMs, endedMs });
-      for (const pid of this.#seeingTo)
+      for (const pid of this.#cleaningUp)
         if (record.members.get(nodeOfPid(pid)) === member)
           record.fail("who drains waits for its processes", pid);
     }
     record.observe(member.name, "has stopped");
     // A stop this slow means that the handover timed out, which counts as a fault.
-    if (record.world.nowMs - begunMs >= 1_000) record.disturb([member.name], 0);
+    if (record.world.nowMs - begunMs >= 1_000) record.recordFault([member.name], 0);
   }
 
-  #begin(member: NodeInstance, node: ClusterNode): void {
+  #onJoined(member: NodeInstance, node: ClusterNode): void {
     const record = this.#record;
     record.members.set(node.id, member);
     record.observe(member.name, "has joined");
     checkNotAlone(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
-    const views = new Views(
+    const views = new WatchViews(
       record,
       member,
       { node, presence },
-      { ends: this.ends, onNode: (event) => this.#nodeEvent(member, event) },
+      { exitReasons: this.exitReasons, onNode: (event) => this.#onNodeEvent(member, event) },
     );
-    const program: Program = {
+    const program: NodeProgram = {
       member,
       node,
       topics,
       presence,
       processes: [],
-      enlisted: [],
+      extraProcesses: [],
       views,
-      hearsay: new Hearsay(record, member),
-      aside: undefined,
+      filteredWatches: new FilteredWatchChecker(record, member),
+      secondScope: undefined,
     };
     this.#running.set(member, program);
     // Skip nodes that watch single names only. They cover the case of a table that has no unfiltered watcher.
-    if (record.plan.watchingOne?.includes(placeOf(member.name)) !== true)
-      program.hearsay.listen(DEFAULT_SCOPE, node);
+    if (record.plan.watchingOne?.includes(nodeIndexOf(member.name)) !== true)
+      program.filteredWatches.listen(DEFAULT_SCOPE, node);
     for (let index = 0; index < record.plan.processes; index += 1) this.spawn(program, index);
-    this.#employSteward(program);
-    if (placeOf(member.name) % 3 !== 2)
+    this.#spawnCleanupProcess(program);
+    if (nodeIndexOf(member.name) % 3 !== 2)
       this.promises.watch(
         member,
         "open aside",
-        node.scope("aside", { resolve: this.judge.ofScope(member, "aside") }),
+        node.scope("aside", { resolve: this.resolverChecker.scopeResolver(member, "aside") }),
         {
           result: (scope) => {
-            program.aside = scope;
-            if (placeOf(member.name) % 2 === 0 && member.state === "running")
-              program.hearsay.listen("aside", scope);
+            program.secondScope = scope;
+            if (nodeIndexOf(member.name) % 2 === 0 && member.state === "running")
+              program.filteredWatches.listen("aside", scope);
             // Every node that opens the scope registers this name. A node that wrongly believes it is alone would get
             // it too.
             const first = program.processes[0];
@@ -263,16 +263,16 @@ export class Programs {
     });
   }
 
-  #ended(program: Program, process: Process, reason: ExitReason): void {
+  #onExited(program: NodeProgram, process: Process, reason: ExitReason): void {
     const record = this.#record;
     record.observe(process.pid, `ends: ${reason.kind}`);
     if (program.member.state === "running") this.#endedAtMs.set(process.pid, record.world.nowMs);
-    this.ends.told(program.member.name, process.pid, reason);
-    if (this.ends.hasGiven(process.pid)) return;
+    this.exitReasons.checkReported(program.member.name, process.pid, reason);
+    if (this.exitReasons.hasExpectedReason(process.pid)) return;
     if (reason.kind === "shutdown" && program.member.state !== "running") return;
     if (reason.kind !== "nameClash")
       record.fail("no process is ended but by a clash", `${process.pid}: ${reason.kind}`);
-    else if (!this.judge.hasHeard(process.pid))
+    else if (!this.resolverChecker.wasContender(process.pid))
       record.fail("nobody is ended without having been heard", process.pid);
     record.mark("a loser is ended");
     const index = program.processes.indexOf(process);
@@ -282,38 +282,38 @@ export class Programs {
   /** Handles a message, and counts the running handlers for the concurrency checks. */
   async #handle(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { pid } = context.self;
-    this.hands.begin(pid);
+    this.handlers.begin(pid);
     try {
-      return await this.#take(member, message, context);
+      return await this.#dispatch(member, message, context);
     } finally {
-      this.hands.end(pid);
+      this.handlers.end(pid);
     }
   }
 
-  async #take(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
+  async #dispatch(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { self, from } = context;
-    if (isAsked(message)) return this.asks.begin(self.pid, message);
-    if (isSpoken(message)) {
+    if (isTimedCallRequest(message)) return this.timedCalls.handle(self.pid, message);
+    if (isTopicMessage(message)) {
       this.topics.delivered(self.pid, message, context);
       return undefined;
     }
-    const said = this.mail.delivered(self.pid, message, from);
-    if (said === undefined) return undefined;
-    if (member.node !== undefined) this.mail.heardOn(member.node, said);
-    if (said.number % 7 === 3) await new Promise<void>((resolve) => member.clock.after(3, resolve));
-    if (failsAt(said.number)) throw new Error("a handler that throws");
-    return said.number;
+    const numbered = this.delivery.delivered(self.pid, message, from);
+    if (numbered === undefined) return undefined;
+    if (member.node !== undefined) this.delivery.checkCausalOrder(member.node, numbered);
+    if (numbered.number % 7 === 3) await new Promise<void>((resolve) => member.clock.after(3, resolve));
+    if (handlerThrowsOn(numbered.number)) throw new Error("a handler that throws");
+    return numbered.number;
   }
 
-  #nodeEvent(member: NodeInstance, event: NodeEvent): void {
+  #onNodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
     const record = this.#record;
-    this.asks.nodeDown(member, event.node.id);
+    this.timedCalls.nodeDown(member, event.node.id);
     const names = this.#running.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
       record.fail("whoever is down holds nothing any more", `names of ${event.node.id} on ${member.name}`);
     const peer = record.members.get(event.node.id);
-    if (peer === undefined || !isThere(peer)) {
+    if (peer === undefined || !isAlive(peer)) {
       record.mark(
         `a dead node is given up: ${"cause" in event.reason ? event.reason.cause : event.reason.kind}`,
       );
@@ -335,10 +335,10 @@ export class Programs {
   isOver(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
     if ("pid" in target) return !this.isRunning(target.pid);
     const member = this.#record.members.get(target.node);
-    return member === undefined || !isThere(member);
+    return member === undefined || !isAlive(member);
   }
 }
 
-function isThere(member: NodeInstance): boolean {
+function isAlive(member: NodeInstance): boolean {
   return member.state === "running" || member.state === "starting";
 }

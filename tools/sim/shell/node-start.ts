@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./record.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** How long after a fault the peer may still be reconnecting, or reading what was held up. */
 const RECOVERY_MS = 1_000;

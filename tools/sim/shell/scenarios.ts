@@ -1,38 +1,46 @@
 import type { Fault, Operation, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
-import { KNOWN_MS } from "./pursuits.ts";
+import { KNOWN_TO_ALL_MS } from "./generate-rare-options.ts";
 
 /** A scripted sequence of operations and faults that random generation would produce too rarely. */
-interface Story {
+interface Scenario {
   readonly operations: readonly Operation[];
   readonly faults: readonly Fault[];
 }
 
-const NOTHING: Story = { operations: [], faults: [] };
+const EMPTY_SCENARIO: Scenario = { operations: [], faults: [] };
 
 /** The longest extra link delay that still counts as fault-free, even while nodes join. */
-const SLOW_MS = 90;
+const HARMLESS_DELAY_MS = 90;
 
 /** The index of the process that handles messages concurrently, on nodes with enough processes. */
-const TWO_HANDED = 2;
+const CONCURRENT_PROCESS = 2;
 
 /** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
-export function drawStories(draw: RandomPicker, plan: Plan): Story {
-  if (!isLosslessPlan(plan)) return drawUnreadEnd(draw, plan);
-  return draw.pick([drawTwoAtOnce, drawSlowRelease, drawLastWords, drawLastWords])(draw, plan);
+export function generateScenario(picker: RandomPicker, plan: Plan): Scenario {
+  if (!isLosslessPlan(plan)) return generateExitOnLossyLink(picker, plan);
+  return picker.pick([
+    generateConcurrentCallsWithoutCycle,
+    generateSlowRelease,
+    generateFlushThenCrash,
+    generateFlushThenCrash,
+  ])(picker, plan);
 }
 
 /**
  * A process handles two calls at once, and one handler calls the sender of the other call. That sender can reply once
  * it has its own answer, so this is not a call cycle.
  */
-function drawTwoAtOnce(draw: RandomPicker, { nodes, processes, restAtMs }: Plan): Story {
-  if (processes <= TWO_HANDED) return NOTHING;
-  const waiting = { owner: draw.between(0, nodes - 1), process: 0 };
-  const busy = { owner: (waiting.owner + 1) % nodes, process: TWO_HANDED };
+function generateConcurrentCallsWithoutCycle(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: Plan,
+): Scenario {
+  if (processes <= CONCURRENT_PROCESS) return EMPTY_SCENARIO;
+  const waiting = { owner: picker.between(0, nodes - 1), process: 0 };
+  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_PROCESS };
   const other = { owner: busy.owner, process: 1 };
-  const atMs = draw.between(400, restAtMs - 400);
+  const atMs = picker.between(400, restAtMs - 400);
   const ask = (from: typeof busy, to: typeof busy, afterMs: number, holdMs: number): Operation => ({
     ...{ kind: "ask", atMs: atMs + afterMs, node: from.owner, process: from.process, to },
     ...{ withinMs: 20_000, by: "time", holdMs, answerBytes: 10, times: 1 },
@@ -49,19 +57,19 @@ function drawTwoAtOnce(draw: RandomPicker, { nodes, processes, restAtMs }: Plan)
 }
 
 /** A node unregisters another node's name and calls `settled()`, while a third node receives the removal late. */
-function drawSlowRelease(draw: RandomPicker, { nodes, restAtMs }: Plan): Story {
-  if (nodes < 3) return NOTHING;
-  const node = draw.between(0, nodes - 1);
+function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): Scenario {
+  if (nodes < 3) return EMPTY_SCENARIO;
+  const node = picker.between(0, nodes - 1);
   const [owner, third] = [(node + 1) % nodes, (node + 2) % nodes];
   const name = "let go";
-  const atMs = draw.between(400, restAtMs - 900);
+  const atMs = picker.between(400, restAtMs - 900);
   return {
     operations: [
       { kind: "register", atMs, node: owner, name, owner, process: 0 },
       { kind: "unregister", atMs: atMs + 700, node, name },
       { kind: "await", atMs: atMs + 700, what: "settled", node },
     ],
-    faults: [{ kind: "clog", atMs: atMs + 600, forMs: 300, from: owner, to: third, byMs: SLOW_MS }],
+    faults: [{ kind: "clog", atMs: atMs + 600, forMs: 300, from: owner, to: third, byMs: HARMLESS_DELAY_MS }],
   };
 }
 
@@ -69,31 +77,34 @@ function drawSlowRelease(draw: RandomPicker, { nodes, restAtMs }: Plan): Story {
  * A node loses the bus while its processes keep sending. It calls `flushed()`, before or after it reconnects, and
  * crashes when that resolves. The connection may drop a second time before the flush is done.
  */
-function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs }: Plan): Story {
-  const node = draw.between(0, nodes - 1);
-  const forMs = draw.between(50, 300);
+function generateFlushThenCrash(
+  picker: RandomPicker,
+  { delayMs, nodes, processes, restAtMs }: Plan,
+): Scenario {
+  const node = picker.between(0, nodes - 1);
+  const forMs = picker.between(50, 300);
   const latestMs = restAtMs - forMs - 200;
-  const atMs = draw.between(Math.min(KNOWN_MS, latestMs), latestMs);
-  const words = Array.from({ length: draw.between(2, 6) }, (): Operation => {
+  const atMs = picker.between(Math.min(KNOWN_TO_ALL_MS, latestMs), latestMs);
+  const sends = Array.from({ length: picker.between(2, 6) }, (): Operation => {
     const to = {
-      owner: (node + draw.between(1, nodes - 1)) % nodes,
-      process: draw.between(0, processes - 1),
+      owner: (node + picker.between(1, nodes - 1)) % nodes,
+      process: picker.between(0, processes - 1),
     };
-    const process = draw.between(0, processes - 1);
-    return { kind: "say", atMs: atMs + draw.between(1, forMs), node, process, how: "send", to, times: 1 };
+    const process = picker.between(0, processes - 1);
+    return { kind: "say", atMs: atMs + picker.between(1, forMs), node, process, how: "send", to, times: 1 };
   });
-  const backAtMs = atMs + forMs + draw.fraction() * delayMs[1];
+  const backAtMs = atMs + forMs + picker.fraction() * delayMs[1];
   const outage: Fault = { kind: "disconnect", atMs, forMs, node, noticeMs: 0 };
   const flushed = { kind: "await", what: "flushed", node, thenDies: true } as const;
-  if (draw.chance(0.4)) return { operations: [...words, { ...flushed, atMs: backAtMs }], faults: [outage] };
-  const again: Fault = {
-    ...{ kind: "disconnect", node, forMs: 150, noticeMs: draw.pick([20, 140]) },
+  if (picker.chance(0.4)) return { operations: [...sends, { ...flushed, atMs: backAtMs }], faults: [outage] };
+  const secondOutage: Fault = {
+    ...{ kind: "disconnect", node, forMs: 150, noticeMs: picker.pick([20, 140]) },
     // Disconnect again during the round trip in which the node rediscovers its peers.
-    atMs: atMs + forMs + draw.fraction() * 2 * delayMs[1],
+    atMs: atMs + forMs + picker.fraction() * 2 * delayMs[1],
   };
   return {
-    operations: [...words, { ...flushed, atMs: atMs + forMs - 1 }],
-    faults: draw.chance(0.5) ? [outage, again] : [outage],
+    operations: [...sends, { ...flushed, atMs: atMs + forMs - 1 }],
+    faults: picker.chance(0.5) ? [outage, secondOutage] : [outage],
   };
 }
 
@@ -101,11 +112,11 @@ function drawLastWords(draw: RandomPicker, { delayMs, nodes, processes, restAtMs
  * A group member of the second scope exits while some of its node's frames are lost. A monitor may then learn of the
  * exit before the member's removal arrives.
  */
-function drawUnreadEnd(draw: RandomPicker, { processes, restAtMs }: Plan): Story {
-  const [node, watcher] = draw.chance(0.5) ? [0, 1] : [1, 0];
-  if (draw.chance(0.5)) return NOTHING;
-  const atMs = draw.between(900, restAtMs - 1_000);
-  const process = draw.between(0, processes - 1);
+function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: Plan): Scenario {
+  const [node, watcher] = picker.chance(0.5) ? [0, 1] : [1, 0];
+  if (picker.chance(0.5)) return EMPTY_SCENARIO;
+  const atMs = picker.between(900, restAtMs - 1_000);
+  const process = picker.between(0, processes - 1);
   return {
     operations: [
       { kind: "aside", atMs: atMs - 300, node, process, as: "member", of: "g" },
@@ -117,31 +128,31 @@ function drawUnreadEnd(draw: RandomPicker, { processes, restAtMs }: Plan): Story
 }
 
 /** During a partition, registers a name a second time, or lets another process on the same node take it over. */
-export function drawAgain(
-  draw: RandomPicker,
+export function generateReregistrations(
+  picker: RandomPicker,
   { processes }: Plan,
   claims: readonly Operation[],
 ): Operation[] {
   return claims.flatMap((claim): Operation[] => {
-    if (claim.kind !== "register" || claim.owner !== claim.node || draw.chance(0.5)) return [];
-    const atMs = claim.atMs + draw.between(50, 600);
-    if (draw.chance(0.5)) return [{ ...claim, atMs }];
+    if (claim.kind !== "register" || claim.owner !== claim.node || picker.chance(0.5)) return [];
+    const atMs = claim.atMs + picker.between(50, 600);
+    if (picker.chance(0.5)) return [{ ...claim, atMs }];
     return [{ ...claim, kind: "takeover", atMs, process: (claim.process + 1) % processes }];
   });
 }
 
 /** A node transfers a name from a second node to a third, which has many other writes, and then calls `settled()`. */
-export function drawThirdHand(draw: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
-  if (nodes < 3 || draw.chance(0.5)) return [];
-  const node = draw.between(0, nodes - 1);
+export function generateThirdPartyTransfer(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+  if (nodes < 3 || picker.chance(0.5)) return [];
+  const node = picker.between(0, nodes - 1);
   const [from, to] = [(node + 1) % nodes, (node + 2) % nodes];
   const name = "third hand";
-  const atMs = draw.between(500, Math.max(500, restAtMs - 900));
+  const atMs = picker.between(500, Math.max(500, restAtMs - 900));
   const operations: Operation[] = [
     { kind: "register", atMs, node: from, name, owner: from, process: 0 },
     { kind: "crowd", atMs, node: to, process: 0, groups: 40 },
     { kind: "transfer", atMs: atMs + 500, node, name, owner: to, process: 0 },
-    { kind: "await", what: "settled", atMs: atMs + draw.between(500, 900), node },
+    { kind: "await", what: "settled", atMs: atMs + picker.between(500, 900), node },
   ];
   return operations.filter((operation) => operation.atMs <= restAtMs);
 }

@@ -1,13 +1,13 @@
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
-import type { Program } from "./program.ts";
-import type { RunRecord } from "./record.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** The resource limits on odd-numbered nodes: more than the programs need, but low enough to exhaust. */
-export const FEW = { monitors: 250, processes: 250, subscriptions: 250, watches: 250 } as const;
+export const LOW_LIMITS = { monitors: 250, processes: 250, subscriptions: 250, watches: 250 } as const;
 
 /** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
-export function useUp(record: RunRecord, { member, node, topics }: Program): void {
-  const make: Readonly<Record<keyof typeof FEW, () => () => void>> = {
+export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeProgram): void {
+  const allocate: Readonly<Record<keyof typeof LOW_LIMITS, () => () => void>> = {
     monitors: () => {
       const { cancel } = node.monitor({ node: node.id });
       return cancel;
@@ -26,20 +26,20 @@ export function useUp(record: RunRecord, { member, node, topics }: Program): voi
     },
   };
   const filler = node.spawn();
-  for (const kind of Object.keys(FEW) as (keyof typeof FEW)[]) {
+  for (const kind of Object.keys(LOW_LIMITS) as (keyof typeof LOW_LIMITS)[]) {
     const before = node.stats()[kind];
     const undo: (() => void)[] = [];
     let refusal: unknown;
-    while (refusal === undefined && undo.length <= FEW[kind]) {
+    while (refusal === undefined && undo.length <= LOW_LIMITS[kind]) {
       try {
-        undo.push(make[kind]());
+        undo.push(allocate[kind]());
       } catch (error) {
         refusal = error;
       }
     }
-    const isTold =
-      refusal instanceof LimitExceededError && refusal.limit === kind && refusal.allowed === FEW[kind];
-    if (!isTold || before + undo.length !== FEW[kind])
+    const isExpectedError =
+      refusal instanceof LimitExceededError && refusal.limit === kind && refusal.allowed === LOW_LIMITS[kind];
+    if (!isExpectedError || before + undo.length !== LOW_LIMITS[kind])
       record.fail(
         "a limit is reached at its number",
         `${kind} on ${member.name}: ${undo.length} more than ${before}, then ${String(refusal)}`,
@@ -54,15 +54,15 @@ export function useUp(record: RunRecord, { member, node, topics }: Program): voi
 }
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */
-export function askAfterStop(
+export function checkRejectsAfterStop(
   record: RunRecord,
-  { aside, member, node, presence, processes, topics }: Program,
+  { secondScope, member, node, presence, processes, topics }: NodeProgram,
 ): void {
   const [process] = processes;
   if (process === undefined) return;
   const { pid } = process;
-  const scopes = [node, ...(aside === undefined ? [] : [aside])];
-  const asked: Readonly<Record<string, () => unknown>> = {
+  const scopes = [node, ...(secondScope === undefined ? [] : [secondScope])];
+  const nodeCalls: Readonly<Record<string, () => unknown>> = {
     ...{ nodes: () => node.nodes(), stats: () => node.stats(), spawn: () => node.spawn() },
     ...{
       monitor: () => node.monitor(pid),
@@ -78,7 +78,7 @@ export function askAfterStop(
     ...{ subscribe: () => topics.subscribe("t", () => {}), broadcast: () => topics.broadcast("t", 1) },
     ...{ track: () => presence.track(pid, "t", "k"), "presence.list": () => presence.list("t") },
   };
-  const ofScopes = scopes.flatMap(({ groups, names }) => [
+  const scopeCalls = scopes.flatMap(({ groups, names }) => [
     ...[() => names.register("n", pid), () => names.reregister("n", pid), () => names.update("n", () => 1)],
     ...[() => names.transfer("n", pid), () => names.unregister("n"), () => names.waitFor("n")],
     ...[() => names.whereis("n"), () => names.list(), () => names.count(), () => names.namesOf(pid)],
@@ -86,18 +86,21 @@ export function askAfterStop(
     ...[() => groups.members("g"), () => groups.list(), () => groups.groupsOf(pid), () => groups.count("g")],
     ...[() => groups.pick("g"), () => groups.publish("g", 1), () => groups.localMembers("g")],
   ]);
-  const all = [...Object.entries(asked), ...ofScopes.map((ask) => [String(ask), ask] as const)];
-  for (const [what, ask] of all) {
-    const judge = (error: unknown): void => {
+  const all = [
+    ...Object.entries(nodeCalls),
+    ...scopeCalls.map((invoke) => [String(invoke), invoke] as const),
+  ];
+  for (const [what, invoke] of all) {
+    const expectBusClosed = (error: unknown): void => {
       if (!(error instanceof BusClosedError))
         record.fail("who has stopped refuses everything", `${what} on ${member.name}: ${String(error)}`);
     };
     try {
-      const answer: unknown = ask();
-      if (answer instanceof Promise) answer.then(judge, judge);
-      else judge("it is done");
+      const answer: unknown = invoke();
+      if (answer instanceof Promise) answer.then(expectBusClosed, expectBusClosed);
+      else expectBusClosed("it is done");
     } catch (error) {
-      judge(error);
+      expectBusClosed(error);
     }
   }
 }

@@ -1,16 +1,16 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import { TALLY } from "./generate.ts";
-import type { Program } from "./program.ts";
-import type { RunRecord } from "./record.ts";
+import { UPDATED_NAME } from "./generate.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { RunRecord } from "./run-record.ts";
 
 /** Checks that no acknowledged metadata update is lost. Each update appends its own number to a list. */
-export class Updates {
+export class MetadataUpdateChecker {
   readonly #record: RunRecord;
   /** The acknowledged updates of the name that all nodes update. */
-  readonly #made: { readonly number: number; readonly holder: Pid }[] = [];
-  #last = 0;
+  readonly #acknowledged: { readonly number: number; readonly holder: Pid }[] = [];
+  #lastNumber = 0;
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -21,22 +21,22 @@ export class Updates {
     names: Names,
     name: string,
   ): readonly [Promise<Registration>, { readonly result: (registration: Registration) => void }] {
-    this.#last += 1;
-    const number = this.#last;
+    this.#lastNumber += 1;
+    const number = this.#lastNumber;
     const result = ({ meta, pid }: Registration): void => {
-      if (name !== TALLY) return;
-      this.#made.push({ number, holder: pid });
+      if (name !== UPDATED_NAME) return;
+      this.#acknowledged.push({ number, holder: pid });
       if (!listOf(meta).includes(number))
         this.#record.fail("an update is made before it is answered", `${number} of ${JSON.stringify(meta)}`);
     };
     return [names.update(name, (meta) => [...listOf(meta), number]), { result }];
   }
 
-  atRest(programs: readonly Program[]): void {
-    const found = programs[0]?.node.names.whereis(TALLY);
-    const made = this.#made.filter(({ holder }) => holder === found?.pid);
-    if (made.length > 1) this.#record.mark("several update one name");
-    const lost = made.filter(({ number }) => !listOf(found?.meta).includes(number));
+  atQuiescence(programs: readonly NodeProgram[]): void {
+    const found = programs[0]?.node.names.whereis(UPDATED_NAME);
+    const acknowledged = this.#acknowledged.filter(({ holder }) => holder === found?.pid);
+    if (acknowledged.length > 1) this.#record.mark("several update one name");
+    const lost = acknowledged.filter(({ number }) => !listOf(found?.meta).includes(number));
     if (lost.length > 0)
       this.#record.fail(
         "no update is lost",

@@ -1,0 +1,147 @@
+import type { Operation, Plan } from "../plan.ts";
+import type { RandomPicker } from "../random-picker.ts";
+
+/** The timeouts that callers choose from. */
+export const TIMEOUTS_MS = [30, 200, 1_000, 3_000];
+
+/** Generates calls with short timeouts, half of them around a fault. Some replies exceed the maximum frame size. */
+export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[] {
+  const { nodes, processes, restAtMs, faults } = plan;
+  if (picker.chance(0.4)) return [];
+  const callsToFailingNodes = faults.flatMap((fault) => {
+    if (fault.kind === "depart") return generateCallsBeforeExit(picker, nodes, processes, fault, 500);
+    if (fault.kind === "crash") return generateCallsBeforeExit(picker, nodes, processes, fault, 4_000);
+    // A paused node reads these calls only when it resumes, long after the callers have seen it go down.
+    if (fault.kind !== "pause") return [];
+    const calls = generateCallsBeforeExit(
+      picker,
+      nodes,
+      processes,
+      { ...fault, atMs: fault.atMs + 1_000 },
+      0,
+    );
+    // Half of the time the callers abort instead, which the callee cannot infer from a deadline.
+    return picker.chance(0.5)
+      ? calls
+      : calls.map((call) => ({ ...call, withinMs: 300, by: "signal" as const }));
+  });
+  const exit = { atMs: picker.between(600, restAtMs), node: picker.between(0, nodes - 1) };
+  const callsToExitingProcess = picker.chance(0.5)
+    ? generateCallsBeforeExit(picker, nodes, processes, exit, 4_000)
+    : [];
+  const exits = callsToExitingProcess
+    .slice(0, 1)
+    .map(({ to }) => ({ kind: "exit" as const, ...exit, process: to.process }));
+  const timedCalls = Array.from({ length: picker.between(1, 12) }, (): Operation => {
+    const near = faults.length > 0 && picker.chance(0.5) ? picker.pick(faults).atMs : undefined;
+    return {
+      kind: "ask",
+      atMs:
+        near === undefined ? picker.between(400, restAtMs) : Math.max(400, near + picker.between(-50, 1_000)),
+      node: picker.between(0, nodes - 1),
+      process: picker.between(0, processes - 1),
+      to: { owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) },
+      withinMs: picker.pick(TIMEOUTS_MS),
+      by: picker.pick(["time", "signal"] as const),
+      holdMs: picker.pick([0, 0, 30]),
+      answerBytes: picker.pick([10, 10, 3_000, 40_000, 400_000]),
+      times: picker.between(1, 3),
+    };
+  });
+  return [
+    ...callsToFailingNodes,
+    ...callsToExitingProcess,
+    ...exits,
+    ...generateStaggeredTimeouts(picker, plan),
+    ...timedCalls,
+  ].filter(({ atMs }) => atMs <= restAtMs);
+}
+
+/** One node makes several concurrent calls that time out in a different order than they were made. */
+function generateStaggeredTimeouts(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+  if (picker.chance(0.6)) return [];
+  const common = {
+    kind: "ask",
+    atMs: picker.between(400, restAtMs),
+    node: picker.between(0, nodes - 1),
+    to: { owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) },
+    holdMs: 700,
+    answerBytes: 10,
+    times: 1,
+  } as const;
+  return Array.from({ length: 6 }, () => ({
+    ...common,
+    process: picker.between(0, processes - 1),
+    withinMs: picker.pick([30, 60, 100, 200, 400, 600]),
+    by: picker.pick(["time", "time", "signal"] as const),
+  }));
+}
+
+/**
+ * One node makes many calls. Some are answered at once and the rest time out, so deadlines are added and removed in
+ * random order.
+ */
+export function generateMixedDeadlines(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: Plan,
+): Operation[] {
+  if (nodes < 3 || picker.chance(0.3)) return [];
+  const fromMs = picker.between(400, restAtMs - 100);
+  const node = picker.between(0, nodes - 1);
+  const quick = { to: { owner: (node + 1) % nodes, process: 0 }, holdMs: 0 };
+  const slow = { to: { owner: (node + 2) % nodes, process: 0 }, holdMs: 1_000 };
+  return Array.from({ length: 60 }, () => ({
+    ...{
+      kind: "ask",
+      atMs: fromMs + picker.between(0, 100),
+      node,
+      process: picker.between(0, processes - 1),
+    },
+    ...(picker.chance(0.45) ? quick : slow),
+    ...{ withinMs: picker.pick([60, 120, 250, 500, 1_000, 1_900]), by: "time", answerBytes: 10, times: 1 },
+  }));
+}
+
+/**
+ * While process A handles a call, it calls B, and B calls A back. This counts as a call cycle until A moves on to its
+ * next message.
+ */
+export function generateCallCycle(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+  if (picker.chance(0.3)) return [];
+  const here = { owner: picker.between(0, nodes - 1), process: 0 };
+  const there = { owner: (here.owner + picker.between(1, nodes - 1)) % nodes, process: 0 };
+  const atMs = picker.between(400, Math.max(400, restAtMs - 500));
+  const ask = (from: typeof here, to: typeof here, afterMs: number, holdMs: number): Operation => ({
+    ...{ kind: "ask", atMs: atMs + afterMs, node: from.owner, process: from.process, to },
+    ...{ withinMs: 20_000, by: "time", holdMs, answerBytes: 10, times: 1 },
+  });
+  return [
+    ask(there, here, 0, picker.pick([500, 1_600])),
+    ask(there, here, 10, 1_200),
+    ask(here, there, 150, 2_000),
+    ask(there, here, 300, 0),
+  ].filter((operation) => operation.atMs <= restAtMs);
+}
+
+/** Generates calls to a slow process that exits, or whose node stops, before it replies. */
+function generateCallsBeforeExit(
+  picker: RandomPicker,
+  nodes: number,
+  processes: number,
+  end: { readonly atMs: number; readonly node: number },
+  holdMs: number,
+): Extract<Operation, { kind: "ask" }>[] {
+  const to = { owner: end.node, process: picker.between(0, processes - 1) };
+  return Array.from({ length: picker.between(1, 2) }, () => ({
+    kind: "ask",
+    atMs: Math.max(400, end.atMs - picker.between(10, 1_000)),
+    node: picker.chance(0.3) ? end.node : picker.between(0, nodes - 1),
+    process: picker.between(0, processes - 1),
+    to,
+    withinMs: 20_000,
+    by: "time",
+    holdMs,
+    answerBytes: 10,
+    times: picker.between(1, 3),
+  }));
+}

@@ -1,0 +1,80 @@
+import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import type { RunRecord } from "./run-record.ts";
+
+interface HandlerSlots {
+  /** How many messages the process may handle at once. */
+  readonly limit: number;
+  activeCount: number;
+  /** Since when the process has had capacity for another message. */
+  freeSinceMs: number;
+}
+
+/** Time for a new node to discover its peers. */
+const DISCOVERY_MS = 2_000;
+/** Time after a fault for two nodes to reconnect and send all their queued messages. */
+const RECOVERY_MS = 8_000;
+
+/** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
+export class ConcurrencyChecker {
+  readonly #record: RunRecord;
+  readonly #slotsByPid = new Map<Pid, HandlerSlots>();
+
+  constructor(record: RunRecord) {
+    this.#record = record;
+  }
+
+  /** Records a new process and its concurrency limit. */
+  addProcess(pid: Pid, limit: number): void {
+    this.#slotsByPid.set(pid, { limit, activeCount: 0, freeSinceMs: this.#record.world.nowMs });
+  }
+
+  /** The number of handlers that the process is running. */
+  activeCount(pid: Pid): number {
+    return this.#slotsByPid.get(pid)?.activeCount ?? 0;
+  }
+
+  limitOf(pid: Pid): number {
+    return this.#slotsByPid.get(pid)?.limit ?? 1;
+  }
+
+  begin(pid: Pid): void {
+    const slots = this.#slotsByPid.get(pid);
+    if (slots === undefined) return;
+    slots.activeCount += 1;
+    const { activeCount, limit } = slots;
+    if (activeCount > limit)
+      this.#record.fail(
+        "no more handlers at once than `concurrency`",
+        `${activeCount} of ${pid}, not ${limit}`,
+      );
+    if (activeCount > 1) this.#record.mark("a process takes two messages at once");
+    if (activeCount > 2) this.#record.mark("a process takes three messages at once");
+  }
+
+  end(pid: Pid): void {
+    const slots = this.#slotsByPid.get(pid);
+    if (slots === undefined) return;
+    if (slots.activeCount >= slots.limit) slots.freeSinceMs = this.#record.world.nowMs;
+    slots.activeCount -= 1;
+  }
+
+  /** Checks that a message was delayed only by the network and by waiting for a free handler slot. */
+  checkNotDelayed(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
+    const record = this.#record;
+    const to = record.members.get(nodeOfPid(pid));
+    const slots = this.#slotsByPid.get(pid);
+    if (to === undefined || slots === undefined) return;
+    const { plan, world } = record;
+    const maxDeliveryMs = from === to ? 2 * plan.turnMs[1] + 1 : record.maxDeliveryMs;
+    if (world.nowMs <= Math.max(sentAtMs, slots.freeSinceMs) + maxDeliveryMs) return;
+    // Messages may be late while two nodes are still discovering each other.
+    if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + DISCOVERY_MS) return;
+    const sinceMs = from === to ? sentAtMs : sentAtMs - RECOVERY_MS;
+    if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;
+    record.fail(
+      "where there is room for a message it does not wait",
+      `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${slots.freeSinceMs.toFixed(1)} ms on`,
+    );
+  }
+}

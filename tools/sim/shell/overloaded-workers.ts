@@ -1,0 +1,233 @@
+import {
+  CallFailedError,
+  LimitExceededError,
+  NoSuchProcessError,
+  type RollcallError,
+  TimeoutError,
+} from "../../../src/kernel/errors.ts";
+import { nodeOfPid } from "../../../src/kernel/ids.ts";
+import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
+import type { Operation } from "../plan.ts";
+import type { MonitorChecker } from "./monitors.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
+
+type WorkOperation = Extract<Operation, { kind: "work" }>;
+type Task = WorkOperation["tasks"][number] & { readonly atMs: number };
+
+/** The duration of a slow task. */
+const SLOW_TASK_MS = 20;
+/** The duration of a slow task on a concurrent worker. It is long enough for other tasks to arrive meanwhile. */
+const SLOW_CONCURRENT_TASK_MS = 150;
+
+interface Worker {
+  readonly work: WorkOperation;
+  readonly process: Process;
+  readonly client: NodeProgram;
+  readonly atMs: number;
+  readonly id: string;
+  /** The tasks sent to the worker. Task numbers start at 1. */
+  readonly tasks: Task[];
+  /** The number of the last task that the worker started. */
+  lastStarted: number;
+  /** The worker has exited or is about to exit. */
+  isExiting: boolean;
+}
+
+interface TaskMessage {
+  readonly worker: number;
+  readonly number: number;
+}
+
+/**
+ * Overloads worker processes that have small mailboxes, some of which exit or fail. Checks that each task starts in
+ * order or is counted as missed, and that each call has the right outcome.
+ */
+export class OverloadedWorkerChecker {
+  readonly #record: RunRecord;
+  readonly #programs: NodePrograms;
+  readonly #monitors: MonitorChecker;
+  readonly #workers: Worker[] = [];
+
+  constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
+    this.#record = record;
+    this.#programs = programs;
+    this.#monitors = monitors;
+  }
+
+  begin(client: NodeProgram, work: WorkOperation): void {
+    const host = this.#programs.at(work.owner);
+    if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
+      return;
+    const number = this.#workers.length;
+    const process = host.node.spawn(
+      (message, context) => this.#handle(host, message as TaskMessage, context as HandlerContext),
+      { mailbox: work.mailbox, onError: work.onError, concurrency: work.concurrency },
+    );
+    this.#programs.handlers.addProcess(process.pid, work.concurrency ?? 1);
+    this.#programs.trackExtraProcess(host, process);
+    this.#programs.topics.allowUnreportedMisses(host.member);
+    const worker: Worker = {
+      ...{ work, process, client, atMs: this.#record.world.nowMs, id: `worker ${number}` },
+      ...{ tasks: [], lastStarted: 0, isExiting: false },
+    };
+    this.#workers.push(worker);
+    host.node.groups.join("workers", process, { meta: number });
+    this.#programs.promises.watch(host.member, worker.id, host.node.names.register(worker.id, process));
+    for (const task of work.tasks)
+      client.member.clock.after(task.afterMs, () => this.#sendTask(number, task));
+    client.member.clock.after(1, () => {
+      if (client.member.state === "running")
+        this.#monitors.watch(client, { pid: process.pid }, client.node.monitor(process));
+    });
+  }
+
+  atQuiescence(): void {
+    for (const { id, isExiting, process } of this.#workers) {
+      const { state } = this.#record.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
+      if (state === "running" && process.signal.aborted !== isExiting)
+        this.#record.fail("a process ends when it should", `${id} ${isExiting ? "runs" : "has ended"}`);
+    }
+  }
+
+  #sendTask(index: number, planned: WorkOperation["tasks"][number]): void {
+    const worker = this.#workers[index];
+    const from = worker?.client.processes[worker.work.process];
+    if (worker === undefined || from === undefined || worker.client.member.state !== "running") return;
+    const { client, process } = worker;
+    const { pid } = process;
+    const task: Task = { ...planned, atMs: this.#record.world.nowMs };
+    for (let count = 0; count < task.times; count += 1) {
+      const number = worker.tasks.push(task);
+      const taskMessage: TaskMessage = { worker: index, number };
+      this.#record.observe(client.member.name, `gives ${worker.id} ${number}: ${task.does}`, "input");
+      if (task.how === "send") client.node.send(pid, taskMessage, { from });
+      else
+        this.#programs.promises.watch(
+          client.member,
+          `work ${number}`,
+          client.node.call(pid, taskMessage, { from }),
+          {
+            result: (answer) => {
+              if (answer !== number || task.does === "throw" || task.does === "exit")
+                this.#failOutcome(worker, number, `answered with ${answer}`);
+            },
+            error: (error) => this.#checkError(worker, number, error),
+          },
+        );
+    }
+  }
+
+  async #handle(host: NodeProgram, taskMessage: TaskMessage, context: HandlerContext): Promise<number> {
+    const { handlers } = this.#programs;
+    const { pid } = context.self;
+    handlers.begin(pid);
+    try {
+      return await this.#runTask(host, taskMessage, context);
+    } finally {
+      handlers.end(pid);
+    }
+  }
+
+  async #runTask(
+    host: NodeProgram,
+    { worker: index, number }: TaskMessage,
+    context: HandlerContext,
+  ): Promise<number> {
+    const worker = this.#workers[index];
+    const task = worker?.tasks[number - 1];
+    if (worker === undefined || task === undefined) throw new Error("nobody has said so");
+    const { id, lastStarted, process } = worker;
+    const { isCall, missed, self, signal } = context;
+    this.#record.observe(id, `begins ${number}, having missed ${missed}`);
+    // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
+    if (signal.aborted || (worker.isExiting && this.#programs.handlers.limitOf(process.pid) === 1))
+      this.#record.fail("who has ended begins nothing", `${id}: ${number}`);
+    if (missed > 0) this.#record.mark("a process is told what it missed");
+    if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
+      this.#record.fail(
+        "a process is told how many messages are missing, and where",
+        `${id}: ${missed} between ${lastStarted} and ${number}`,
+      );
+    worker.lastStarted = number;
+    this.#programs.handlers.checkNotDelayed(
+      process.pid,
+      `${number} of ${id}`,
+      worker.client.member,
+      task.atMs,
+    );
+    if (
+      isCall !== (task.how === "call") ||
+      (context.isAwaited() !== isCall && !this.#mayHaveBeenLost(worker))
+    )
+      this.#failOutcome(
+        worker,
+        number,
+        `is ${isCall ? "a call" : "none"}, and awaited: ${context.isAwaited()}`,
+      );
+    if (task.does === "exit") {
+      worker.isExiting = true;
+      this.#programs.exitReasons.expectReason(process.pid, { kind: "killed" });
+      self.exit({ kind: "killed" });
+    }
+    const durationMs =
+      this.#programs.handlers.limitOf(process.pid) === 1 ? SLOW_TASK_MS : SLOW_CONCURRENT_TASK_MS;
+    if (task.does === "slow")
+      await new Promise<void>((resolve) => host.member.clock.after(durationMs, resolve));
+    if (task.does !== "throw") return number;
+    const error = Object.assign(new RangeError(`${id} fails at ${number}`), { code: "E_WORK" });
+    if (worker.work.onError === "exit" && !worker.isExiting) {
+      worker.isExiting = true;
+      this.#programs.exitReasons.expectReason(process.pid, { kind: "error", error });
+    }
+    throw error;
+  }
+
+  /** Checks that the error of a failed call matches its cause. */
+  #checkError(worker: Worker, number: number, error: RollcallError): void {
+    const { tasks, id, isExiting, work } = worker;
+    const does = tasks[number - 1]?.does;
+    if (error instanceof CallFailedError) {
+      const { cause } = error as { readonly cause?: Partial<Record<string, unknown>> };
+      const hasExpectedCause =
+        cause?.["code"] === "E_WORK" && cause["message"] === `${id} fails at ${number}`;
+      if (does !== "throw" || !hasExpectedCause || cause["name"] !== "RangeError")
+        this.#failOutcome(worker, number, `failed with ${String(cause)}`);
+    } else if (error instanceof LimitExceededError) {
+      this.#record.mark("a mailbox is full");
+      if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
+        this.#failOutcome(worker, number, error.message);
+    } else if (error instanceof NoSuchProcessError) {
+      if (!isExiting && !this.#mayHaveBeenLost(worker)) this.#failOutcome(worker, number, error.message);
+    } else {
+      const sinceMs = tasks[number - 1]?.atMs;
+      const isLate = error instanceof TimeoutError && this.#wasClientDisturbed(worker, sinceMs);
+      if (!isLate && !this.#mayHaveBeenLost(worker, sinceMs))
+        this.#failOutcome(worker, number, error.message);
+    }
+  }
+
+  /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
+  #wasClientDisturbed({ client, atMs }: Worker, sinceMs = atMs): boolean {
+    return this.#record.wasDisturbed(sinceMs, this.#record.world.nowMs, [client.member.name]);
+  }
+
+  #failOutcome({ tasks, id }: Worker, number: number, what: string): void {
+    this.#record.fail(
+      "a call has the outcome of what its handler did",
+      `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
+    );
+  }
+
+  /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
+  #mayHaveBeenLost({ client, atMs, process }: Worker, sinceMs = atMs): boolean {
+    const [here, there] = [client.node.id, nodeOfPid(process.pid)];
+    if (here !== there) return this.#programs.delivery.mayHaveBeenLost(here, there, sinceMs);
+    const { world } = this.#record;
+    return (
+      client.member.state !== "running" ||
+      this.#record.wasDisturbed(sinceMs, world.nowMs, [client.member.name])
+    );
+  }
+}

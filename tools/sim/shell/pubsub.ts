@@ -1,0 +1,388 @@
+import type { Subscription } from "../../../src/features/pubsub/types.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import type { Operation } from "../plan.ts";
+import { TOPICS } from "./generate.ts";
+import type { DeliveryChecker } from "./message-delivery.ts";
+import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
+import type { NumberedMessage } from "./numbered-message.ts";
+import type { RunRecord } from "./run-record.ts";
+
+type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+
+/** A test message that is broadcast to a topic. */
+interface TopicMessage extends NumberedMessage {
+  readonly topic: string;
+  readonly how: OperationOf<"broadcast">["how"];
+  /** The only node that should receive the message, if any. */
+  readonly only: NodeId | undefined;
+  /** The ID of the listener that is excluded from the broadcast. Such a message has no sender pid. */
+  readonly spared: string | undefined;
+}
+
+interface SubscriptionPeriod {
+  readonly topic: string;
+  readonly fromMs: number;
+  /** When the subscription was cancelled. It also ends when its process exits. */
+  untilMs: number | undefined;
+}
+
+/** A subscriber to topics: a process or a listener function. */
+interface Subscriber {
+  readonly id: string;
+  readonly pid: Pid | undefined;
+  readonly member: NodeInstance;
+  readonly node: NodeId;
+  readonly periods: SubscriptionPeriod[];
+  /** How often the subscriber received each message. */
+  readonly received: Map<string, number>;
+  readonly expected: { readonly sent: TopicMessage; readonly times: number; readonly atMs: number }[];
+  /** How many missed messages were reported to the subscriber. */
+  missed: number;
+}
+
+interface OpenSubscription {
+  readonly operation: OperationOf<"subscribe">;
+  readonly subscriber: Subscriber;
+  readonly period: SubscriptionPeriod;
+  readonly subscription: Subscription;
+  readonly abort: AbortController;
+}
+
+/** The mailbox size of a slow listener. */
+const SLOW_MAILBOX = 2;
+const SLOW_LISTENER_MS = 7;
+
+/** Without faults, all nodes learn of a subscription within this time. */
+const SUBSCRIPTION_SPREAD_MS = 2_000;
+
+/**
+ * Checks pub/sub delivery: only subscribers get a broadcast, once per subscription and in order per sender. Without
+ * faults, every broadcast is delivered or reported as missed.
+ */
+export class PubSubChecker {
+  readonly #record: RunRecord;
+  readonly #delivery: DeliveryChecker;
+  readonly #isRunning: (pid: Pid) => boolean;
+  readonly #subscribers: Subscriber[] = [];
+  readonly #processes = new Map<Pid, Subscriber>();
+  readonly #open: OpenSubscription[] = [];
+  /** All broadcasts with their send times, oldest first. */
+  readonly #broadcasts = new Map<string, { readonly sent: TopicMessage; readonly atMs: number }>();
+  /** The nodes on which a slow receiver may have ended before its missed messages were reported. */
+  readonly #mayHaveUnreportedMisses = new Set<NodeInstance>();
+
+  constructor(record: RunRecord, delivery: DeliveryChecker, isRunning: (pid: Pid) => boolean) {
+    this.#record = record;
+    this.#delivery = delivery;
+    this.#isRunning = isRunning;
+  }
+
+  subscribe(program: NodeProgram, operation: OperationOf<"subscribe">): void {
+    const { node, member, topics, processes } = program;
+    const { as, topic } = operation;
+    const process = processes[operation.process];
+    if (process === undefined || process.signal.aborted) return;
+    const subscriber =
+      as === "process"
+        ? this.#subscriberOfProcess(process.pid, member)
+        : this.#addSubscriber(node.id, member);
+    const period: SubscriptionPeriod = { topic, fromMs: this.#record.world.nowMs, untilMs: undefined };
+    subscriber.periods.push(period);
+    const abort = new AbortController();
+    const { signal } = abort;
+    const subscription =
+      as === "process"
+        ? topics.subscribe(topic, process, { signal })
+        : topics.subscribe(
+            topic,
+            (message, context) => {
+              if (context.topic !== topic)
+                this.#record.fail("a listener is told the topic", `${context.topic}, not ${topic}`);
+              if (period.untilMs !== undefined)
+                this.#record.fail("who has unsubscribed is not called any more", subscriber.id);
+              return this.#runListener(subscriber, as === "slow", message, context);
+            },
+            { signal, mailbox: as === "slow" ? SLOW_MAILBOX : undefined },
+          );
+    this.#open.push({ operation, subscriber, period, subscription, abort });
+    this.#record.observe(subscriber.id, `subscribes to ${topic}`, "input");
+    this.#record.mark(`subscribes: ${as}`);
+  }
+
+  /** Cancels the oldest subscription that matches the operation. */
+  unsubscribe({ member }: NodeProgram, { as, by, process, topic }: OperationOf<"unsubscribe">): void {
+    const index = this.#open.findIndex(
+      ({ subscriber, operation }) =>
+        subscriber.member === member &&
+        operation.as === as &&
+        operation.process === process &&
+        operation.topic === topic,
+    );
+    const [open] = index < 0 ? [] : this.#open.splice(index, 1);
+    if (open === undefined) return;
+    if (by === "hand") open.subscription.unsubscribe();
+    else open.abort.abort();
+    open.period.untilMs = this.#record.world.nowMs;
+    if (as === "slow") this.#mayHaveUnreportedMisses.add(member);
+    this.#record.observe(open.subscriber.id, `unsubscribes from ${topic}`, "input");
+    this.#record.mark(`unsubscribes: ${by}`);
+  }
+
+  /** Records that a process on this node may miss messages that are never reported to a subscriber. */
+  allowUnreportedMisses(member: NodeInstance): void {
+    this.#mayHaveUnreportedMisses.add(member);
+  }
+
+  broadcast(program: NodeProgram, operation: OperationOf<"broadcast">, to: NodeId | undefined): void {
+    const { how, process, spares, topic } = operation;
+    const { node, topics } = program;
+    const from = program.processes[process];
+    if (from === undefined || from.signal.aborted || (how === "direct" && to === undefined)) return;
+    const only = how === "local" ? node.id : how === "direct" ? to : undefined;
+    const spared =
+      how === "others" && spares === "listener"
+        ? this.#open.find(
+            (open) =>
+              open.subscriber.member === program.member &&
+              open.subscriber.pid === undefined &&
+              open.period.topic === topic,
+          )
+        : undefined;
+    const sent: TopicMessage = {
+      ...this.#delivery.next(from.pid),
+      topic,
+      how,
+      only,
+      spared: spared?.subscriber.id,
+    };
+    if (spared !== undefined) this.#record.mark("a listener does not hear what is said in its place");
+    this.#broadcasts.set(keyOf(sent), { sent, atMs: this.#record.world.nowMs });
+    this.#record.observe(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
+    this.#expect(program, sent);
+    try {
+      if (how === "all") topics.broadcast(topic, sent);
+      else if (how === "others") topics.broadcastFrom(spared?.subscription ?? from, topic, sent);
+      else if (how === "local") topics.localBroadcast(topic, sent);
+      else if (to !== undefined) topics.directBroadcast(to, topic, sent);
+    } catch (error) {
+      this.#record.fail("a broadcast is taken", String(error));
+    }
+    this.#record.mark(`broadcasts: ${how}`);
+  }
+
+  /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
+  flushMissedCounts(program: NodeProgram): void {
+    for (const topic of TOPICS) {
+      const closing = {
+        kind: "broadcast",
+        atMs: 0,
+        node: 0,
+        process: 0,
+        topic,
+        how: "local",
+        times: 1,
+      } as const;
+      this.broadcast(program, closing, undefined);
+    }
+  }
+
+  /** Checks a broadcast that arrived in a process's mailbox. */
+  delivered(
+    pid: Pid,
+    message: TopicMessage,
+    context: { readonly from?: Pid | undefined; readonly missed: number },
+  ): void {
+    const subscriber = this.#processes.get(pid);
+    if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
+    else this.#record.fail(ONLY_SUBSCRIBERS, `${pid}: ${keyOf(message)} of ${message.topic}`);
+  }
+
+  atQuiescence(programs: readonly NodeProgram[]): void {
+    for (const subscriber of this.#subscribers) this.#checkNothingLost(subscriber);
+    for (const { node, member } of programs) {
+      const reported = this.#subscribers
+        .filter((subscriber) => subscriber.member === member)
+        .reduce((sum, { missed }) => sum + missed, 0);
+      const { mailboxFull } = node.stats().messages;
+      if (reported > mailboxFull || (reported < mailboxFull && !this.#mayHaveUnreportedMisses.has(member)))
+        this.#record.fail("what is missed adds up", `${reported} told on ${node.id}, of ${mailboxFull}`);
+      if (reported > 0) this.#record.mark("a slow listener is told what it missed");
+    }
+    this.#checkSubscriptionCounts(programs);
+  }
+
+  async #runListener(
+    subscriber: Subscriber,
+    isSlow: boolean,
+    message: unknown,
+    context: { readonly from?: Pid | undefined; readonly missed: number },
+  ): Promise<void> {
+    if (!isTopicMessage(message)) {
+      this.#record.fail("messages come as they were sent", `${JSON.stringify(message)} to ${subscriber.id}`);
+      return;
+    }
+    this.#checkReceived(subscriber, message, context);
+    if (isSlow)
+      await new Promise<void>((resolve) => subscriber.member.clock.after(SLOW_LISTENER_MS, resolve));
+    if (handlerThrowsOn(message.number)) throw new Error("a listener that throws");
+  }
+
+  #checkReceived(
+    subscriber: Subscriber,
+    sent: TopicMessage,
+    { from, missed }: { readonly from?: Pid | undefined; readonly missed: number },
+  ): void {
+    const record = this.#record;
+    const { nowMs } = record.world;
+    const key = keyOf(sent);
+    const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
+    record.observe(subscriber.id, `hears ${key} in ${sent.topic}`);
+    subscriber.missed += missed;
+    if (missed > 0) this.#checkMissedAreEarlier(subscriber, sent);
+    const times = (subscriber.received.get(key) ?? 0) + 1;
+    subscriber.received.set(key, times);
+    const sentAtMs = this.#broadcasts.get(key)?.atMs ?? nowMs;
+    const allowed = subscriber.periods.filter(
+      ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
+    ).length;
+    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS, what);
+    else if (times > allowed) record.fail("what is broadcast comes once for each subscription", what);
+    if (times > 1) record.mark("who subscribes twice hears twice");
+    this.#delivery.checkOrder(sent, subscriber.id, times > 1);
+    if (from !== (sent.how === "others" && sent.spared === undefined ? sent.from : undefined))
+      record.fail("messages tell who sent them", `${what}, as of ${from}`);
+    if (isExcluded(subscriber, sent)) record.fail("who says it does not hear it", what);
+    if (sent.only !== undefined && sent.only !== subscriber.node)
+      record.fail("only the node that is meant hears it", `${what}, not ${sent.only}`);
+  }
+
+  /**
+   * Checks that only earlier messages are reported as missed. This works only for local senders, because remote
+   * messages can be delayed.
+   */
+  #checkMissedAreEarlier(subscriber: Subscriber, current: TopicMessage): void {
+    if (nodeOfPid(current.from) !== subscriber.node) return;
+    let notReceived = 0;
+    for (const [key, { sent }] of this.#broadcasts) {
+      if (key === keyOf(current)) break;
+      const isRecipient = sent.only === undefined || sent.only === subscriber.node;
+      if (sent.topic === current.topic && isRecipient && !subscriber.received.has(key)) notReceived += 1;
+    }
+    if (subscriber.missed > notReceived)
+      this.#record.fail(
+        "what is missed comes before what is heard",
+        `${subscriber.missed} told to ${subscriber.id} before ${keyOf(current)}, of ${notReceived}`,
+      );
+  }
+
+  /** Records which subscribers must get a broadcast. Skips new subscriptions and nodes that the sender does not know. */
+  #expect({ member, node }: NodeProgram, sent: TopicMessage): void {
+    const atMs = this.#record.world.nowMs;
+    const known = new Set(node.nodes().map(({ id }) => id));
+    for (const subscriber of this.#subscribers) {
+      if (!known.has(subscriber.node) || (sent.only !== undefined && sent.only !== subscriber.node)) continue;
+      if (isExcluded(subscriber, sent) || !this.#isAlive(subscriber)) continue;
+      const sinceMs = subscriber.node === node.id ? atMs : atMs - SUBSCRIPTION_SPREAD_MS;
+      const names = [subscriber.member.name, member.name];
+      const times = subscriber.periods.filter(
+        ({ topic, fromMs, untilMs }) =>
+          topic === sent.topic &&
+          untilMs === undefined &&
+          (subscriber.node === node.id ? fromMs : this.#record.earliestSpreadMs(fromMs, names)) <= sinceMs,
+      ).length;
+      if (times > 0) subscriber.expected.push({ sent, times, atMs });
+    }
+  }
+
+  #checkNothingLost(subscriber: Subscriber): void {
+    const record = this.#record;
+    const lost: string[] = [];
+    for (const { sent, times, atMs } of subscriber.expected) {
+      if ((subscriber.received.get(keyOf(sent)) ?? 0) >= times) continue;
+      const hasLeft = subscriber.periods.some(
+        ({ topic, untilMs }) => topic === sent.topic && untilMs !== undefined && untilMs >= atMs,
+      );
+      if (
+        hasLeft ||
+        !this.#isAlive(subscriber) ||
+        this.#delivery.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
+      )
+        record.mark("a broadcast was lost, with cause");
+      else lost.push(`${keyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
+    }
+    if (lost.length > subscriber.missed)
+      record.fail(
+        "no broadcast is lost when nothing goes wrong",
+        `${lost.join("; ")}: to ${subscriber.id}, which was told of ${subscriber.missed}`,
+      );
+  }
+
+  /** Checks each node's subscription count, and that all nodes know which nodes have subscribers. */
+  #checkSubscriptionCounts(programs: readonly NodeProgram[]): void {
+    for (const { extraProcesses, node, member } of programs) {
+      const here = this.#subscribers.filter(
+        (subscriber) => subscriber.member === member && this.#isAlive(subscriber),
+      );
+      const live = here.flatMap(({ periods }) => periods.filter(({ untilMs }) => untilMs === undefined));
+      const { processes, subscriptions } = node.stats();
+      if (subscriptions !== live.length)
+        this.#record.fail("subscriptions are counted", `${subscriptions} on ${node.id}, of ${live.length}`);
+      // Each listener uses one process, and one more process represents all the node's subscribers.
+      const listeners = here.filter(({ pid, periods }) => pid === undefined && isLive(periods)).length;
+      const others = extraProcesses.filter(({ signal }) => !signal.aborted).length;
+      const allowed = this.#record.plan.processes + others + listeners + (isLive(live) ? 1 : 0);
+      if (processes !== allowed)
+        this.#record.fail("no process is left behind", `${processes} on ${node.id}, of ${allowed}`);
+      for (const topic of TOPICS) {
+        const expected = live.some((each) => each.topic === topic) ? 1 : 0;
+        for (const other of programs) {
+          const members = other.node.groups.members(`pubsub:default:${topic}`);
+          const found = members.filter((each) => each.node === node.id).length;
+          if (found !== expected)
+            this.#record.fail(
+              "who has subscribers is known everywhere",
+              `${topic} of ${node.id} on ${other.node.id}: ${found}, not ${expected}`,
+            );
+        }
+      }
+    }
+  }
+
+  #isAlive({ pid, member }: Subscriber): boolean {
+    return member.state === "running" && (pid === undefined || this.#isRunning(pid));
+  }
+
+  #subscriberOfProcess(pid: Pid, member: NodeInstance): Subscriber {
+    const known = this.#processes.get(pid);
+    if (known !== undefined) return known;
+    const subscriber = this.#addSubscriber(nodeOfPid(pid), member, pid);
+    this.#processes.set(pid, subscriber);
+    return subscriber;
+  }
+
+  #addSubscriber(node: NodeId, member: NodeInstance, pid?: Pid): Subscriber {
+    const id = pid ?? `${node} listener ${this.#subscribers.length}`;
+    const subscriber = { id, pid, member, node, periods: [], received: new Map(), expected: [], missed: 0 };
+    this.#subscribers.push(subscriber);
+    return subscriber;
+  }
+}
+
+const ONLY_SUBSCRIBERS = "only who subscribes to a topic hears it";
+
+function isExcluded({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
+  return spared === undefined ? how === "others" && pid === from : id === spared;
+}
+
+export function isTopicMessage(message: unknown): message is TopicMessage {
+  return typeof message === "object" && message !== null && "topic" in message && "number" in message;
+}
+
+function isLive(periods: readonly SubscriptionPeriod[]): boolean {
+  return periods.some(({ untilMs }) => untilMs === undefined);
+}
+
+function keyOf({ from, number }: NumberedMessage): string {
+  return `${number} of ${from}`;
+}

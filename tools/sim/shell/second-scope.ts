@@ -1,0 +1,85 @@
+import type { Operation } from "../plan.ts";
+import type { MonitorChecker } from "./monitors.ts";
+import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
+import type { NodePrograms } from "./node-programs.ts";
+import type { RunRecord } from "./run-record.ts";
+
+const SCOPE = "aside";
+
+/** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
+export class SecondScopeOperations {
+  readonly #record: RunRecord;
+  readonly #programs: NodePrograms;
+  readonly #monitors: MonitorChecker;
+
+  constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
+    this.#record = record;
+    this.#programs = programs;
+    this.#monitors = monitors;
+  }
+
+  run(program: NodeProgram, { process, as, of }: Extract<Operation, { kind: "aside" }>): void {
+    const { secondScope, member, node, processes } = program;
+    const self = processes[process];
+    if (secondScope === undefined || self === undefined || self.signal.aborted) return;
+    const holder = secondScope.names.whereis(of)?.pid;
+    const { delivery, promises } = this.#programs;
+    switch (as) {
+      case "member":
+        secondScope.groups.join(of, self);
+        break;
+      case "name":
+        promises.watch(member, `aside ${of}`, secondScope.names.register(of, self));
+        break;
+      case "speaker": {
+        const numbered = delivery.next(self.pid);
+        if (holder === undefined || holder === self.pid) return;
+        const to = { name: of, scope: SCOPE };
+        if (numbered.number % 2 === 0) {
+          node.send(to, numbered, { from: self });
+          delivery.expect(numbered, holder);
+          break;
+        }
+        promises.watch(
+          member,
+          `callAside ${numbered.number} of ${self.pid}`,
+          node.call(to, numbered, { from: self }),
+          {
+            result: () => {
+              if (!delivery.wasDelivered(numbered, holder))
+                this.#record.fail("a call is answered by whom it was for", `${numbered.number} to ${holder}`);
+            },
+          },
+        );
+        break;
+      }
+      case "caller": {
+        const members = secondScope.groups.members(of).map(({ pid }) => pid);
+        if (members.length === 0 || members.includes(self.pid)) return;
+        const numbered = delivery.next(self.pid);
+        const answers = node.multicall({ group: of, scope: SCOPE }, numbered, { from: self });
+        promises.watch(member, `askAside ${numbered.number} of ${self.pid}`, answers, {
+          result: ({ replies, failures }) => {
+            const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
+            if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
+              this.#record.fail(
+                "everybody who is called has an outcome",
+                `${outcomes.join()} of ${members.join()}, in a scope`,
+              );
+            if (handlerThrowsOn(numbered.number) && replies.length > 0)
+              this.#record.fail(
+                "a call is answered by what its handler returned",
+                `${numbered.number} in a scope`,
+              );
+          },
+        });
+        break;
+      }
+      case "watcher":
+        if (holder === undefined) return;
+        this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SCOPE }));
+        break;
+    }
+    this.#record.mark(`aside: ${as}`);
+  }
+}

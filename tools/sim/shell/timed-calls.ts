@@ -1,0 +1,318 @@
+import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/kernel/errors.ts";
+import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
+import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
+import type { Fault, Operation } from "../plan.ts";
+import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import type { ConcurrencyChecker } from "./handler-concurrency.ts";
+import type { NodeProgram } from "./node-program.ts";
+import type { PromiseTracker } from "./promise-tracker.ts";
+import type { RunRecord } from "./run-record.ts";
+
+type CallOperation = Extract<Operation, { kind: "ask" }>;
+
+/** The part of `NodePrograms` that the call checks need. */
+interface CallCheckerPrograms {
+  readonly promises: PromiseTracker;
+  at(nodeIndex: number): NodeProgram | undefined;
+  isRunning(pid: Pid): boolean;
+  endedAtMs(pid: Pid): number | undefined;
+  readonly handlers: ConcurrencyChecker;
+  drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined;
+}
+
+interface TimedCall {
+  readonly operation: CallOperation;
+  readonly caller: NodeInstance;
+  readonly callee: Pid;
+  /** The calling process was running several handlers when it made the call. */
+  readonly callerRanConcurrently: boolean;
+  readonly atMs: number;
+  /** When the caller got the result or the error. */
+  settledAtMs: number | undefined;
+  /** The call timed out or was aborted. */
+  isCancelled: boolean;
+  /** The error code, if the call failed without being cancelled. */
+  failure: string | undefined;
+  hasStarted: boolean;
+}
+
+/** The request message of a call that may time out or be aborted. */
+interface TimedCallRequest {
+  readonly index: number;
+}
+
+/** Without faults, a handler starts within this time, even behind queued messages. */
+const HANDLER_START_MS = 2_000;
+
+/** A handler that runs at least this long counts as blocking other calls. */
+const LONG_HANDLER_MS = 1_000;
+
+/** Time after a fault for two nodes to reconnect and send all their queued messages. */
+const RECOVERY_MS = 8_000;
+
+/** The fault kinds that can lose messages. */
+const LOSSY_FAULTS: ReadonlySet<Fault["kind"]> = new Set([
+  "cut",
+  "break",
+  "deaf",
+  "disconnect",
+  "busRestart",
+  "slowConsumer",
+]);
+const CANCEL_DELIVERY_MS = 3_000;
+/** The longest heartbeat interval of any simulated node. */
+const HEARTBEAT_MS = 1_500;
+
+/**
+ * Makes calls with a timeout or an abort signal, and checks that a cancelled call never starts its handler. Also covers
+ * replies that are too large for the bus.
+ */
+export class TimedCallChecker {
+  readonly #record: RunRecord;
+  readonly #programs: CallCheckerPrograms;
+  readonly #calls: TimedCall[] = [];
+  /** The start times of each process's call handlers. */
+  readonly #startedAtMs = new Map<Pid, number[]>();
+
+  constructor(record: RunRecord, programs: CallCheckerPrograms) {
+    this.#record = record;
+    this.#programs = programs;
+  }
+
+  call({ node, member, processes }: NodeProgram, operation: CallOperation): void {
+    const from = processes[operation.process];
+    const callee = this.#programs.at(operation.to.owner)?.processes[operation.to.process]?.pid;
+    if (from === undefined || from.signal.aborted || callee === undefined) return;
+    // A process with a concurrency of 1 would deadlock by calling itself.
+    if (callee === from.pid && this.#programs.handlers.limitOf(callee) === 1) return;
+    const { nowMs } = this.#record.world;
+    const call: TimedCall = {
+      ...{
+        operation,
+        caller: member,
+        callee,
+        atMs: nowMs,
+        callerRanConcurrently: this.#programs.handlers.activeCount(from.pid) > 1,
+      },
+      ...{ settledAtMs: undefined, isCancelled: false, failure: undefined, hasStarted: false },
+    };
+    const index = this.#calls.push(call) - 1;
+    const { answerBytes, withinMs, by } = operation;
+    const controller = new AbortController();
+    const abortReason = new TimeoutError("a program's patience", withinMs);
+    if (by === "signal") member.clock.after(withinMs, () => controller.abort(abortReason));
+    const limits = by === "signal" ? { signal: controller.signal } : { timeoutMs: withinMs };
+    const reply = node.call(callee, { index } satisfies TimedCallRequest, { ...limits, from: from.pid });
+    const outcome = reply.catch((error: unknown) => {
+      if (!(error instanceof TimeoutError)) throw error;
+      call.isCancelled = true;
+      this.#record.mark(`a caller gives up, by ${by}`);
+    });
+    this.#programs.promises.watch(
+      member,
+      `ask ${index}`,
+      outcome.finally(() => {
+        call.settledAtMs = this.#record.world.nowMs;
+        if (by === "time" && call.isCancelled) this.#checkTimedOutOnTime(index, call);
+      }),
+      {
+        result: (value) => {
+          if (!call.isCancelled && (typeof value !== "string" || value.length !== answerBytes))
+            this.#record.fail("a call is answered by what its handler returned", `ask ${index}`);
+        },
+        error: (error) => {
+          call.failure = error.code;
+          this.#checkError(index, call, error);
+        },
+      },
+    );
+  }
+
+  /** Handles a call on the callee's side. */
+  async handle(callee: Pid, { index }: TimedCallRequest): Promise<string> {
+    const record = this.#record;
+    const call = this.#calls[index];
+    if (call === undefined || call.callee !== callee) {
+      record.fail("messages come as they were sent", `ask ${index} to ${callee}`);
+      return "";
+    }
+    record.observe(callee, `begins ask ${index}`);
+    if (call.hasStarted)
+      record.fail("messages of a pair keep their order and come once", `ask ${index} again`);
+    call.hasStarted = true;
+    const { nowMs } = record.world;
+    this.#startedAtMs.set(callee, [...(this.#startedAtMs.get(callee) ?? []), nowMs]);
+    if (
+      call.settledAtMs !== undefined &&
+      nowMs > call.settledAtMs + this.#cancelDelayMs(call) &&
+      !this.#mayHaveLostCancellation(call, call.settledAtMs)
+    )
+      record.fail(
+        "a call that is over is not begun",
+        `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
+      );
+    this.#programs.handlers.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
+    const { holdMs, answerBytes } = call.operation;
+    const owner = record.members.get(nodeOfPid(callee));
+    if (holdMs > 0) await new Promise<void>((resolve) => owner?.clock.after(holdMs, resolve));
+    return "a".repeat(answerBytes);
+  }
+
+  /** Checks that pending calls to a node fail as soon as it is declared down, whatever their timeouts. */
+  nodeDown(caller: NodeInstance, node: NodeId): void {
+    const waiting = this.#calls.filter(
+      (call) => call.caller === caller && nodeOfPid(call.callee) === node && call.settledAtMs === undefined,
+    );
+    if (waiting.length > 1) this.#record.mark("several calls end with their callee's node");
+    caller.clock.after(1, () => {
+      const stillPending = waiting.find(({ settledAtMs }) => settledAtMs === undefined);
+      if (stillPending !== undefined)
+        this.#record.fail(
+          "calls end when their callee's node is given up",
+          `one to ${stillPending.callee}, of ${caller.name}`,
+        );
+    });
+  }
+
+  atQuiescence(): void {
+    const record = this.#record;
+    for (const [index, call] of this.#calls.entries()) {
+      this.#checkFailsWithCallee(index, call);
+      this.#checkAnsweredBeforeDrain(index, call);
+      const { operation, atMs, callee, caller, hasStarted, isCancelled } = call;
+      if (!isCancelled || operation.withinMs < HANDLER_START_MS || !this.#programs.isRunning(callee))
+        continue;
+      if (this.wasKeptBusy(callee, atMs, operation.withinMs, call)) continue;
+      const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
+      if (record.wasDisturbed(atMs - FAULT_EFFECT_MS, atMs + operation.withinMs, names)) continue;
+      const rule = hasStarted
+        ? "a caller is told why there is no answer"
+        : "a call begins while its caller waits";
+      record.fail(rule, `ask ${index} to ${callee}`);
+    }
+  }
+
+  /** True if other long calls occupied all handlers of the callee around the time of a call. */
+  wasKeptBusy(callee: Pid, atMs: number, withinMs: number, except?: TimedCall): boolean {
+    const others = this.#calls.filter(
+      (other) =>
+        other !== except &&
+        other.callee === callee &&
+        other.operation.holdMs >= LONG_HANDLER_MS &&
+        Math.abs(other.atMs - atMs) <= HANDLER_START_MS + withinMs,
+    );
+    return others.length >= this.#programs.handlers.limitOf(callee);
+  }
+
+  /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
+  #checkTimedOutOnTime(index: number, { operation, atMs, caller }: TimedCall): void {
+    const tookMs = this.#record.world.nowMs - atMs;
+    if (
+      tookMs <= operation.withinMs * 1.25 + 1 ||
+      this.#record.wasDisturbed(atMs, atMs + tookMs, [caller.name])
+    )
+      return;
+    this.#record.fail(
+      "a caller waits no longer than it said",
+      `ask ${index}: ${tookMs.toFixed(1)} ms, not ${operation.withinMs}`,
+    );
+  }
+
+  /** Checks that a call fails when its callee exits, whether or not the handler has started. */
+  #checkFailsWithCallee(index: number, { operation, atMs, callee, caller, isCancelled }: TimedCall): void {
+    const endedAtMs = this.#programs.endedAtMs(callee);
+    const record = this.#record;
+    if (
+      endedAtMs === undefined ||
+      endedAtMs < atMs ||
+      endedAtMs + HANDLER_START_MS > atMs + operation.withinMs
+    )
+      return;
+    if (this.#mayHaveBeenSeparated(caller, callee, atMs, endedAtMs + HANDLER_START_MS)) return;
+    record.mark("a callee ends while it is waited for");
+    if (isCancelled) record.fail("calls end when their callee does", `ask ${index} to ${callee}`);
+  }
+
+  /** Checks that a draining node answers the calls it has already received before it stops. */
+  #checkAnsweredBeforeDrain(index: number, { atMs, callee, caller, failure }: TimedCall): void {
+    const record = this.#record;
+    const member = record.members.get(nodeOfPid(callee));
+    const drain = member && this.#programs.drainOf(member);
+    if (member === undefined || drain === undefined || this.#programs.endedAtMs(callee) !== undefined) return;
+    // The call may have arrived after the drain ended.
+    if (atMs + (caller === member ? 0 : this.#record.maxDeliveryMs) >= drain.endedMs) return;
+    if (this.#mayHaveBeenSeparated(caller, callee, atMs, drain.endedMs)) return;
+    // This coverage point is too rare to require in 1,000 runs.
+    record.mark("a node that drains was index before");
+    if (failure === "NO_SUCH_PROCESS" || failure === "NODE_DOWN")
+      record.fail("who drains answers first", `ask ${index} to ${callee}: ${failure}`);
+  }
+
+  /** True if a fault could have separated caller and callee in this period. On the same node, they can only be paused. */
+  #mayHaveBeenSeparated(caller: NodeInstance, callee: Pid, fromMs: number, untilMs: number): boolean {
+    const record = this.#record;
+    const other = record.members.get(nodeOfPid(callee));
+    if (other === undefined) return true;
+    const sinceMs = other === caller ? fromMs : fromMs - RECOVERY_MS;
+    return record.wasDisturbed(sinceMs, untilMs, [caller.name, other.name]);
+  }
+
+  #checkError(index: number, call: TimedCall, error: Error): void {
+    if (error instanceof CallCircleError) this.#checkCallCycle(index, call);
+    if (!(error instanceof CallFailedError)) return;
+    const { operation, hasStarted } = call;
+    const { network } = this.#record.world;
+    if (hasStarted && operation.answerBytes >= network.maxPayload / 2)
+      this.#record.mark("an answer is too large for the bus");
+    else this.#record.fail("a call fails only where its handler does", `ask ${index}: ${error.message}`);
+  }
+
+  /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
+  #checkCallCycle(index: number, { atMs, callee, caller, callerRanConcurrently }: TimedCall): void {
+    const record = this.#record;
+    record.mark("a call is refused as a circle");
+    if (callerRanConcurrently)
+      record.fail("who does two things at once closes no circle", `ask ${index} to ${callee}`);
+    // A bus outage may have delayed the error.
+    if (this.#mayHaveBeenSeparated(caller, callee, atMs, record.world.nowMs)) return;
+    const rejectedAtMs = record.world.nowMs - this.#record.maxDeliveryMs;
+    const movedOnAtMs = this.#startedAtMs
+      .get(callee)
+      ?.find((startedAtMs) => startedAtMs > atMs && startedAtMs < rejectedAtMs);
+    if (movedOnAtMs !== undefined)
+      record.fail(
+        "a call is a circle only while its callee is busy with what led to it",
+        `ask ${index} to ${callee}, which went on at ${movedOnAtMs.toFixed(1)} ms`,
+      );
+  }
+
+  /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
+  #mayHaveLostCancellation({ operation, atMs }: TimedCall, settledAtMs: number): boolean {
+    const { plan, networkMs } = this.#record;
+    const isLostBetween = (fromMs: number, untilMs: number): boolean =>
+      plan.faults.some(
+        (fault) =>
+          LOSSY_FAULTS.has(fault.kind) &&
+          fault.atMs <= untilMs + networkMs &&
+          faultEndMs(fault) >= fromMs - networkMs,
+      );
+    // Nodes that have just reconnected cannot compare their clocks until the next heartbeat.
+    if (operation.by === "time" && settledAtMs >= atMs + operation.withinMs)
+      return isLostBetween(atMs - HEARTBEAT_MS, settledAtMs);
+    return isLostBetween(settledAtMs - CANCEL_DELIVERY_MS, settledAtMs + CANCEL_DELIVERY_MS);
+  }
+
+  /** The longest time that the callee may need to notice that a call was cancelled. */
+  #cancelDelayMs({ operation, isCancelled }: TimedCall): number {
+    // Only a cancelled call needs an allowance for clock drift. Other failures do not depend on a deadline.
+    return this.#record.maxDeliveryMs + (isCancelled ? 0.2 * operation.withinMs : 0);
+  }
+}
+
+function faultEndMs(fault: Fault): number {
+  return fault.atMs + ("forMs" in fault ? fault.forMs : 0);
+}
+
+export function isTimedCallRequest(message: unknown): message is TimedCallRequest {
+  return typeof message === "object" && message !== null && "index" in message;
+}

@@ -121,7 +121,7 @@ export class ResolverChecker {
           "a scope has its own resolver",
           `${forScope} decides about ${clash.name} in ${clash.scope}`,
         );
-      if (hasScopeResolver) this.#record.mark("a scope's own resolver decides");
+      if (hasScopeResolver) this.#record.cover("a scope's own resolver decides");
       this.#checkRightResolver(member(), clash, resolverId);
       const outcome = simulateResolver(resolver, clash, fraction(this.#random));
       this.#recordCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
@@ -168,7 +168,7 @@ export class ResolverChecker {
         this.#record.wasDisturbed(atMs - 500, Number.POSITIVE_INFINITY)
       )
         continue;
-      this.#record.mark("a verdict comes with metadata");
+      this.#record.cover("a verdict comes with metadata");
       if (found.meta !== meta)
         this.#record.fail(
           "a winner shows what the verdict said",
@@ -186,7 +186,7 @@ export class ResolverChecker {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
     const allowedResolvers = this.#allowedResolvers.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
-    if (resolverId !== undefined) this.#record.mark("a name has a resolver of its own");
+    if (resolverId !== undefined) this.#record.cover("a name has a resolver of its own");
     if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
       this.#record.fail(
         "the resolver of the oldest holder decides",
@@ -199,8 +199,8 @@ export class ResolverChecker {
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);
     record.observe(member.name, `judges ${clash.name}: ${pids.join()}`);
-    record.mark(`clash shown to a resolver that is ${record.plan.resolver}`);
-    record.mark(`a clash of ${Math.min(pids.length, 3)}`);
+    record.cover(`clash shown to a resolver that is ${record.plan.resolver}`);
+    record.cover(`a clash of ${Math.min(pids.length, 3)}`);
     for (const pid of pids) this.#contenderPids.add(pid);
     if (isPartitionFreePlan(record.plan))
       record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
@@ -215,7 +215,7 @@ export class ResolverChecker {
       !this.#isRunning(previous.winner) ||
       record.wasDisturbed(previous.atMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
-    if (isJustified) record.mark("a clash judged again, with cause");
+    if (isJustified) record.cover("a clash judged again, with cause");
     else record.fail("a clash is judged once", `${key}: at ${previous.atMs.toFixed(1)} ms, and again`);
   }
 }

@@ -23,7 +23,7 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
     (error: unknown) => {
       end();
       record.observe(member.name, `its namesake: ${String(error)}`);
-      record.mark("a namesake is refused");
+      record.cover("a namesake is refused");
       if (mayBeUnreachable()) return;
       const isExpectedError = error instanceof DuplicateNodeError && error.other === node.id;
       if (!isExpectedError || world.nowMs - atMs > REJECTION_MS)

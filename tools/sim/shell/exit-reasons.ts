@@ -41,7 +41,7 @@ export class ExitReasonChecker {
     if (!EXPLICIT_REASONS.has(reason.kind) && !mustBeExact) return;
     const reported = formatReason(reason);
     const expected = this.#expected.get(pid);
-    if (reported === expected) this.#record.mark(`the reason of an end is told: ${reason.kind}`);
+    if (reported === expected) this.#record.cover(`the reason of an end is told: ${reason.kind}`);
     else if (expected !== undefined || EXPLICIT_REASONS.has(reason.kind))
       this.#record.fail(
         "who is told of an end is told its reason",

@@ -37,7 +37,7 @@ export class ExtraWatcherChecker {
       if (by === "signal") views.end(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
       else this.#closeAndCheckListeners(program, views, cancellation);
-      this.#record.mark(`looks on for a while, until ${by}`);
+      this.#record.cover(`looks on for a while, until ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
     member.clock.after(forMs, () => member.clock.endOfTurn(end));

@@ -96,7 +96,7 @@ export class FilteredWatchChecker {
         for (const { key, log } of logs) {
           const about = filterEvent(event, key);
           if (about === undefined) continue;
-          if (event.kind === "clash") this.#record.mark("who watches one name is told of a clash");
+          if (event.kind === "clash") this.#record.cover("who watches one name is told of a clash");
           log.entries.push(JSON.stringify(about));
         }
       }

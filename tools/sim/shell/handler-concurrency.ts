@@ -48,8 +48,8 @@ export class ConcurrencyChecker {
         "no more handlers at once than `concurrency`",
         `${activeCount} of ${pid}, not ${limit}`,
       );
-    if (activeCount > 1) this.#record.mark("a process takes two messages at once");
-    if (activeCount > 2) this.#record.mark("a process takes three messages at once");
+    if (activeCount > 1) this.#record.cover("a process takes two messages at once");
+    if (activeCount > 2) this.#record.cover("a process takes three messages at once");
   }
 
   end(pid: Pid): void {

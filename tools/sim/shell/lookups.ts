@@ -28,14 +28,14 @@ export class LookupChecker {
           record.fail("who waits for a name is told its holder", `${registration.pid}, not ${held}`);
         if (held !== undefined && record.world.nowMs !== nowMs)
           record.fail("nobody waits for a holder that is known", name);
-        record.mark(held === undefined ? "a holder is waited for" : "a holder is known");
+        record.cover(held === undefined ? "a holder is waited for" : "a holder is known");
       },
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
         const missed = node.names.whereis(name)?.pid;
         if (missed !== undefined)
           record.fail("who waits for a name is told its holder", `${missed} holds ${name}`);
-        record.mark("nobody comes to hold a name");
+        record.cover("nobody comes to hold a name");
       },
     );
     this.#programs.promises.watch(member, `waitFor ${name}`, waiting);
@@ -66,7 +66,7 @@ export class LookupChecker {
       if (known.toSorted().join() !== pids.toSorted().join()) continue;
       if (other.node.groups.pick(group, strategy)?.pid !== picked)
         this.#record.fail("who knows the same members picks the same for a key", group);
-      if (other !== program && pids.length > 1) this.#record.mark("two nodes pick a member for one key");
+      if (other !== program && pids.length > 1) this.#record.cover("two nodes pick a member for one key");
     }
   }
 

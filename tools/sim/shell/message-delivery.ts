@@ -204,7 +204,7 @@ export class DeliveryChecker {
       !this.#isRunning(to) ||
       (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MARGIN_MS ||
       this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(to), atMs);
-    if (mayBeLost) record.mark("a message was lost, with cause");
+    if (mayBeLost) record.cover("a message was lost, with cause");
     else
       record.fail(
         "no message is lost when nothing goes wrong",

@@ -43,7 +43,7 @@ export class MessagingOperations {
             "a call is answered by what its handler returned",
             `${numbered.number}: ${value}`,
           );
-        this.#record.mark("a call is answered");
+        this.#record.cover("a call is answered");
       },
       error: ({ code, message }) => {
         if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
@@ -71,7 +71,7 @@ export class MessagingOperations {
     if (count !== members.length)
       this.#record.fail("a publish is for every member", `${count} of ${members.length} in ${group}`);
     for (const pid of members) this.#expect(program, numbered, pid, group);
-    if (count > 1) this.#record.mark("a publish to several");
+    if (count > 1) this.#record.cover("a publish to several");
   }
 
   /** Calls all members of a group, and checks that each has its own reply or failure. */
@@ -99,7 +99,7 @@ export class MessagingOperations {
               "a call is answered by what its handler returned",
               `${numbered.number} in ${group}`,
             );
-          if (replies.length > 1) this.#record.mark("several answer one call");
+          if (replies.length > 1) this.#record.cover("several answer one call");
         },
       },
     );
@@ -132,7 +132,7 @@ export class MessagingOperations {
               "everybody who is called has an outcome",
               `${outcomes.join()} of ${addresses.join()}`,
             );
-          if (replies.length > 0 && failures.length > 0) this.#record.mark("some answer and some cannot");
+          if (replies.length > 0 && failures.length > 0) this.#record.cover("some answer and some cannot");
           for (const pid of addresses) {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =

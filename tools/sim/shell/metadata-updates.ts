@@ -35,7 +35,7 @@ export class MetadataUpdateChecker {
   atQuiescence(programs: readonly NodeProgram[]): void {
     const found = programs[0]?.node.names.whereis(UPDATED_NAME);
     const acknowledged = this.#acknowledged.filter(({ holder }) => holder === found?.pid);
-    if (acknowledged.length > 1) this.#record.mark("several update one name");
+    if (acknowledged.length > 1) this.#record.cover("several update one name");
     const lost = acknowledged.filter(({ number }) => !listOf(found?.meta).includes(number));
     if (lost.length > 0)
       this.#record.fail(

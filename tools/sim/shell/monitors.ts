@@ -59,7 +59,7 @@ export class MonitorChecker {
         this.#monitorUnheldName(program, operation.name);
         return;
       }
-      this.#record.mark("a holder is monitored by its name");
+      this.#record.cover("a holder is monitored by its name");
       this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
       return;
     }
@@ -94,7 +94,7 @@ export class MonitorChecker {
     const monitor = node.monitor({ name });
     if (monitor.cancel()) this.#record.fail("a monitor that has fired is not cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
-      this.#record.mark("a name that nobody holds is monitored");
+      this.#record.cover("a name that nobody holds is monitored");
       if (reason.kind !== "noSuchProcess")
         this.#record.fail("no down before a cause", `${name} on ${member.name}: ${reason.kind}`);
     });
@@ -138,7 +138,7 @@ export class MonitorChecker {
     }
     if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
       record.fail("a down is about what is watched", `${down.pid ?? down.node} for ${formatTarget(target)}`);
-    record.mark(`a monitor fires: ${down.reason.kind}`);
+    record.cover(`a monitor fires: ${down.reason.kind}`);
     if ("pid" in target) this.#checkReason(watch, target.pid, down);
     if (this.#programs.isOver(target)) return;
     const { nowMs } = record.world;

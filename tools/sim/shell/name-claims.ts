@@ -112,7 +112,7 @@ export class NameClaimChecker {
     claim.mayBeReleased = this.#releases.some(
       (release) => release.name === name && release.pid === pid && release.untilMs >= claim.atMs,
     );
-    this.#record.mark(operation.waits ? "a name is had by who waits" : "a name is had at once");
+    this.#record.cover(operation.waits ? "a name is had by who waits" : "a name is had at once");
     program.member.clock.after(operation.keepsMs, () => {
       if (program.member.state !== "running" || claim.state !== "held") return;
       for (const each of this.#claims)
@@ -137,7 +137,7 @@ export class NameClaimChecker {
   #checkTimeoutIsJustified({ atMs, operation, meta, pid }: Claim): void {
     const { isLossless, world } = this.#record;
     const { name, withinMs } = operation;
-    this.#record.mark("a name is waited for in vain");
+    this.#record.cover("a name is waited for in vain");
     if (!isLossless || withinMs < NAME_HANDOVER_MS || !this.#programs.isRunning(pid)) return;
     if (this.#claims.some((other) => this.#holds(other, name))) return;
     const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));

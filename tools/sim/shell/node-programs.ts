@@ -97,7 +97,7 @@ export class NodePrograms {
   start(nodeIndex: number): NodeInstance {
     const record = this.#record;
     const { plan, world } = record;
-    if (this.promises.hasPendingRequest()) record.mark("a node comes while names are asked for");
+    if (this.promises.hasPendingRequest()) record.cover("a node comes while names are asked for");
     const resolve = this.resolverChecker.resolver(() => member);
     const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
       resolve,
@@ -119,7 +119,7 @@ export class NodePrograms {
       concurrency,
       onNotice: (notice) => {
         this.#record.observe(process.pid, `notice ${notice.kind}`);
-        this.#record.mark(`a process is told: ${notice.kind}`);
+        this.#record.cover(`a process is told: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
         const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
@@ -192,8 +192,8 @@ export class NodePrograms {
   async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#record;
     const begunMs = record.world.nowMs;
-    if (this.promises.hasPendingRequest()) record.mark("a node leaves while names are asked for");
-    if (drains) record.mark("a node drains");
+    if (this.promises.hasPendingRequest()) record.cover("a node leaves while names are asked for");
+    if (drains) record.cover("a node drains");
     await record.world.stop(member, drains);
     this.promises.stopped(member);
     const program = this.#running.get(member);
@@ -274,7 +274,7 @@ export class NodePrograms {
       record.fail("no process is ended but by a clash", `${process.pid}: ${reason.kind}`);
     else if (!this.resolverChecker.wasContender(process.pid))
       record.fail("nobody is ended without having been heard", process.pid);
-    record.mark("a loser is ended");
+    record.cover("a loser is ended");
     const index = program.processes.indexOf(process);
     if (index >= 0 && program.member.state === "running") this.spawn(program, index);
   }
@@ -314,14 +314,14 @@ export class NodePrograms {
       record.fail("whoever is down holds nothing any more", `names of ${event.node.id} on ${member.name}`);
     const peer = record.members.get(event.node.id);
     if (peer === undefined || !isAlive(peer)) {
-      record.mark(
+      record.cover(
         `a dead node is given up: ${"cause" in event.reason ? event.reason.cause : event.reason.kind}`,
       );
       return;
     }
     const { nowMs } = record.world;
     const worst = record.worstFault(nowMs - FAULT_EFFECT_MS, [member.name, peer.name]);
-    if (worst === "fault") record.mark("a living node is given up");
+    if (worst === "fault") record.cover("a living node is given up");
     else
       record.fail(
         worst === "survivable"

@@ -16,7 +16,7 @@ export function checkNotAlone(record: RunRecord, member: NodeInstance, node: Clu
       record.worstFault(member.startedAtMs - RECOVERY_MS, [member.name, peer.name]) === undefined,
   );
   if (reachable === undefined) return;
-  record.mark("a node starts while a peer is reachable");
+  record.cover("a node starts while a peer is reachable");
   if (node.nodes().every(({ id }) => id === node.id))
     record.fail("a start never ends alone while a peer is reachable", `${node.id} missed ${reachable.name}`);
 }

@@ -217,9 +217,9 @@ export class OperationRunner {
       onGranted();
       if (registration.name !== name || registration.pid !== pid)
         this.#record.fail("a registration is what was asked for", `${label}: ${registration.pid}`);
-      this.#record.mark(`done: ${kind}`);
+      this.#record.cover(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
-        this.#record.mark(`${kind} for a process of another node`);
+        this.#record.cover(`${kind} for a process of another node`);
         this.#settling.recordRemoteRegistration(member, registration);
       }
       // The name may have been granted while its node was stopping.
@@ -255,7 +255,7 @@ export class OperationRunner {
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
     this.#record.observe(member.name, `${operation.kind} ${group}: ${expected}`);
-    if (expected > 1) this.#record.mark("a process joined a group more than once");
+    if (expected > 1) this.#record.cover("a process joined a group more than once");
     if (joins() !== expected)
       this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, in truth ${expected}`);
   }
@@ -274,10 +274,10 @@ export class OperationRunner {
     }
     try {
       node.groups.join(of, holder, { meta });
-      this.#record.mark("done: bulk");
+      this.#record.cover("done: bulk");
     } catch (error) {
       if (!(error instanceof LimitExceededError)) throw error;
-      this.#record.mark("bulk fails: LIMIT_EXCEEDED");
+      this.#record.cover("bulk fails: LIMIT_EXCEEDED");
     }
   }
 

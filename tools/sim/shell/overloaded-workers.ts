@@ -144,7 +144,7 @@ export class OverloadedWorkerChecker {
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
     if (signal.aborted || (worker.isExiting && this.#programs.handlers.limitOf(process.pid) === 1))
       this.#record.fail("who has ended begins nothing", `${id}: ${number}`);
-    if (missed > 0) this.#record.mark("a process is told what it missed");
+    if (missed > 0) this.#record.cover("a process is told what it missed");
     if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
       this.#record.fail(
         "a process is told how many messages are missing, and where",
@@ -195,7 +195,7 @@ export class OverloadedWorkerChecker {
       if (does !== "throw" || !hasExpectedCause || cause["name"] !== "RangeError")
         this.#failOutcome(worker, number, `failed with ${String(cause)}`);
     } else if (error instanceof LimitExceededError) {
-      this.#record.mark("a mailbox is full");
+      this.#record.cover("a mailbox is full");
       if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
         this.#failOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {

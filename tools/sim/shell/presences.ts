@@ -35,7 +35,7 @@ export class PresenceChecker {
     const tracked = this.#tracked.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
     this.#tracked.set(process.pid, tracked);
     this.#apply(program, process, operation, tracked);
-    this.#record.mark(`presence: ${operation.how}`);
+    this.#record.cover(`presence: ${operation.how}`);
     for (const topic of new Set([operation.topic, ...tracked.keys()]))
       this.#compare(program, process, topic, tracked.get(topic) ?? new Map());
     for (const each of this.#programs.all) this.#checkUnwatchedList(each);
@@ -123,7 +123,7 @@ export class PresenceChecker {
     const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
     const listed = new Map(presenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
-    if (truth.size > 1) this.#record.mark("a topic that nobody watches is listed");
+    if (truth.size > 1) this.#record.cover("a topic that nobody watches is listed");
     if (differing !== undefined)
       this.#record.fail(
         "a list of presences is what members say",

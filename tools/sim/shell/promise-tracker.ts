@@ -46,7 +46,7 @@ export class PromiseTracker {
           return;
         }
         record.observe(member.name, `${what}: ${error.code}`);
-        record.mark(`${what.split(" ")[0]} fails: ${error.code}`);
+        record.cover(`${what.split(" ")[0]} fails: ${error.code}`);
         if (error.code === "INVARIANT")
           record.fail("no rule of the library is broken", `${what} on ${member.name}: ${error.message}`);
         if (error.code === "TIMEOUT" && record.isLossless)

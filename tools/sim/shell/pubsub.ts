@@ -107,7 +107,7 @@ export class PubSubChecker {
           );
     this.#open.push({ operation, subscriber, period, subscription, abort });
     this.#record.observe(subscriber.id, `subscribes to ${topic}`, "input");
-    this.#record.mark(`subscribes: ${as}`);
+    this.#record.cover(`subscribes: ${as}`);
   }
 
   /** Cancels the oldest subscription that matches the operation. */
@@ -126,7 +126,7 @@ export class PubSubChecker {
     open.period.untilMs = this.#record.world.nowMs;
     if (as === "slow") this.#mayHaveUnreportedMisses.add(member);
     this.#record.observe(open.subscriber.id, `unsubscribes from ${topic}`, "input");
-    this.#record.mark(`unsubscribes: ${by}`);
+    this.#record.cover(`unsubscribes: ${by}`);
   }
 
   /** Records that a process on this node may miss messages that are never reported to a subscriber. */
@@ -156,7 +156,7 @@ export class PubSubChecker {
       only,
       spared: spared?.subscriber.id,
     };
-    if (spared !== undefined) this.#record.mark("a listener does not hear what is said in its place");
+    if (spared !== undefined) this.#record.cover("a listener does not hear what is said in its place");
     this.#broadcasts.set(keyOf(sent), { sent, atMs: this.#record.world.nowMs });
     this.#record.observe(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
     this.#expect(program, sent);
@@ -168,7 +168,7 @@ export class PubSubChecker {
     } catch (error) {
       this.#record.fail("a broadcast is taken", String(error));
     }
-    this.#record.mark(`broadcasts: ${how}`);
+    this.#record.cover(`broadcasts: ${how}`);
   }
 
   /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
@@ -207,7 +207,7 @@ export class PubSubChecker {
       const { mailboxFull } = node.stats().messages;
       if (reported > mailboxFull || (reported < mailboxFull && !this.#mayHaveUnreportedMisses.has(member)))
         this.#record.fail("what is missed adds up", `${reported} told on ${node.id}, of ${mailboxFull}`);
-      if (reported > 0) this.#record.mark("a slow listener is told what it missed");
+      if (reported > 0) this.#record.cover("a slow listener is told what it missed");
     }
     this.#checkSubscriptionCounts(programs);
   }
@@ -248,7 +248,7 @@ export class PubSubChecker {
     ).length;
     if (allowed === 0) record.fail(ONLY_SUBSCRIBERS, what);
     else if (times > allowed) record.fail("what is broadcast comes once for each subscription", what);
-    if (times > 1) record.mark("who subscribes twice hears twice");
+    if (times > 1) record.cover("who subscribes twice hears twice");
     this.#delivery.checkOrder(sent, subscriber.id, times > 1);
     if (from !== (sent.how === "others" && sent.spared === undefined ? sent.from : undefined))
       record.fail("messages tell who sent them", `${what}, as of ${from}`);
@@ -308,7 +308,7 @@ export class PubSubChecker {
         !this.#isAlive(subscriber) ||
         this.#delivery.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
       )
-        record.mark("a broadcast was lost, with cause");
+        record.cover("a broadcast was lost, with cause");
       else lost.push(`${keyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
     if (lost.length > subscriber.missed)

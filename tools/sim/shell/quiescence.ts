@@ -70,7 +70,7 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
     );
   for (const { name, pid } of first.scope.names.list())
     if (!programs.isRunning(pid)) record.fail("no name is held by the dead", `${name} by ${pid}, in a scope`);
-  if (expected.size > 0 && others.length > 0) record.mark("a scope is shared");
+  if (expected.size > 0 && others.length > 0) record.cover("a scope is shared");
 }
 
 /** Checks that no node, timer or subscription remains after all nodes have been stopped. */
@@ -111,13 +111,14 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
   );
   for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
     record.fail("nothing is left half done", `${what} on ${node.id}`);
-  for (const [counter, mark] of COVERAGE_BY_COUNTER) if ((stats.cluster[counter] ?? 0) > 0) record.mark(mark);
-  if (stats.frames.dropped.replayed > 0) record.mark("a copy of a frame was dropped");
+  for (const [counter, point] of COVERAGE_BY_COUNTER)
+    if ((stats.cluster[counter] ?? 0) > 0) record.cover(point);
+  if (stats.frames.dropped.replayed > 0) record.cover("a copy of a frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
-  if (stats.frames.dropped.stale > 0) record.mark("a frame of an earlier connection was dropped");
-  if (stats.resolverErrors > 0) record.mark("a resolver failed");
+  if (stats.frames.dropped.stale > 0) record.cover("a frame of an earlier connection was dropped");
+  if (stats.resolverErrors > 0) record.cover("a resolver failed");
   // This coverage point is too rare to require in 1,000 runs.
-  if (stats.messages.tooEarly > 0) record.mark("a message came too early");
+  if (stats.messages.tooEarly > 0) record.cover("a message came too early");
 }
 
 function checkEqual(

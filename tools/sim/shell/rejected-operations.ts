@@ -50,7 +50,7 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
       record.fail("what is given back is free again", `${kind} on ${member.name}: ${after}, not ${before}`);
   }
   filler.exit();
-  record.mark("limits are used up");
+  record.cover("limits are used up");
 }
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */

@@ -32,7 +32,7 @@ export class ResentFrameChecker {
     }
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
-    this.#record.mark("a frame is sent again");
+    this.#record.cover("a frame is sent again");
     if (!this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_MS, first.atMs + BUS_CONFIRM_MS, [from]))
       this.#record.fail(
         "what the bus has taken is not sent again",

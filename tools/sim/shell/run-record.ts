@@ -105,7 +105,7 @@ export class RunRecord {
     return delayMs[1] + 2 * turnMs[1] + clogged + stalled + this.networkMs + 5;
   }
 
-  mark(name: string): void {
+  cover(name: string): void {
     this.marks.add(name);
   }
 

@@ -80,6 +80,6 @@ export class SecondScopeOperations {
         this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SCOPE }));
         break;
     }
-    this.#record.mark(`aside: ${as}`);
+    this.#record.cover(`aside: ${as}`);
   }
 }

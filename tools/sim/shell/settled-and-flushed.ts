@@ -83,7 +83,7 @@ export class SettledAndFlushedChecker {
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
-        record.mark("who waits for the others gives up");
+        record.cover("who waits for the others gives up");
         return false;
       },
     );
@@ -106,9 +106,9 @@ export class SettledAndFlushedChecker {
     const record = this.#record;
     const expectDeliveryAfterCrash = this.#programs.delivery.expectDeliveryAfterCrash(node.id);
     return () => {
-      record.mark("the bus has it all");
+      record.cover("the bus has it all");
       if (!thenDies || member.state !== "running") return;
-      record.mark("a node dies that has said it all");
+      record.cover("a node dies that has said it all");
       expectDeliveryAfterCrash();
       record.recordFault([member.name], 0);
       // Drop the connection too, so that frames which have not reached the bus are lost.
@@ -135,7 +135,7 @@ export class SettledAndFlushedChecker {
     return () => {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
-      record.mark("a node has settled");
+      record.cover("a node has settled");
       // Wait one tick, so that requests that were answered together with `settled()` have resolved too.
       record.world.clock.after(0, () => {
         const open = before.find(({ isSettled }) => !isSettled);

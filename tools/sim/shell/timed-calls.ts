@@ -106,7 +106,7 @@ export class TimedCallChecker {
     const outcome = reply.catch((error: unknown) => {
       if (!(error instanceof TimeoutError)) throw error;
       call.isCancelled = true;
-      this.#record.mark(`a caller gives up, by ${by}`);
+      this.#record.cover(`a caller gives up, by ${by}`);
     });
     this.#programs.promises.watch(
       member,
@@ -163,7 +163,7 @@ export class TimedCallChecker {
     const waiting = this.#calls.filter(
       (call) => call.caller === caller && nodeOfPid(call.callee) === node && call.settledAtMs === undefined,
     );
-    if (waiting.length > 1) this.#record.mark("several calls end with their callee's node");
+    if (waiting.length > 1) this.#record.cover("several calls end with their callee's node");
     caller.clock.after(1, () => {
       const stillPending = waiting.find(({ settledAtMs }) => settledAtMs === undefined);
       if (stillPending !== undefined)
@@ -229,7 +229,7 @@ export class TimedCallChecker {
     )
       return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, endedAtMs + HANDLER_START_MS)) return;
-    record.mark("a callee ends while it is waited for");
+    record.cover("a callee ends while it is waited for");
     if (isCancelled) record.fail("calls end when their callee does", `ask ${index} to ${callee}`);
   }
 
@@ -243,7 +243,7 @@ export class TimedCallChecker {
     if (atMs + (caller === member ? 0 : this.#record.maxDeliveryMs) >= drain.endedMs) return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, drain.endedMs)) return;
     // This coverage point is too rare to require in 1,000 runs.
-    record.mark("a node that drains was index before");
+    record.cover("a node that drains was index before");
     if (failure === "NO_SUCH_PROCESS" || failure === "NODE_DOWN")
       record.fail("who drains answers first", `ask ${index} to ${callee}: ${failure}`);
   }
@@ -263,14 +263,14 @@ export class TimedCallChecker {
     const { operation, hasStarted } = call;
     const { network } = this.#record.world;
     if (hasStarted && operation.answerBytes >= network.maxPayload / 2)
-      this.#record.mark("an answer is too large for the bus");
+      this.#record.cover("an answer is too large for the bus");
     else this.#record.fail("a call fails only where its handler does", `ask ${index}: ${error.message}`);
   }
 
   /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
   #checkCallCycle(index: number, { atMs, callee, caller, callerRanConcurrently }: TimedCall): void {
     const record = this.#record;
-    record.mark("a call is refused as a circle");
+    record.cover("a call is refused as a circle");
     if (callerRanConcurrently)
       record.fail("who does two things at once closes no circle", `ask ${index} to ${callee}`);
     // A bus outage may have delayed the error.

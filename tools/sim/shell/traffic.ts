@@ -22,7 +22,7 @@ const SMALL_TABLE_ENTRIES = 10;
 interface TrafficRecord {
   readonly world: SimulatedCluster;
   worstFault(fromMs: number, names: readonly string[]): string | undefined;
-  mark(name: string): void;
+  cover(name: string): void;
   fail(invariant: string, details: string): void;
 }
 
@@ -85,7 +85,7 @@ export class TrafficChecker {
         fetched.entries += message.entries.length;
         for (const { sequence } of message.entries) fetched.distinct.add(sequence);
         const { distinct, entries } = fetched;
-        if (distinct.size > SMALL_TABLE_ENTRIES) record.mark("a large table is fetched");
+        if (distinct.size > SMALL_TABLE_ENTRIES) record.cover("a large table is fetched");
         if (entries > MAX_COPIES * distinct.size + SMALL_TABLE_ENTRIES)
           record.fail("a table crosses a link about once", `${key}: ${entries} entries for ${distinct.size}`);
       }

@@ -155,7 +155,7 @@ export class WatchViews {
           record.fail("a watch starts with the state", `${what} on ${this.#member.name}: ${event.kind}`);
         isFirst = false;
         if (event.kind === "resync") {
-          record.mark("a reader falls behind");
+          record.cover("a reader falls behind");
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
           // Stop reading, because an endless series of resyncs would block the simulation.
@@ -201,7 +201,7 @@ export class WatchViews {
         return;
       }
       case "unregistered": {
-        this.#record.mark(`a name ends: ${describeUnregisterReason(event.reason)}`);
+        this.#record.cover(`a name ends: ${describeUnregisterReason(event.reason)}`);
         this.#exitReasons.checkReported(this.#member.name, event.registration.pid, event.reason);
         const [name, entry] = nameEntry(event.registration);
         const before = this.names.get(name);
@@ -214,7 +214,7 @@ export class WatchViews {
         return;
       }
       case "clash":
-        this.#record.mark(`a verdict is told: ${describeVerdict(event.verdict)}`);
+        this.#record.cover(`a verdict is told: ${describeVerdict(event.verdict)}`);
         return;
     }
   }
@@ -248,8 +248,8 @@ export class WatchViews {
     }
     const joins = presenceEntries(topic, event.joins);
     const leaves = presenceEntries(topic, event.leaves);
-    if (joins.length > 0 && leaves.length > 0) this.#record.mark("a diff of joins and leaves");
-    if (leaves.length > 1) this.#record.mark("a diff of several leaves");
+    if (joins.length > 0 && leaves.length > 0) this.#record.cover("a diff of joins and leaves");
+    if (leaves.length > 1) this.#record.cover("a diff of several leaves");
     for (const [key, entry] of joins) {
       if (this.presences.has(key))
         this.#record.fail("who is there does not join", `${entry} on ${this.#member.name}`);

@@ -36,36 +36,29 @@ const MAX_HOLDER_CHANGE_GAP_MS = 300;
 export function generateShellPlan(seed: string): Plan {
   const plan = generate(seed);
   const random = new SeededRandom(seed).fork("shells");
+  const pickerFor = (stream: string): RandomPicker => new RandomPicker(random.fork(stream));
   const hasCut = plan.faults.some(({ kind }) => kind === "cut");
   const mayPartition = !isPartitionFreePlan(plan) && !hasCut;
-  const longPause = mayPartition
-    ? generateLongPause(new RandomPicker(random.fork("sleeper")), plan)
-    : undefined;
+  const longPause = mayPartition ? generateLongPause(pickerFor("sleeper"), plan) : undefined;
   const split =
-    mayPartition && longPause === undefined
-      ? generateSplitBrain(new RandomPicker(random.fork("split")), plan)
-      : longPause;
-  const reregistrations = generateReregistrations(
-    new RandomPicker(random.fork("again")),
-    plan,
-    split?.operations ?? [],
-  );
-  const presences = generatePresences(new RandomPicker(random.fork("presences")), plan);
-  const holderChanges = generateHolderChanges(new RandomPicker(random.fork("relays")), plan, plan.faults);
-  const pubSub = generatePubSub(new RandomPicker(random.fork("talks")), plan);
-  const timedCalls = generateTimedCalls(new RandomPicker(random.fork("asks")), plan);
-  const bulk = generateLargeEntries(new RandomPicker(random.fork("bulk")), plan);
-  const fragmentLoss = generateFragmentLoss(new RandomPicker(random.fork("torn")), plan);
-  const rare = generateRareOperations(new RandomPicker(random.fork("rare")), plan);
-  const extraWatchers = generateExtraWatchers(new RandomPicker(random.fork("onlookers")), plan);
-  const updateRace = generateConcurrentUpdates(new RandomPicker(random.fork("tally")), plan);
-  const secondScopeOperations = generateSecondScopeOperations(new RandomPicker(random.fork("asides")), plan);
-  const lossyWrites = generateWritesOnLossyLink(new RandomPicker(random.fork("unheard")), plan);
-  const joinThenSend = generateJoinThenSend(new RandomPicker(random.fork("news")), plan);
-  const outage = generateBusOutage(new RandomPicker(random.fork("outage")), plan);
-  const thirdPartyTransfer = generateThirdPartyTransfer(new RandomPicker(random.fork("third hand")), plan);
-  const scenario = generateScenario(new RandomPicker(random.fork("stories")), plan);
-  const busy = new RandomPicker(random.fork("busy"));
+    mayPartition && longPause === undefined ? generateSplitBrain(pickerFor("split"), plan) : longPause;
+  const reregistrations = generateReregistrations(pickerFor("again"), plan, split?.operations ?? []);
+  const presences = generatePresences(pickerFor("presences"), plan);
+  const holderChanges = generateHolderChanges(pickerFor("relays"), plan, plan.faults);
+  const pubSub = generatePubSub(pickerFor("talks"), plan);
+  const timedCalls = generateTimedCalls(pickerFor("asks"), plan);
+  const bulk = generateLargeEntries(pickerFor("bulk"), plan);
+  const fragmentLoss = generateFragmentLoss(pickerFor("torn"), plan);
+  const rare = generateRareOperations(pickerFor("rare"), plan);
+  const extraWatchers = generateExtraWatchers(pickerFor("onlookers"), plan);
+  const updateRace = generateConcurrentUpdates(pickerFor("tally"), plan);
+  const secondScopeOperations = generateSecondScopeOperations(pickerFor("asides"), plan);
+  const lossyWrites = generateWritesOnLossyLink(pickerFor("unheard"), plan);
+  const joinThenSend = generateJoinThenSend(pickerFor("news"), plan);
+  const outage = generateBusOutage(pickerFor("outage"), plan);
+  const thirdPartyTransfer = generateThirdPartyTransfer(pickerFor("third hand"), plan);
+  const scenario = generateScenario(pickerFor("stories"), plan);
+  const busy = pickerFor("busy");
   // Only one of these two workloads per plan, so that other calls are not blocked for too long.
   const busyCalls = busy.chance(0.5) ? generateCallCycle(busy, plan) : generateMixedDeadlines(busy, plan);
   const added = [
@@ -89,9 +82,9 @@ export function generateShellPlan(seed: string): Plan {
       ...generateRareOptions(random, plan),
     ],
   ];
-  const watchPicker = new RandomPicker(random.fork("looks"));
+  const watchPicker = pickerFor("looks");
   const nodeIndexes = Array.from({ length: plan.nodes + 3 }, (_, index) => index);
-  const drains = new RandomPicker(random.fork("drains"));
+  const drains = pickerFor("drains");
   const frameBytes = fragmentLoss.frameBytes ?? bulk.frameBytes;
   return {
     ...plan,

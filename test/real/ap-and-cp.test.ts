@@ -6,18 +6,21 @@ import type { Timeline } from "../../examples/ap-and-cp/timeline.ts";
 import { programOf } from "../programs/program.ts";
 import { OsProcess } from "../support/os-process.ts";
 
-/** What the script runs when it has built the package: these settings have Node find what was built, not the sources. */
+/**
+ * The command that the npm script runs after the build. These settings make Node.js load the built package instead of
+ * the sources.
+ */
 const COMMAND = ["--tsconfig", "tsconfig.build.json", "examples/ap-and-cp/main.ts"];
-/** Two renewals of a lease are apart by that. */
+/** The interval between two lease renewals. */
 const STALL_MS = 650;
 const MAIN = new URL("../../examples/ap-and-cp/main.ts", import.meta.url);
 const AS_SCRIPT = ["node_modules/tsx/dist/cli.mjs", ...COMMAND];
 
-/** A folder for `--out`. */
+/** A temporary folder for `--out`. */
 class Out implements Disposable {
   readonly path = mkdtempSync(join(tmpdir(), "ap-and-cp-"));
 
-  /** Available and strict. */
+  /** The timelines of the available (AP) and the strict (CP) name. */
   get records(): readonly [Timeline, Timeline] {
     return JSON.parse(readFileSync(join(this.path, "timeline.json"), "utf8")) as [Timeline, Timeline];
   }
@@ -27,16 +30,16 @@ class Out implements Disposable {
   }
 }
 
-// A round is twelve seconds of waiting.
+// Runs concurrently, because each round waits for twelve seconds.
 describe.concurrent("the example ap-and-cp", () => {
-  test("the example ap-and-cp is run by its script from what was built", () => {
+  test("the npm script of the ap-and-cp example runs the built package", () => {
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: object };
     expect(scripts).toMatchObject({
       "example:ap-and-cp": `npm run --silent build && tsx ${COMMAND.join(" ")}`,
     });
   });
 
-  test("with --once ends with 0, and has shown and written both timelines of one partition", async () => {
+  test("the ap-and-cp example with --once prints and saves both timelines of one partition", async () => {
     using out = new Out();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
@@ -52,16 +55,16 @@ describe.concurrent("the example ap-and-cp", () => {
     expect([cp.cutMs, cp.healMs]).toEqual([ap.cutMs, ap.healMs]);
     expectTwoThenOne(ap);
     expectNeverTwo(cp);
-    // It began where the minority is, so it had to move.
+    // The strict holder started on the minority side, so the name had to move.
     const [first, ...later] = cp.holdings;
     expect(first).toMatchObject({ node: "east-1", end: "leaseLost" });
     expect(later.map(({ node }) => node)).toContainEqual(expect.stringMatching(/^west-/));
     expect(cp.refusals.map(({ node }) => node.slice(0, 5))).toContain("east-");
-    // The tokens that were shown are those of the run.
+    // The printed tokens match the recorded ones.
     for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
-  test("without --once goes on with one that keeps its majority, until Ctrl-C", async () => {
+  test("the ap-and-cp example continues with a holder on the majority side, until Ctrl-C", async () => {
     using out = new Out();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");
@@ -71,11 +74,11 @@ describe.concurrent("the example ap-and-cp", () => {
     expectTwoThenOne(ap);
     expectNeverTwo(cp);
     expect(cp.holdings[0]?.node).toBe("west-1");
-    // A program that stood still for most of a lease may have lost it, partition or not.
+    // A process that stalled for most of a lease may have lost it, with or without a partition.
     if (cp.stallMs < STALL_MS) expect(cp.holdings).toMatchObject([{ end: "stillRunning" }]);
   });
 
-  test("the example ap-and-cp answers an option that is none with the usage, and 2", async () => {
+  test("the ap-and-cp example prints its usage and exits with 2 on an unknown option", async () => {
     await using example = new OsProcess([programOf(MAIN), "--twice"]);
     expect([await example.ended(), example.output]).toEqual([
       2,
@@ -84,7 +87,7 @@ describe.concurrent("the example ap-and-cp", () => {
   });
 });
 
-/** One on each side of the partition at the same time, and one in the end. */
+/** Expects one holder on each side during the partition, and a single holder at the end. */
 function expectTwoThenOne({ cutMs, endMs, healMs, holdings, ticks }: Timeline): void {
   const [east, west] = ["east-", "west-"].map((side) =>
     holdings.find(({ node, fromMs, toMs }) => node.startsWith(side) && fromMs < healMs && toMs > cutMs),

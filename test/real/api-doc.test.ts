@@ -42,12 +42,12 @@ function section(heading: string): string {
   return REFERENCE.split(/^##? /m).find((text) => text.startsWith(`${heading}\n`)) ?? "";
 }
 
-/** The program under that heading, for a reader to run as it is. */
+/** Returns the runnable program under this heading. */
 function programUnder(heading: string): string {
   return /```js\n([\s\S]*?)```/.exec(section(heading))?.[1] ?? "";
 }
 
-/** A part of a program, with what the document says is known in it; a program of its own is left as it is. */
+/** Wraps a code fragment in the declarations that the document assumes. A complete program is returned unchanged. */
 function wholeProgram(part: string): string {
   if (part.startsWith("import ")) return part;
   return `import type { ClusterNode, Contender, Pid, Process, Resolver } from "rollcall";
@@ -60,7 +60,7 @@ function isTold(name: string, text: string): boolean {
   return new RegExp(`\`(node\\.)?${name}[\`(<]`).test(text);
 }
 
-/** Whether it stands in a list of fields there. */
+/** Whether the text lists this name as a field. */
 function isField(name: string, text: string): boolean {
   return new RegExp(`\`\\{ [^\`]*\\b${name}\\b[^\`]*\\}\``).test(text);
 }
@@ -76,7 +76,7 @@ const HOLDER: Record<keyof StrictHolder, true> = { pid: true, node: true, token:
 const REPORT: Record<keyof testing.SimulationReport, true> = { seeds: true, events: true, virtualMs: true };
 const LINE: Record<keyof testing.SimulationLine, true> = { atMs: true, who: true, what: true };
 
-describe("the reference", () => {
+describe("the API reference", () => {
   let programs: Programs;
 
   beforeEach(() => {
@@ -85,13 +85,13 @@ describe("the reference", () => {
 
   afterEach(() => programs.end());
 
-  /** In a cluster of its own: others on this machine may run the same. */
+  /** Runs the program in its own cluster, because other runs on this machine may use the same program. */
   function runUnder(heading: string, ...words: string[]): OsProcess {
     const code = programUnder(heading).replace(/cluster: "\w+"/g, `cluster: "${programs.folder}"`);
     return programs.run(words[0] ?? "program", code, ...words);
   }
 
-  test("the reference has parts of programs that compile, with the compiler's settings that it names", async () => {
+  test("code fragments in the API reference compile with the documented compiler settings", async () => {
     const parts = blocks("ts");
     expect(parts.length).toBeGreaterThan(4);
     for (const [index, part] of parts.entries()) programs.write(`part-${index}.ts`, wholeProgram(part));
@@ -103,12 +103,12 @@ describe("the reference", () => {
     expect(compiled).not.toBeInstanceOf(Error);
   });
 
-  test("the reference has programs that are all run here", () => {
+  test("every complete program in the API reference is run by a test", () => {
     const run = ["API: nodes", "Stopping", "Groups, topics and presence"].map(programUnder);
     expect(blocks("js")).toEqual(run);
   });
 
-  test("the reference has most of it in one short program, which says what it should, and ends by itself", async () => {
+  test("the overview program in the API reference prints the expected output and exits", async () => {
     const example = runUnder("API: nodes");
     expect(await example.ended()).toBe(0);
     expect(example.stdout).toBe("an apple costs 12\nshop hears: closing time\nprices is gone: normal\n");
@@ -116,7 +116,7 @@ describe("the reference", () => {
     expect(lines.filter((line) => line !== "" && !line.startsWith("//")).length).toBeLessThan(21);
   });
 
-  test("the reference has a chat that tells who joins, who speaks and who leaves", async () => {
+  test("the chat program in the API reference reports joins, messages and leaves", async () => {
     const ann = runUnder("Groups, topics and presence", "ann");
     await ann.says("here: ann");
     const bob = runUnder("Groups, topics and presence", "bob");
@@ -129,12 +129,12 @@ describe("the reference", () => {
     expect(await bob.ended()).toBe(0);
   });
 
-  test("the reference has the defaults of all settings", () => {
+  test("the API reference lists the default of every setting", () => {
     const { failureDetection, limits } = parseOptions({ cluster: "any" });
     expect(defaultsIn(page("limits.md"))).toEqual({ ...failureDetection, ...limits });
   });
 
-  test("the reference has a program that stays up until it is interrupted, and leaves in good order", async () => {
+  test("the long-running program in the API reference shuts down cleanly when interrupted", async () => {
     const program = runUnder("Stopping");
     await program.says("up");
     await delay(1_500);
@@ -144,7 +144,7 @@ describe("the reference", () => {
     expect(await program.ended()).toBe(0);
   });
 
-  test("the reference leaves out nothing that is exported, and no method", () => {
+  test("the API reference covers every export and method", () => {
     const methods = [
       RunningNode,
       ScopeNames,
@@ -161,7 +161,7 @@ describe("the reference", () => {
     expect(names.filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
   });
 
-  test("the reference leaves out nothing of strict names: no method of a lease, no option, no statistic", () => {
+  test("the API reference covers every method, option and statistic of strict names", () => {
     const strictNames = section("Strict names");
     const told = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
     expect(told.filter((name) => !isTold(name, strictNames))).toEqual([]);
@@ -169,7 +169,7 @@ describe("the reference", () => {
     expect(Object.keys(NO_LEASES).filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
   });
 
-  test("the reference leaves out nothing of `rollcall/testing`: no export, no type, no option", () => {
+  test("the API reference covers every export, type and option of `rollcall/testing`", () => {
     const ofTesting = page("testing.md");
     const exported = readFileSync("src/testing.ts", "utf8").matchAll(/\{([^}]+)\}/g);
     const names = [...exported].flatMap(([, list = ""]) => list.match(/\w+/g) ?? []);

@@ -7,7 +7,10 @@ import { type SyntaxNode, visit } from "../style/rules.ts";
 
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 
-/** The syntax that does something. Declarations are left out, because the bundler rewrites classes, imports and exports. */
+/**
+ * The syntax kinds that have an effect. Declarations are left out, because the bundler rewrites classes, imports and
+ * exports.
+ */
 const COUNTED = /^(?!Block|Empty)\w+Statement$|^(Call|New|Assignment)Expression$/;
 
 function filesIn(folder: string): string[] {

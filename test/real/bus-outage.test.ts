@@ -8,15 +8,15 @@ import { WorkerCluster } from "../support/worker-cluster.ts";
 import { beginLoads, endLoads, expectAllNames, expectUnions, progress } from "../support/worker-load.ts";
 
 const DOWN_MS = 1_000;
-/** Long, so that no busy machine makes an outage longer. */
+/** Long grace periods, so that the outage stays within them on a busy machine. */
 const node = {
   resolve: "keepOldest",
   failureDetection: { busGraceMs: 120_000, arbiterTimeoutMs: 120_000 },
 } as const;
-/** Names that each node registers before, and again after: enough to be in the middle of things. */
+/** How many names each node registers before and after the outage: enough to have writes in flight. */
 const BUSY = 60;
 
-/** The nodes go on with names and groups of their own while `outage` happens. */
+/** Keeps the nodes registering names and joining groups while `outage` runs. */
 async function goThrough(workers: readonly Worker[], outage: () => Promise<void>): Promise<LoadReport[]> {
   await Promise.all(workers.map(watchEverybodyElse(workers)));
   await beginLoads(workers);
@@ -39,9 +39,9 @@ function watchEverybodyElse(workers: readonly Worker[]): (worker: Worker) => Pro
   };
 }
 
-/** What holds of every outage of the bus that is no partition. */
+/** Defines the tests that apply to every bus outage that is not a partition. */
 function nothingIsLost(workers: () => readonly Worker[], reports: () => readonly LoadReport[]): void {
-  test("no monitor fires, and no node is seen to go down", () => {
+  test("a bus outage fires no monitor and marks no node as down", () => {
     for (const worker of workers()) {
       expect(worker.seen("node").map(({ event }) => event.kind)).toContain("state");
       expect(worker.seen("down")).toEqual([]);
@@ -49,20 +49,20 @@ function nothingIsLost(workers: () => readonly Worker[], reports: () => readonly
     }
   });
 
-  test("every registration succeeds, and is on all nodes", async () => {
+  test("registrations during a bus outage succeed and reach all nodes", async () => {
     await expectAllNames(workers(), reports());
   });
 
-  test("every group is the exact union of its members", async () => {
+  test("group memberships are complete on all nodes after a bus outage", async () => {
     await expectUnions(workers(), reports());
   });
 
-  test("nothing clashed", () => {
+  test("a bus outage causes no name conflict", () => {
     for (const worker of workers()) expect(worker.seen("resolving")).toEqual([]);
   });
 }
 
-describe.concurrent("the only server of the bus is killed, and started again after a while", () => {
+describe.concurrent("the only NATS server is killed and restarted", () => {
   let cluster: WorkerCluster<3>;
   let reports: readonly LoadReport[] = [];
 
@@ -83,7 +83,7 @@ describe.concurrent("the only server of the bus is killed, and started again aft
   );
 });
 
-describe.concurrent("one of three clustered servers is killed, under nodes that can go to the others", () => {
+describe.concurrent("one of three clustered NATS servers is killed", () => {
   let servers: NatsCluster;
   let cluster: WorkerCluster<3>;
   let reports: readonly LoadReport[] = [];
@@ -110,7 +110,8 @@ describe.concurrent("one of three clustered servers is killed, under nodes that 
     await servers[Symbol.asyncDispose]();
   });
 
-  test("some nodes were on it, and have moved", () => expect(moved.length).toBeGreaterThan(0));
+  test("nodes on a killed NATS server move to the other servers", () =>
+    expect(moved.length).toBeGreaterThan(0));
 
   nothingIsLost(
     () => cluster.workers,
@@ -118,7 +119,7 @@ describe.concurrent("one of three clustered servers is killed, under nodes that 
   );
 });
 
-/** The names of the clients of a server, by its monitoring page. */
+/** Reads the names of a server's clients from its monitoring endpoint. */
 async function clientsOf(log: string): Promise<readonly string[]> {
   const [, port] = /http monitor on 127\.0\.0\.1:(\d+)/.exec(log) ?? [];
   const page = await fetch(`http://127.0.0.1:${port}/connz`);

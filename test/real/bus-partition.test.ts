@@ -7,22 +7,22 @@ import { beginLoads, endLoads, expectAllNames, expectUnions, progress } from "..
 
 /** Names that every side registers. */
 const CLASHES = 40;
-/** Names of its own that each node registers before the cut, during it and after it. */
+/** How many unique names each node registers before, during and after the partition. */
 const BUSY = 40;
 const names = Array.from({ length: CLASHES }, (_, index) => `clash-${index}`);
 
 interface Story {
   readonly cluster: WorkerCluster<3>;
   readonly reports: readonly LoadReport[];
-  /** Name → those who registered it, in the order in which they did. */
+  /** For each name, the processes that registered it, in order of registration. */
   readonly contenders: ReadonlyMap<string, readonly Pid[]>;
-  /** Name → each run of a resolver anywhere, as it was shown the clash. */
+  /** For each name, the conflicts that were passed to a resolver on any node. */
   readonly runs: ReadonlyMap<string, readonly Clash[]>;
 }
 
 /**
- * Three nodes on three servers go on with names and groups of their own, while the routes between the sides are cut for longer
- * than it takes to give each other up. One node of each side registers the same names. Then it heals.
+ * Partitions three nodes on three NATS servers until the sides declare each other down, and then heals the routes. The
+ * nodes keep writing their own names and groups, and one node on each side registers the same names.
  */
 async function cutAndHeal(setup: NodeSetup, divide: (workers: WorkerCluster<3>["workers"]) => Worker[][]) {
   const cluster = await WorkerCluster.startSplittable(3, { node: { ...setup, resolve: "keepOldest" } });
@@ -60,7 +60,7 @@ async function holders(worker: Worker): Promise<readonly (Pid | undefined)[]> {
   return names.map((name) => all[name]);
 }
 
-/** Until every loser has gone: the last of the clashes is decided then. */
+/** Waits until every loser has exited, which means that all conflicts are resolved. */
 async function oneHolderEach(
   workers: readonly Worker[],
   contenders: ReadonlyMap<string, readonly Pid[]>,
@@ -78,7 +78,7 @@ async function oneHolderEach(
 }
 
 function whatHoldsAfterwards(story: () => Story): void {
-  test("all nodes have all names of all sides", async () => {
+  test("after a partition heals, every node has the names from all sides", async () => {
     const { cluster, reports } = story();
     const clashed = Object.fromEntries(
       (await holders(cluster.workers[0])).map((pid, index) => [names[index], pid]),
@@ -86,12 +86,12 @@ function whatHoldsAfterwards(story: () => Story): void {
     await expectAllNames(cluster.workers, reports, clashed as Record<string, string>);
   });
 
-  test("every group is the exact union of its members", async () => {
+  test("after a partition heals, every group has exactly the members from all sides", async () => {
     const { cluster, reports } = story();
     await expectUnions(cluster.workers, reports);
   });
 
-  test("exactly one contender of each clash is left, which holds the name; the others were told why they ended", async () => {
+  test("after a partition heals, each conflicting name has one holder, and the losers exit with the reason", async () => {
     const { cluster, contenders } = story();
     const winners = await holders(cluster.workers[1]);
     const exits = cluster.workers.flatMap((worker) => worker.seen("exited"));
@@ -112,7 +112,7 @@ function whatHoldsAfterwards(story: () => Story): void {
 describe.concurrent.each<[string, NodeSetup]>([
   ["with shortened times", { failureDetection: QUICK }],
   ["with the default times", {}],
-])("two sides of three nodes are cut off from each other, and healed (%s)", (_times, setup) => {
+])("three nodes are partitioned into two sides, and healed (%s)", (_times, setup) => {
   let story: Story;
 
   beforeAll(async () => {
@@ -120,7 +120,7 @@ describe.concurrent.each<[string, NodeSetup]>([
   });
   afterAll(() => story?.cluster[Symbol.asyncDispose]());
 
-  test("the resolver ran once per clash in the whole cluster, and was shown both contenders, the older first", () => {
+  test("the resolver runs once per name conflict in the cluster, with both contenders, oldest first", () => {
     for (const [name, runs] of story.runs) {
       expect(runs.map(({ contenders }) => contenders.map(({ pid }) => pid))).toEqual([
         story.contenders.get(name),
@@ -131,7 +131,7 @@ describe.concurrent.each<[string, NodeSetup]>([
   whatHoldsAfterwards(() => story);
 });
 
-describe.concurrent("three sides of one node each are cut off from each other, and healed", () => {
+describe.concurrent("three nodes are partitioned into three sides, and healed", () => {
   let story: Story;
 
   beforeAll(async () => {
@@ -139,7 +139,7 @@ describe.concurrent("three sides of one node each are cut off from each other, a
   });
   afterAll(() => story?.cluster[Symbol.asyncDispose]());
 
-  test("every contender was shown to some resolver, and no set of contenders to two", () => {
+  test("after a three-way partition, every contender reaches a resolver, and no conflict is resolved twice", () => {
     for (const [name, runs] of story.runs) {
       const shown = runs.map(({ contenders }) => contenders.map(({ pid }) => pid));
       expect(new Set(shown.flat())).toEqual(new Set(story.contenders.get(name)));

@@ -4,7 +4,10 @@ import { expect, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
 import { SHORT_LIVED } from "../support/node-flags.ts";
 
-/** What programs, and the libraries in them, do to what all objects have. It says `true` for each value that came back as it was. */
+/**
+ * A program that modifies built-in prototypes, as some libraries do. It prints `true` for each value that survives a
+ * round trip.
+ */
 const PROGRAM = `
 import { isDeepStrictEqual } from "node:util";
 import { z } from "zod";
@@ -64,7 +67,7 @@ console.log(JSON.stringify(same));
 /** Before any import is evaluated. */
 const FIRST = "data:text/javascript,Object.prototype.extend = function () { return this; }";
 
-// Each mostly waits for its nodes to find each other.
+// Runs concurrently, because each case mostly waits for its nodes to find each other.
 test.concurrent.each<[string, string, readonly string[]]>([
   ["nothing is changed", "none", []],
   ["somebody gave methods to all objects", "added", []],
@@ -73,7 +76,7 @@ test.concurrent.each<[string, string, readonly string[]]>([
   ["Node was started with --frozen-intrinsics", "none", ["--frozen-intrinsics"]],
   ["Node was started with --disable-proto=throw", "none", ["--disable-proto=throw"]],
   ["Node was started with --disable-proto=delete", "none", ["--disable-proto=delete"]],
-])("options are taken and values carried where %s", async (_title, change, flags) => {
+])("options and message values work when %s", async (_title, change, flags) => {
   const words = [
     ...SHORT_LIVED,
     ...flags,

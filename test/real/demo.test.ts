@@ -14,7 +14,7 @@ afterEach(() => {
   nodes.clear();
 });
 
-test("`--once` tells the whole story, ends with 0, and leaves no process behind", async () => {
+test("the demo with `--once` runs all steps, exits with 0, and leaves no process behind", async () => {
   const { demo, output } = startDemo(["--once"]);
   const [code] = await once(demo, "close");
   expect(output.text, "the whole output").not.toContain("✗ FAILED");
@@ -31,14 +31,14 @@ test("`--once` tells the whole story, ends with 0, and leaves no process behind"
   expect([...nodes].filter(isAlive)).toStrictEqual([]);
 });
 
-test("the nodes do not outlive a demo that is killed", async () => {
+test("the demo's nodes exit when the demo is killed", async () => {
   const { demo } = startDemo([]);
   await eventually(() => nodes.size === 5);
   demo.kill("SIGKILL");
   await eventually(() => ![...nodes].some(isAlive));
 });
 
-test("Ctrl-C in the middle of the story ends it and its nodes in good order", async () => {
+test("Ctrl-C shuts down a running demo and its nodes cleanly", async () => {
   const { demo, output } = startDemo([]);
   await eventually(() => nodes.size === 5);
   demo.kill("SIGINT");
@@ -48,7 +48,7 @@ test("Ctrl-C in the middle of the story ends it and its nodes in good order", as
   expect([...nodes].filter(isAlive)).toStrictEqual([]);
 });
 
-test("an option that is none is answered with the usage, and 2", async () => {
+test("the demo prints its usage and exits with 2 on an unknown option", async () => {
   const { demo, output } = startDemo(["--twice"]);
   const [code] = await once(demo, "close");
   expect([code, output.text]).toStrictEqual([2, expect.stringContaining("Usage: npm run demo")]);

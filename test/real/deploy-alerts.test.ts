@@ -13,7 +13,7 @@ type Series = Readonly<Record<string, string>>;
 
 const ZERO = "0x40";
 const BUSY = "0+600x40";
-/** 60 events a minute from minute 10 on, in a series that exists only from then. */
+/** A series that first appears at minute 10, and then counts 60 events a minute. */
 const APPEARS = "_x10 60+60x30";
 /** A few events in one minute, shortly before the alerts are read. */
 const BLIP = "0x20 3x20";
@@ -49,7 +49,7 @@ const HEALTHY: Series = {
 
 const VANISHED: Series = { "up{$a}": ENDS(1), "up{$b}": ENDS(1), [UP_A]: ENDS(2), [UP_B]: ENDS(2) };
 
-/** A healthy cluster whose counters of failures stand at 1. */
+/** A healthy cluster whose failure counters are at 1, with one scrape missing. */
 function withMissedScrape(minute: number): Series {
   const values = (at: (index: number) => number, missed = "stale"): string =>
     Array.from({ length: 41 }, (_, index) => (index === minute ? missed : at(index))).join(" ");
@@ -132,7 +132,7 @@ const SCENARIOS: readonly (readonly [name: string, changes: Series, alerts: read
   ],
 ];
 
-test("every alert has a scenario in which it fires", () => {
+test("every Prometheus alert has a test scenario in which it fires", () => {
   const rules: { alert: string }[] = parse(readFileSync(RULES, "utf8")).groups[0].rules;
   expect(new Set(SCENARIOS.flatMap(([, , alerts]) => alerts.map((alert) => `Rollcall${alert}`)))).toEqual(
     new Set(rules.map(({ alert }) => alert)),
@@ -140,14 +140,14 @@ test("every alert has a scenario in which it fires", () => {
 });
 
 // promtool's samples are exactly a minute apart, so before version 3 it finds two even in a window of one minute.
-test("every window holds three scrapes of one minute", () => {
+test("every alert window covers three one-minute scrapes", () => {
   const windows = readFileSync(RULES, "utf8").match(/\[\d+[a-z]\]/g) ?? [];
   expect(windows.length).toBeGreaterThan(5);
   expect(windows.filter((window) => /s|\[[12]m/.test(window))).toEqual([]);
 });
 
 describeWith("promtool", "the alerts", (promtool) => {
-  test("fire in their scenarios, and in no others, at intervals of one minute", ({ onTestFinished }) => {
+  test("alerts fire only in their own scenarios at a one-minute scrape interval", ({ onTestFinished }) => {
     const tests = SCENARIOS.map(([name, changes, alerts]) => ({
       name,
       interval: "1m",

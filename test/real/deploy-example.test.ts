@@ -49,7 +49,7 @@ const alertQueries = (parse(read("alerts.yaml")).groups[0].rules as { expr: stri
   ({ expr }) => expr,
 );
 
-test("the grace periods exceed the time that stopping may take", () => {
+test("the deployment's grace periods exceed the longest possible shutdown", () => {
   const stopMs = ({ LINGER_MS, CLOSE_MS, DRAIN_MS }: Variables): number =>
     Number(LINGER_MS) + Number(CLOSE_MS) + Number(DRAIN_MS) + EXIT_MS;
   expect(pod.terminationGracePeriodSeconds * 1_000).toBeGreaterThanOrEqual(stopMs(podVariables));
@@ -57,7 +57,7 @@ test("the grace periods exceed the time that stopping may take", () => {
   expect(Number(/^(\d+)s$/.exec(grace)?.[1]) * 1_000).toBeGreaterThanOrEqual(stopMs(environment));
 });
 
-test("all files agree on the probe port", () => {
+test("all deployment files agree on the probe port", () => {
   const port = Number(podVariables["PROBE_PORT"]);
   for (const probe of probes)
     expect(container.ports.find(({ name }) => name === probe.port)?.containerPort).toBe(port);
@@ -69,7 +69,7 @@ test("all files agree on the probe port", () => {
     if (!/^(ROLLCALL|NATS)_/.test(name)) expect(read("app.mjs")).toContain(`env.${name} `);
 });
 
-test("the pod has a limited /tmp for imports", () => {
+test("the example pod has a size-limited /tmp for state imports", () => {
   const mount = container.volumeMounts.find(({ mountPath }) => mountPath === "/tmp");
   expect(pod.volumes.find(({ name }) => name === mount?.name)?.emptyDir?.sizeLimit).toBeDefined();
 });
@@ -116,7 +116,7 @@ describe("the example program", () => {
     await nats?.[Symbol.asyncDispose]();
   });
 
-  test("has every metric that the dashboard and the rules name", async () => {
+  test("the deployment example exposes every metric that its dashboard and alert rules use", async () => {
     const metrics = await (await second.probe(template.metadata.annotations["prometheus.io/path"])).text();
     const existing = [...metrics.matchAll(/^# TYPE (\S+) (\S+)$/gm)].flatMap(([, name, type]) =>
       type === "histogram" ? ["bucket", "sum", "count"].map((ending) => `${name}_${ending}`) : name,
@@ -134,7 +134,7 @@ describe("the example program", () => {
     for (const [, name, label] of selected) expect(metrics).toContain(`\n${name}{${label}} `);
   });
 
-  test("is alive but not ready with a wrong DATABASE_URL, so a rollout stops", async () => {
+  test("the deployment example is live but not ready with a wrong DATABASE_URL, so a rollout stops", async () => {
     const DATABASE_URL = `postgres://nobody@127.0.0.1:${await freePort()}/counters`;
     const { app, probe } = await start({ ROLLCALL_CLUSTER: "broken", DATABASE_URL, LINGER_MS: "0" });
     const readiness = await probe(container.readinessProbe.httpGet.path);
@@ -145,7 +145,7 @@ describe("the example program", () => {
   });
 
   describeWith("promtool", "its metrics", (promtool) => {
-    test("pass promtool's checks", async () => {
+    test("the deployment example's metrics pass promtool's checks", async () => {
       await second.add("linted");
       const input = await (await second.probe("/metrics")).text();
       const { status, stderr } = spawnSync(promtool, ["check", "metrics"], { input, encoding: "utf8" });
@@ -153,7 +153,7 @@ describe("the example program", () => {
     });
   });
 
-  test("answers the pod's probes, and drains on SIGTERM without cutting a connection", async () => {
+  test("the deployment example answers probes, and drains on SIGTERM without cutting a connection", async () => {
     for (const { path } of probes) expect((await first.probe(path)).status).toBe(200);
     const keys = Array.from({ length: 20 }, (_, index) => `key-${index}`);
     const addAll = async (to: typeof first) => new Set(await Promise.all(keys.map(to.add)));
@@ -180,7 +180,7 @@ describe("the example program", () => {
 });
 
 describeWith("docker-compose", "the Compose file", (command) => {
-  test("is valid", async () => {
+  test("the example's Docker Compose file is valid", async () => {
     const { stdout, stderr } = await run(command, [
       "--file",
       `${FOLDER}/compose.yaml`,
@@ -195,7 +195,9 @@ describeWith("docker-compose", "the Compose file", (command) => {
 });
 
 describeWith("promtool", "the files for Prometheus", (promtool) => {
-  test("the configuration, the rules and the dashboard's queries are valid", async ({ onTestFinished }) => {
+  test("the example's Prometheus configuration, alert rules and dashboard queries are valid", async ({
+    onTestFinished,
+  }) => {
     const { stdout } = await run(promtool, ["check", "config", `${FOLDER}/prometheus.yaml`]);
     expect(stdout).toContain(`${alertQueries.length} rules found`);
     const programs = new Programs("deploy");

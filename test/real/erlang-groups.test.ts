@@ -19,7 +19,7 @@ beforeEach(() => cluster.forget());
 afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("a group appears in the lists with its first member, and vanishes with its last", async () => {
+test("a group is listed from its first join until its last member leaves", async () => {
   const pid = await a.node.spawn();
   await agree(all, (worker) => worker.node.groups(), []);
   await a.node.join("brief", pid);
@@ -29,7 +29,7 @@ test("a group appears in the lists with its first member, and vanishes with its 
   expect(await a.node.members("brief")).toStrictEqual([]);
 });
 
-test("who joins n times must leave n times, and is listed once with its joins", async () => {
+test("a process that joins a group n times is listed once, and must leave n times", async () => {
   const pid = await a.node.spawn();
   const joins = async (worker: Worker) => (await worker.node.members("often")).map((member) => member.joins);
   await a.node.join("often", pid);
@@ -41,7 +41,7 @@ test("who joins n times must leave n times, and is listed once with its joins", 
   await agree(all, joins, []);
 });
 
-test("leaving a group that one is not in says so", async () => {
+test("leaving a group reports when the process was not a member", async () => {
   const [member, other] = [await a.node.spawn(), await a.node.spawn()];
   await a.node.join("mine", member);
   expect(await a.node.leave("mine", other)).toBe(false);
@@ -49,7 +49,7 @@ test("leaving a group that one is not in says so", async () => {
   expect(await a.node.leave("mine", [other, member])).toBe(true);
 });
 
-test("a member of another node is among the members, and not among the local ones", async () => {
+test("a remote group member is listed in the members, but not in the local members", async () => {
   const pid = await a.node.spawn();
   await a.node.join("shown", pid, { meta: "of a" });
   await agree([b, c], (worker) => worker.node.members("shown"), await a.node.members("shown"));
@@ -60,7 +60,7 @@ test("a member of another node is among the members, and not among the local one
   await a.node.exit(pid);
 });
 
-test("a node that opens a scope late, or starts late, sees the members that are there", async () => {
+test("a node that starts or opens a scope late sees the existing group members", async () => {
   const pid = await a.node.spawn();
   await a.node.openScope("late");
   await a.in("late").join("early birds", pid);
@@ -74,7 +74,7 @@ test("a node that opens a scope late, or starts late, sees the members that are 
   await a.node.exit(pid);
 });
 
-test("when a node stops its members are gone; when it starts again its memberships are lost, and the others' are back", async () => {
+test("a restarted node loses its own group memberships, and relearns those of other nodes", async () => {
   const [stays, goes] = [await a.node.spawn(), await c.node.spawn()];
   await a.node.join("restarted", stays);
   await c.node.join("restarted", goes);
@@ -87,7 +87,7 @@ test("when a node stops its members are gone; when it starts again its membershi
   await a.node.exit(stays);
 });
 
-test("a watch of one group gives its members, then every change in order, whoever made it", async () => {
+test("watching a group yields its members, then every change from any node in order", async () => {
   const [mine, theirs, gone] = [await a.node.spawn(), await b.node.spawn(), await c.node.spawn()];
   await a.node.join("watched", mine, { meta: 1 });
   const watch = await a.node.watchGroups("watched");
@@ -119,7 +119,7 @@ test("a watch of one group gives its members, then every change in order, whoeve
   await cluster.allUp();
 });
 
-test("a watch of all groups gives all of them, then the changes of each; after its end nothing comes any more", async () => {
+test("watching all groups yields a snapshot, then changes until the watch is closed", async () => {
   const pid = await a.node.spawn();
   await a.node.join("first", pid);
   await b.node.join("second", await b.node.spawn());
@@ -136,7 +136,7 @@ test("a watch of all groups gives all of them, then the changes of each; after i
   expect(a.seen("group", (seen) => seen.watch === watch).length).toBe(2);
 });
 
-test("publish says how many it is for, and each gets it once; a group that is not there has none", async () => {
+test("publish returns the member count, and delivers once to each member", async () => {
   const pids = new Map<Worker, Pid>();
   for (const worker of all) pids.set(worker, await worker.node.spawn("record"));
   for (const [worker, pid] of pids) await worker.node.join("readers", [pid, pid]);
@@ -158,7 +158,7 @@ test("publish says how many it is for, and each gets it once; a group that is no
   expect((await c.node.received(pids.get(c) ?? own)).at(-1)?.from).toBe(own);
 });
 
-test("multicall gathers the answers of a group, and who failed and why", async () => {
+test("multicall collects a group's replies, and each failure with its reason", async () => {
   const [answers, throws, hangs] = [
     await a.node.spawn("echo"),
     await b.node.spawn("throw"),
@@ -178,7 +178,7 @@ test("multicall gathers the answers of a group, and who failed and why", async (
   expect(failures.find(({ to }) => to === hangs)?.error).toMatchObject({ code: "TIMEOUT" });
 });
 
-test("counts and groups, also by node and by process, are exact", async () => {
+test("group counts and lists are exact, also per node and per process", async () => {
   const [one, two] = await a.node.spawnMany(2);
   const three = await b.node.spawn();
   if (one === undefined || two === undefined) throw new Error("two were spawned");

@@ -20,7 +20,7 @@ beforeEach(() => cluster.forget());
 afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("a name registered on one of four nodes is found on each, and is in each one's list", async () => {
+test("a name registered on one of four nodes can be looked up and listed on all", async () => {
   const pid = await a.node.spawn();
   await a.node.register("found", pid, { meta: { at: "a" } });
   await agree(all, (worker) => holderOf(worker, "found"), pid);
@@ -30,7 +30,7 @@ test("a name registered on one of four nodes is found on each, and is in each on
   }
 });
 
-test("a name that is taken is refused to every other process, from every node, and its holder stays", async () => {
+test("a taken name is refused to other processes on every node, and keeps its holder", async () => {
   const pid = await a.node.spawn();
   await a.node.register("taken", pid);
   for (const worker of all) {
@@ -40,7 +40,7 @@ test("a name that is taken is refused to every other process, from every node, a
   await agree(all, (worker) => holderOf(worker, "taken"), pid);
 });
 
-test("re-registering from another node moves the name everywhere; the former holder lives on and is told", async () => {
+test("re-registering from another node moves the name, and notifies the former holder without killing it", async () => {
   const [former, next] = [await a.node.spawn(), await c.node.spawn()];
   await a.node.register("moved", former);
   await c.node.reregister("moved", next);
@@ -50,7 +50,7 @@ test("re-registering from another node moves the name everywhere; the former hol
   expect(notice).toStrictEqual({ kind: "nameTakenOver", name: "moved", scope: "default", by: next });
 });
 
-test("what is sent to a name from two nodes reaches its holder on a third", async () => {
+test("messages sent to a name from two nodes reach its holder on a third", async () => {
   const pid = await c.node.spawn("record");
   await c.node.register("mailed", pid);
   await c.node.settled();
@@ -63,7 +63,7 @@ test("what is sent to a name from two nodes reaches its holder on a third", asyn
   ]);
 });
 
-test("a call to a free name fails with the name; a send to one is counted", async () => {
+test("a call to an unregistered name fails, and a send to it is counted as undelivered", async () => {
   await expect(a.node.call({ name: "free" }, 1)).rejects.toMatchObject({
     code: "NO_SUCH_NAME",
     missingName: "free",
@@ -74,7 +74,7 @@ test("a call to a free name fails with the name; a send to one is counted", asyn
 });
 
 test.each(["stop", "drain"] as const)(
-  "when a node ends by %s its names are gone on all others",
+  "after a node's %s(), its names are removed on all other nodes",
   async (how) => {
     const pid = await d.node.spawn();
     await d.node.register("goes", pid);
@@ -88,7 +88,7 @@ test.each(["stop", "drain"] as const)(
   },
 );
 
-test("one name in two scopes is two names: each has its holder", async () => {
+test("the same name can have different holders in two scopes", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("inner")));
   const [outer, inner] = [await c.node.spawn(), await a.node.spawn()];
   await c.node.register("both", outer);
@@ -97,7 +97,7 @@ test("one name in two scopes is two names: each has its holder", async () => {
   await agree([a, b], (worker) => holderOf(worker, "both", "inner"), inner);
 });
 
-test("a name goes everywhere at once with its process, although a node that others wait for hangs", async () => {
+test("a name is removed promptly when its process exits, even while another node hangs", async () => {
   const pid = await b.node.spawn();
   await b.node.register("not held up", pid);
   await b.node.settled();
@@ -109,7 +109,7 @@ test("a name goes everywhere at once with its process, although a node that othe
   expect((await waiting).won.length).toBe(20);
 });
 
-test("a dead process is refused, and the name stays free", async () => {
+test("registering a dead process fails, and the name stays free", async () => {
   const dead = await b.node.spawn();
   await b.node.exit(dead);
   for (const worker of [a, b]) {
@@ -121,7 +121,7 @@ test("a dead process is refused, and the name stays free", async () => {
   await c.node.register("for the dead", await c.node.spawn());
 });
 
-test("registering a name again for its holder sets the metadata everywhere; equal metadata is no event", async () => {
+test("registering a name again updates its metadata on all nodes, with no event if unchanged", async () => {
   const pid = await a.node.spawn();
   await a.node.register("again", pid, { meta: { v: 1 } });
   await a.node.settled();
@@ -138,7 +138,7 @@ test("registering a name again for its holder sets the metadata everywhere; equa
   }
 });
 
-test("an update from another node returns the new metadata, replicates it, and is one event; concurrent ones all count", async () => {
+test("a remote metadata update returns and replicates the new value, and concurrent updates all apply", async () => {
   const pid = await a.node.spawn();
   await a.node.register("counted", pid, { meta: 10 });
   await a.node.settled();
@@ -152,7 +152,7 @@ test("an update from another node returns the new metadata, replicates it, and i
   await agree(all, async (worker) => (await worker.node.whereis("counted"))?.meta, 31);
 });
 
-test("an update whose change throws rejects and changes nothing", async () => {
+test("a metadata update whose callback throws rejects and changes nothing", async () => {
   const pid = await a.node.spawn();
   await a.node.register("unchanged", pid, { meta: 1 });
   await a.node.settled();
@@ -162,7 +162,7 @@ test("an update whose change throws rejects and changes nothing", async () => {
   await agree(all, async (worker) => (await worker.node.whereis("unchanged"))?.meta, 1);
 });
 
-test("updating and transferring an unknown name fails, and unregistering one says that there was none", async () => {
+test("updating or transferring an unknown name fails, and unregistering it reports that it was absent", async () => {
   await expect(a.node.update("unknown", { add: 1 })).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
   await expect(a.node.transfer("unknown", await a.node.spawn())).rejects.toMatchObject({
     code: "NO_SUCH_NAME",
@@ -170,7 +170,7 @@ test("updating and transferring an unknown name fails, and unregistering one say
   expect(await a.node.unregister("unknown")).toBe(false);
 });
 
-test("counts are the same on all nodes, and those of single nodes add up to that of the scope", async () => {
+test("name counts agree on all nodes, and per-node counts add up to the total", async () => {
   const owners = [a, b, c];
   for (const [index, worker] of owners.entries()) {
     await worker.node.openScope("counts");
@@ -183,7 +183,7 @@ test("counts are the same on all nodes, and those of single nodes add up to that
   }
 });
 
-test("a scope is held by the nodes that opened it only, and all see which these are", async () => {
+test("a scope is replicated only to the nodes that opened it, and all nodes can list them", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("ab")));
   await Promise.all([b, c].map((worker) => worker.node.openScope("bc")));
   await d.node.openScope("ab");
@@ -198,7 +198,7 @@ test("a scope is held by the nodes that opened it only, and all see which these 
   );
 });
 
-test("a scope that this node has not opened, or the process's node has not, is refused with a typed error", async () => {
+test("using a scope that the caller's or the process's node has not opened throws a typed error", async () => {
   await a.node.openScope("only a and b");
   await b.node.openScope("only a and b");
   const foreign = await c.node.spawn();
@@ -210,7 +210,7 @@ test("a scope that this node has not opened, or the process's node has not, is r
   await agree([a, b], (worker) => holderOf(worker, "outside", "only a and b"), undefined);
 });
 
-test("who waits for a name gets it when its holder releases it, and when its holder dies", async () => {
+test("a process waiting for a name gets it when the holder releases it or dies", async () => {
   const [first, second, third] = [await a.node.spawn(), await b.node.spawn(), await c.node.spawn()];
   await a.node.register("passed on", first);
   await a.node.settled();
@@ -228,7 +228,7 @@ test("who waits for a name gets it when its holder releases it, and when its hol
   await agree(all, (worker) => holderOf(worker, "passed on"), third);
 });
 
-test("waitFor() resolves with the holder as soon as there is one, on another node too", async () => {
+test("waitFor() resolves with the holder as soon as the name is registered on any node", async () => {
   const waiting = b.node.waitFor("awaited", { timeoutMs: 20_000 });
   const pid = await a.node.spawn();
   await a.node.register("awaited", pid);

@@ -22,7 +22,7 @@ describe.each([
   ["the embedded bus", onEmbeddedBus],
   ["NATS", onNats],
 ])("%s", (bus, open) => {
-  test(`nodes on ${bus} keep real time while a test has fake timers, and afterwards`, async () => {
+  test(`nodes on ${bus} use real time during and after a test's fake timers`, async () => {
     const busOf = await open();
     const nodes: ClusterNode[] = [];
     onTestFinished(async () => {
@@ -37,7 +37,7 @@ describe.each([
     const echo = b.spawn((message) => message);
     const silent = b.spawn(() => new Promise(() => undefined));
 
-    // As jest has it, whose fake timers leave nothing out.
+    // Fakes every timer function, as Jest does.
     vi.useFakeTimers({ toFake: [...EVERYTHING] });
     expect(await a.call(echo, "during")).toBe("during");
     await expect(a.call(silent, "?", { timeoutMs: 50 })).rejects.toMatchObject({ code: "TIMEOUT" });

@@ -4,7 +4,7 @@ import { NatsServer } from "../support/nats-server.ts";
 
 const GROUP = "a group with a name of some length";
 
-test("a node that joins lets its event loop go round, however many others send their tables at once", async () => {
+test("a joining node keeps its event loop responsive while many peers send their tables", async () => {
   await using server = await NatsServer.start();
   const bus = natsBus({ servers: server.url });
   const holders = await Promise.all(Array.from({ length: 6 }, () => startNode({ cluster: "large", bus })));
@@ -39,6 +39,6 @@ test("a node that joins lets its event loop go round, however many others send t
   await using joiner = await startNode({ cluster: "large", bus: counting });
   expect(joiner.stats().frames.bytesReceived).toBeGreaterThan(1_300_000);
   expect(joiner.groups.count(GROUP)).toBe(30_000);
-  // 2,000 entries, the rest of their frame, and one more read.
+  // The limit allows for 2,000 entries, the rest of their frame, and one more socket read.
   expect(Math.max(...bytesByTurn)).toBeLessThan(300_000);
 });

@@ -6,7 +6,7 @@ import { WorkerCluster } from "../support/worker-cluster.ts";
 
 const WAITS_MS = 300;
 
-describe("on a real server, a call that is over for its caller is never begun", () => {
+describe("expired calls on a real NATS server", () => {
   let cluster: WorkerCluster<1>;
   let worker: Worker;
   let caller: ClusterNode;
@@ -28,7 +28,7 @@ describe("on a real server, a call that is over for its caller is never begun", 
     await cluster[Symbol.asyncDispose]();
   });
 
-  /** Gives up in every way, and lets a while pass so that this is no race. */
+  /** Abandons calls in every possible way, and then waits briefly to avoid a race. */
   async function giveUp(): Promise<void> {
     const calls = [
       caller.call(callee, "timed out", { timeoutMs: WAITS_MS }),
@@ -40,13 +40,13 @@ describe("on a real server, a call that is over for its caller is never begun", 
     await pause(WAITS_MS);
   }
 
-  /** What the callee has got, when it has had everything that was under way. */
+  /** Returns what the callee has received, once all in-flight messages have arrived. */
   async function received(): Promise<readonly unknown[]> {
     await caller.call(callee, "last", { timeoutMs: 20_000 });
     return (await worker.node.received(callee)).map(({ message }) => message);
   }
 
-  test("on a real server, a call that is over for its caller is never begun, where the callee's OS process had been stopped", async () => {
+  test("a call that expired while the callee's process was paused is never handled", async () => {
     await caller.call(callee, "first");
     worker.signal("SIGSTOP");
     const wanted = caller.call(callee, "wanted", { timeoutMs: 20_000 });
@@ -55,7 +55,7 @@ describe("on a real server, a call that is over for its caller is never begun", 
     expect(await received()).toEqual(["first", "wanted", "last"]);
   });
 
-  test("on a real server, a call that is over for its caller is never begun, where the server was away", async () => {
+  test("a call that expired during a NATS outage is never handled", async () => {
     const before = await received();
     await cluster.server.kill();
     const wanted = caller.call(callee, "wanted", { timeoutMs: 20_000 });

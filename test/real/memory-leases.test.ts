@@ -15,7 +15,7 @@ import { freePort } from "../support/free-port.ts";
 
 const TTL_MS = 1_000;
 
-describe("lease servers in the memory of a program", () => {
+describe("in-memory lease servers", () => {
   let store: MemoryLeaseStore;
   let a: ClusterNode;
   let b: ClusterNode;
@@ -32,7 +32,7 @@ describe("lease servers in the memory of a program", () => {
     await Promise.all([a.stop(), b.stop()]);
   });
 
-  test("grant a name to one node at a time, and the next a higher token", async () => {
+  test("in-memory lease servers grant a name to one node at a time, with increasing tokens", async () => {
     const first = await a.strictNames.register("x", a.spawn());
     await expect(b.strictNames.register("x", b.spawn())).rejects.toThrow(NameTakenError);
     expect(await b.strictNames.lookup("x")).toMatchObject({ node: a.id, token: first.token });
@@ -41,7 +41,7 @@ describe("lease servers in the memory of a program", () => {
     expect(second.token).toBeGreaterThan(first.token);
   });
 
-  test("a node that is cut off from a majority loses its name before another, which is not, gets it", async () => {
+  test("a node cut off from the lease majority loses its name before another node gets it", async () => {
     const first = await a.strictNames.register("x", a.spawn());
     const waiting = b.strictNames.register("x", b.spawn(), { wait: true });
     await eventually(() => b.stats().leases.waiting === 1);
@@ -58,7 +58,7 @@ describe("lease servers in the memory of a program", () => {
     expect(await a.strictNames.lookup("x")).toMatchObject({ node: b.id });
   });
 
-  test("one of three that nobody reaches is not missed; two are, by a node that comes later too", async () => {
+  test("in-memory leases tolerate one unreachable server of three, but not two", async () => {
     const [server1 = "", server2 = ""] = store.servers;
     store.cut(server1);
     await eventually(() => a.stats().leases.reached === 2);
@@ -69,11 +69,11 @@ describe("lease servers in the memory of a program", () => {
     await eventually(() => c.stats().leases.reached === 1);
     await expect(c.strictNames.lookup("x")).rejects.toMatchObject({ code: "NO_QUORUM", needed: 2 });
     store.heal();
-    // The servers that nobody asked for so long keep out for a ttl first.
+    // Servers that got no requests for this long suspend grants for one TTL first.
     await eventually(() => a.stats().leases.reached === 3 && c.stats().leases.reached === 3);
   });
 
-  test("a server or a node that cannot be one is refused", () => {
+  test("the in-memory lease store rejects an invalid server or node", () => {
     expect(() => store.cut("memory-4")).toThrow(
       /server is "memory-4"\. It must be one of memory-1, memory-2/,
     );
@@ -88,13 +88,13 @@ test.each([
   [{ ttlMs: 49 }, "leases.ttlMs"],
   [{ ttlMs: 1_000.5 }, "ttlMs"],
   [{ ttl: 1_000 }, "ttl"],
-])("lease servers in memory refuse %o", (options, path) => {
+])("the in-memory lease store rejects the options %o", (options, path) => {
   const make = (): unknown => memoryLeases(options as { ttlMs: number });
   expect(make).toThrow(InvalidArgumentError);
   expect(make).toThrow(expect.objectContaining({ path }));
 });
 
-test("lease servers in memory are three, or as many as one says", () => {
+test("the number of in-memory lease servers is configurable, and defaults to three", () => {
   expect(memoryLeases().servers).toEqual(["memory-1", "memory-2", "memory-3"]);
   expect(memoryLeases({ servers: 1 }).servers).toEqual(["memory-1"]);
 });

@@ -8,7 +8,7 @@ const missing = missingPrograms().join(" and ");
 const reason =
   missing === "" ? undefined : `the model checker needs ${missing}. On Debian: apt-get install spin gcc`;
 
-/** Small ones. `npm run model` has the others. */
+/** Only small models run here. `npm run model` checks the larger ones. */
 const SOUND: ModelRun = { name: "sound", define: ["ACQUISITIONS=2"], expected: "holds", isSmall: true };
 const BROKEN: ModelRun = {
   name: "broken",
@@ -20,17 +20,17 @@ const EARLY_END: ModelRun = { ...BROKEN, define: ["ACQUISITIONS=2", "JUMPS=1", "
 
 // `npm test` provides both programs. Only a direct run of vitest can lack them.
 describeUnless(reason, "the model of strict names", () => {
-  test("spin finds nothing in what is as it should be", () => {
+  test("the Spin model checker finds no violation in the correct lease model", () => {
     const found = search(MODEL, SOUND);
     expect(found.output).toContain("errors: 0");
     expect(complaintOf(SOUND, found)).toBeUndefined();
   });
 
-  test("spin finds two holders if one renewal ends a guard period", () => {
+  test("the Spin model checker finds two holders if a single renewal ends a server's guard period", () => {
     expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 
-  test("spin finds two holders where votes and renewals may be of different majorities", () => {
+  test("the Spin model checker finds two holders if grants and renewals may use different majorities", () => {
     const found = search(MODEL, BROKEN, true);
     expect(complaintOf(BROKEN, found)).toBeUndefined();
     expect(found.trace.length).toBe(found.steps - 1);

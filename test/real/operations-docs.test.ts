@@ -22,19 +22,19 @@ function runFirstProgram(page: string, more = ""): OsProcess {
   return programs.run("program", code.replace('"shop"', JSON.stringify(programs.folder)) + more);
 }
 
-test("troubleshooting lists every error code", () => {
+test("the troubleshooting page lists every error code", () => {
   const codes = firstGroups(SOURCE, /extends RollcallError \{\s+readonly code = "(\w+)"/g);
   expect(codes.length).toBeGreaterThan(24);
   expect([...firstGroups(TROUBLESHOOTING, /^\| `(\w+)`/gm)].sort()).toEqual([...codes].sort());
 });
 
-test("troubleshooting quotes warnings as the source has them", () => {
+test("the troubleshooting page quotes warnings exactly as in the source", () => {
   const quoted = firstGroups(TROUBLESHOOTING, /\*\*"(.+?)"\*\*/g);
   expect(quoted.length).toBeGreaterThan(20);
   expect(quoted.filter((warning) => !SOURCE.includes(warning))).toEqual([]);
 });
 
-test("the documented logger shows failed calls", async () => {
+test("the logger example in the docs logs failed calls", async () => {
   const program = runFirstProgram(
     "docs/observability.md",
     'await node.call({ name: "missing" }, 1).catch(() => node.stop());',
@@ -43,6 +43,6 @@ test("the documented logger shows failed calls", async () => {
   expect(program.output).toMatch(/A call failed\.[\s\S]*NO_SUCH_NAME/);
 });
 
-test("the documented simulation passes", async () => {
+test("the simulation example in the docs passes", async () => {
   expect(await runFirstProgram("docs/testing.md").ended()).toBe(0);
 });

@@ -42,7 +42,7 @@ async function warningsOfStart(options: Partial<NodeOptions>): Promise<readonly 
   return warnings;
 }
 
-test("a node with options from the environment meets the command line", async () => {
+test("a node configured from the environment joins the same cluster as the command line", async () => {
   const variables = {
     ROLLCALL_CLUSTER: "store",
     NATS_URL: `"${server.url}" \r`,
@@ -71,7 +71,7 @@ test("a secret read from a file with a byte order mark equals the secret without
   expect(await marked.call(plain.spawn(() => "met").pid, "?")).toBe("met");
 });
 
-test("without variables, the options are the default cluster on the embedded bus", () => {
+test("without environment variables, a node uses the default cluster on the embedded bus", () => {
   const { bus, ...rest } = optionsFromEnvironment({ ROLLCALL_SECRET: "", NATS_URL: "" });
   expect([rest, bus.kind, isDefaultBus(bus)]).toStrictEqual([{ cluster: "default" }, "embedded", true]);
   expect(optionsFromEnvironment({ ROLLCALL_BUS_PORT: " '4300' " }).bus).toMatchObject({ port: 4300 });
@@ -84,7 +84,7 @@ test.each([
   ["ROLLCALL_SECRET", " "],
   ["ROLLCALL_BUS_PORT", "65536"],
   ["NATS_URL", "nats://me:hunter2@ho st"],
-])("a wrong %s is refused in the words of the command line", (name, value) => {
+])("an invalid %s gives the same error in the library as on the command line", (name, value) => {
   const variables = { [name]: value };
   const attempt = (read: typeof optionsFromEnvironment | typeof readEnvironment): Error | undefined => {
     try {
@@ -111,7 +111,7 @@ test("startNode warns if ROLLCALL_SECRET is set and no secret is given, but not 
 });
 
 test.each(["shop\r", "shop ", '"shop"', "\ufeffshop"])(
-  "startNode warns of the cluster name %j",
+  "startNode warns about the suspicious cluster name %j",
   async (cluster) => {
     expect(await warningsOfStart({ cluster })).toEqual([
       expect.stringMatching(/^The cluster name .* around it/),

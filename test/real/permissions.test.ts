@@ -12,7 +12,7 @@ function permissionsOf(name: string): string {
   return template.replaceAll("web-1", name);
 }
 
-test("NATS permissions after the documented template let nodes work and hold each to its own name", async () => {
+test("the documented NATS permissions let nodes work, and prevent impersonation", async () => {
   const users = ["web-1", "web-2"].map(
     (name) => `{ user: "${name}", password: "p", ${permissionsOf(name)} }`,
   );
@@ -26,7 +26,7 @@ test("NATS permissions after the documented template let nodes work and hold eac
     await second.names.register("echo", answering);
     expect(await second.call({ name: "echo" }, "hello")).toBe("hello");
 
-    // Somebody with web-2's password speaks as web-1: the server refuses.
+    // A client with the password of web-2 publishes as web-1, and the server refuses.
     const intruder = await connect({ servers, user: "web-2", pass: "p" });
     const errors: string[] = [];
     void (async () => {

@@ -41,7 +41,7 @@ async function interrupt(program: OsProcess): Promise<void> {
   expect(await program.ended(), program.output).toBe(0);
 }
 
-test("every introductory page with code is followed", () => {
+test("every introductory page with code has a test that runs it", () => {
   const guides = readdirSync("docs/guides").map((name) => `docs/guides/${name}`);
   const withCode = ["README.md", "docs/tutorial.md", ...guides].filter((page) =>
     Object.values(codeOf(readFileSync(page, "utf8"))).some((code) => code.length > 0),
@@ -74,7 +74,7 @@ async function allShow(tabs: readonly Page[], where: string, expected: string | 
 }
 
 follow("docs/tutorial.md", "the chat survives a kill and moves to NATS", async (reader) => {
-  // The reader has done both, without a registry.
+  // The test harness has already done both steps, without a registry.
   reader.command("npm init -y");
   reader.command(`npm install ./rollcall-${manifest.version}.tgz `);
   for (const port of [3001, 3002, 3003, 4222, 4780]) await reader.port(port);

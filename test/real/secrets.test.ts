@@ -64,7 +64,7 @@ const VALUES = [
   })(),
 ];
 
-/** Refuses everything. Like Valibot, it repeats the value as it is after a transform. */
+/** A schema that rejects everything. Like Valibot, it includes the transformed value in its message. */
 const echoing: rollcall.StandardSchema = {
   "~standard": {
     version: 1,
@@ -111,7 +111,7 @@ afterAll(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-/** Everything that consoles, loggers and tracers have got since the last time, and would get of this error. */
+/** Returns all console, log and trace output since the last call, plus every printed form of this error. */
 function printed(error: unknown): string {
   const spans = exporter
     .getFinishedSpans()
@@ -176,14 +176,14 @@ test.each<Place>([
   ["tls.keyFile", (keyFile) => tlsOptionsFor({ keyFile }, ["localhost"])],
   ["host.store", (store) => served.node.host(rollcall.defineObject("t", Account.definition), { store })],
   ["the address of a call", (to) => served.node.call(to, 1)],
-])("%s does not show a secret that it refuses", (_, use) => expectNoLeak(use, VALUES));
+])("the error for an invalid %s does not reveal a secret", (_, use) => expectNoLeak(use, VALUES));
 
 test.each([
   ..."NATS_URL NATS_CREDS REDIS_URLS LOG_LEVEL".split(" "),
   ..."SECRET BUS_PORT NODE PROBE_PORT LEASES LEASE_TTL_MS LEASE_NAMESPACE"
     .split(" ")
     .map((name) => `ROLLCALL_${name}`),
-])("%s does not show a secret that it refuses", (name) =>
+])("the error for an invalid variable %s does not reveal a secret", (name) =>
   expectNoLeak((value) => {
     const variables = { NATS_URL: "127.0.0.1:1", [name]: value };
     readEnvironment(variables);
@@ -222,7 +222,7 @@ test.each<Place>([
     (value) => rollcall.createPubSub(served.node, { messages: echoing }).broadcast("t", value),
   ],
   ["a channel's schema", async (value) => Promise.reject(await validate(echoing, value, "payload"))],
-])("%s does not show the data that it refuses", (_, use) =>
+])("the error for %s does not reveal the rejected data", (_, use) =>
   expectNoLeak(use, [...VALUES.filter((value) => !/Login|URL/.test(inspect(value))), PIN]),
 );
 
@@ -253,7 +253,7 @@ test.each<Place>([
     },
   ],
   ["a value for browsers", (record) => toJson(record, "payload")],
-])("%s hides keys that are not field names", async (_, use) => {
+])("the validation error for %s hides map keys that may be user data", async (_, use) => {
   for (const key of KEYS) {
     const refuse = async () => use({ [key]: { expires: new Date(0) } } as never);
     const error = (await refuse().catch((thrown: unknown) => thrown)) as Error;
@@ -275,12 +275,12 @@ test.each<Place>([
         .createPubSub(served.node, { messages: z.strictObject({}) })
         .broadcast("t", { [key]: 1 } as never),
   ],
-])("the error for %s hides keys that are not field names", async (_, use) => {
+])("the error for %s hides map keys that may be user data", async (_, use) => {
   await expectNoLeak(use, KEYS);
   await expect(async () => use("createdAt" as never)).rejects.toThrow("createdAt");
 });
 
-test("an error's path is exact, and its message keeps field names and indexes", () => {
+test("a validation error has the exact path, and its message keeps field names and indexes", () => {
   const value = { lineItems: [{ user_id: { address2: { [SECRET]: Number.NaN } } }] };
   const place = "payload.lineItems[0].user_id.address2";
   const message = expect.stringContaining(`${place}.(hidden) is NaN`);
@@ -295,7 +295,7 @@ test.each([
   ["an object", { message: { password: SECRET } }],
   ["an array of 1 item", [SECRET]],
   ["an instance of Login", VALUES.at(-1)],
-])("spans have only the message, code or kind of a thrown object: %s", async (text, thrown) => {
+])("trace spans record only the message, code or type of a thrown object: %s", async (text, thrown) => {
   const callee = served.node.spawn(() => Promise.reject(thrown));
   exporter.reset();
   await expect(served.node.call(callee, 1)).rejects.toThrow(text);
@@ -305,7 +305,7 @@ test.each([
   expect(printed(undefined)).not.toMatch(LEAK);
 });
 
-test("the HTTP service does not repeat a body that it refuses", async () => {
+test("the HTTP service does not echo a rejected request body", async () => {
   const start = '{"to":{"object":"account","key":"a"},"message":';
   const echo = `{"call":"echoing","args":["${SECRET}"]}`;
   for (const message of ["swordfish", `${PIN}${PIN}1`, `"${SECRET}"`, echo]) {
@@ -329,7 +329,7 @@ test.each([
   ["call", "x", "1", "--timeout-ms", `password=${SECRET}`],
   ["completion", `password=${SECRET}`],
   ["join", "group", "--meta", '{"a":swordfish}'],
-])("the command line does not repeat a secret: %s %s", async (...words) => {
+])("command line errors do not echo a secret: %s %s", async (...words) => {
   const { code, stderr, stdout } = await rollcallHere(words, { ROLLCALL_BUS_PORT: String(await freePort()) });
   expect(code).toBe(2);
   expect(stderr + stdout).not.toMatch(LEAK);
@@ -344,7 +344,7 @@ const startWith = (url: string) =>
     logger: { debug: log, info: log, warn: log, error: log },
   });
 
-test("unusual hosts are accepted, and told apart", () => {
+test("unusual host names in server URLs are accepted and kept distinct", () => {
   const hosts = ["nats-10.0.0.1", "nats-10.0.0.2", "nats.1.2.3"];
   expect(checkNatsOptions({ servers: hosts }).servers.map(({ host }) => host)).toEqual(hosts);
   expect(redisLeases(hosts).servers).toHaveLength(3);
@@ -368,7 +368,7 @@ test.each<Place>([
       throw await readGreeting({ host, port: 1, timeoutMs: 5_000, clock: realClock, signal });
     },
   ],
-])("a host that may be a secret is hidden when its lookup fails: %s", async (_, use) => {
+])("a DNS error hides a host name that may be a secret: %s", async (_, use) => {
   const failure = (hostname: string) =>
     Object.assign(new Error(`getaddrinfo ENOTFOUND ${hostname}`), {
       code: "ENOTFOUND",
@@ -390,7 +390,7 @@ test.each<Place>([
   expect(text).not.toMatch(LEAK);
 });
 
-test("a bucket that may be a URL with a login is used, and hidden", async () => {
+test("an S3 bucket name that looks like a URL with credentials is used, but hidden in errors", async () => {
   const bucket = `shop:${SECRET}@states`;
   const send = ({ input }: { input: { Bucket: string } }) => Promise.reject(new Error(`No ${input.Bucket}`));
   const store = s3Objects({ client: { send } as never, bucket });
@@ -399,7 +399,7 @@ test("a bucket that may be a URL with a login is used, and hidden", async () => 
   expect(text).not.toMatch(LEAK);
 });
 
-test("a Redis server that repeats the password is not quoted", async () => {
+test("errors do not quote a Redis reply that contains the password", async () => {
   await using redis = await RedisServer.start({ config: 'rename-command AUTH ""' });
   const store = redisObjects(`redis://:${SECRET}@127.0.0.1:${redis.port}`);
   const error = await store
@@ -409,7 +409,7 @@ test("a Redis server that repeats the password is not quoted", async () => {
   expect(printed(error)).not.toMatch(LEAK);
 });
 
-test("a TLS passphrase of the wrong type is not shown", async () => {
+test("the error for a TLS passphrase of the wrong type does not reveal it", async () => {
   const tls = { key: "key", passphrase: PIN as never };
   const store = redisObjects("rediss://127.0.0.1:1", { tls });
   await expectNoLeak(() => store.claim({ type: "t", key: "k", shard: 0 }, undefined), [tls]);
@@ -422,7 +422,7 @@ test("a TLS passphrase of the wrong type is not shown", async () => {
   }, [tls]);
 });
 
-test("errors still name the place, the reason, and harmless values", async () => {
+test("redacted errors still name the location, the reason and harmless values", async () => {
   expect(() => readEnvironment({ ROLLCALL_LEASE_TTL_MS: "10s" })).toThrow('ROLLCALL_LEASE_TTL_MS is "10s".');
   expect(() => rollcall.natsBus({ credentialsFile: "/no/app.creds" })).toThrow('is "/no/app.creds".');
   expect(() => rollcall.natsBus({ token: PIN as never })).toThrow("natsBus.token is a number. It must be");
@@ -439,7 +439,7 @@ test.each([
   ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
   ["must be positive, not 0", 0, "must be positive, not 0"],
   ["hunter2-x is too weak", { password: "hunter2-x" }, "(hidden) is too weak"],
-])("redact() turns %s into what is left", (message, value, expected) => {
+])("redact() removes the input value from the message %s", (message, value, expected) => {
   expect(redact(message, value)).toBe(expected);
 });
 
@@ -450,23 +450,26 @@ test.each([
   ["Quantity must be at least 1", "Quantity surveying"],
   ["must be below 1000", 1000],
   ["must end with @example.com", "example.com"],
-])("the message %s stays whole for the input %s", (message, input) => {
+])("redact() leaves the message %s unchanged for the input %s", (message, input) => {
   expect(readIssue({ message }, input).expected).toBe(message);
 });
 
-test.each(["received", "actual"])("a piece of the input in an issue's %s is removed", (field) => {
-  const piece = `Unexpected token 's', ..."pw":swordfish"... is not valid JSON`;
-  const issue = { message: `Invalid JSON (${piece})`, [field]: piece };
-  expect(readIssue(issue, `{"pw":swordfish}`).expected).toBe("Invalid JSON ((hidden))");
-});
+test.each(["received", "actual"])(
+  "input fragments are removed from the %s field of a validation issue",
+  (field) => {
+    const piece = `Unexpected token 's', ..."pw":swordfish"... is not valid JSON`;
+    const issue = { message: `Invalid JSON (${piece})`, [field]: piece };
+    expect(readIssue(issue, `{"pw":swordfish}`).expected).toBe("Invalid JSON ((hidden))");
+  },
+);
 
-test("a channel's client gets the schema's own message", async () => {
+test("a channel client receives the schema's unredacted error message", async () => {
   expect(await validate(echoing, "ann@", "input")).toMatchObject({
     error: { message: 'input is invalid: Expected an email but received "ANN@"' },
   });
 });
 
-test("spans have the place of a refused value, and no text of the schema", async () => {
+test("trace spans record the path of a rejected value, but not the schema's message", async () => {
   exporter.reset();
   await expect(account().reversing([...SECRET].reverse().join(""))).rejects.toThrow("is too weak");
   await eventually(() => exporter.getFinishedSpans().filter(({ status }) => status.message).length === 2);

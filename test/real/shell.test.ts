@@ -9,7 +9,7 @@ import { NatsServer } from "../support/nats-server.ts";
 const cluster = "shell test";
 const secret = "a secret of the shell test";
 
-test("what is said while the NATS server is away, and after, arrives once and in order", async () => {
+test("messages sent during and after a NATS outage arrive once and in order", async () => {
   await using server = await NatsServer.start();
   const bus = natsBus({ servers: server.url });
   await using a = await startNode({ cluster, name: "a", bus, secret });
@@ -26,7 +26,7 @@ test("what is said while the NATS server is away, and after, arrives once and in
     }
   };
   await chatter(200);
-  // What a server has taken and not passed on yet dies with it: of that, nobody can promise anything.
+  // Messages that the server has accepted but not forwarded die with it, so wait for their delivery first.
   await eventually(() => seen.length === number);
   await server.kill();
   await chatter(500);
@@ -41,7 +41,7 @@ test("what is said while the NATS server is away, and after, arrives once and in
   expect(a.stats().reconnects).toBe(1);
 });
 
-test("a slow reader makes the sender wait or refuse, never grow without end", async () => {
+test("a slow receiver causes backpressure, and the sender's buffer stays bounded", async () => {
   await using server = await NatsServer.start();
   const bus = natsBus({ servers: server.url });
   await using a = await startNode({ cluster, name: "a", bus, limits: { outboundBytes: 1_000_000 } });
@@ -68,7 +68,7 @@ test("a slow reader makes the sender wait or refuse, never grow without end", as
   await eventually(() => received === 1_000);
 });
 
-test("a server that is not there, or refuses, fails the start, and nothing stays open", async () => {
+test("node startup fails without leaking handles if NATS is unreachable or refuses the login", async () => {
   const port = await freePort();
   const absent = startNode({
     cluster,
@@ -82,7 +82,7 @@ test("a server that is not there, or refuses, fails the start, and nothing stays
   });
 });
 
-test("an OS process lives while its node does, and ends by itself when the node has stopped", async () => {
+test("a running node keeps its process alive, and the process exits after the node stops", async () => {
   const port = await freePort();
   const program = `
     import { embeddedBus, startNode } from "rollcall";
@@ -116,7 +116,7 @@ test("an OS process lives while its node does, and ends by itself when the node 
   expect(output).toBe("started\nBUS_CLOSED\ntrue\n");
 });
 
-test("nodes of one machine meet over the embedded bus, and outlive the one that hosts it", async () => {
+test("nodes on one machine connect through the embedded bus, and survive the loss of its host", async () => {
   const port = await freePort();
   const start = (name: string) => startNode({ cluster, name, bus: embeddedBus({ port }), secret });
   const host = await start("host");
@@ -131,7 +131,7 @@ test("nodes of one machine meet over the embedded bus, and outlive the one that 
   expect(b.nodes().map((node) => node.name)).toEqual(["b", "c"]);
 });
 
-test("drain keeps its deadline on a node whose handlers keep it busy", async () => {
+test("drain() meets its deadline even if handlers keep the node busy", async () => {
   await using server = await NatsServer.start();
   await using node = await startNode({
     cluster,
@@ -144,7 +144,7 @@ test("drain keeps its deadline on a node whose handlers keep it busy", async () 
     node.send(self, "more");
   });
   node.send(busy, "work");
-  // It would never end by itself.
+  // Without the deadline, this drain would never finish.
   await node.drain({ deadlineMs: 500 });
   expect(await node.closed).toMatchObject({ kind: "stopped" });
 });

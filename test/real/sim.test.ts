@@ -16,7 +16,10 @@ import { shippedProgram } from "../programs/program.ts";
 import { CROWDED, STDERR_AS_TERMINAL } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
-/** `npm run sim`, as it was built, in an OS process of its own. Unlike most programs, it is much slower unoptimized. */
+/**
+ * Runs the built `npm run sim` in its own process. Unlike most programs, it is much slower without the optimizing
+ * compiler.
+ */
 const begin = (words: readonly string[], flags: readonly string[] = []) =>
   new OsProcess(["--opt", ...CROWDED, ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
 
@@ -27,7 +30,7 @@ async function run(...words: readonly string[]) {
   return { code, stdout, stderr };
 }
 
-/** Nobody can have found, 10 ms after it, that a node was killed: it breaks a rule, whatever the core does. */
+/** A plan that always fails: no node can detect a crash within 10 ms. */
 const TOO_LATE: Plan = {
   format: 1,
   seed: "too late",
@@ -46,7 +49,10 @@ const TOO_LATE: Plan = {
   ],
 };
 
-/** The holder's clock is so slow that it counts on its lease when another has the name already, whatever nodes do. */
+/**
+ * A plan that always fails: the holder's clock is so slow that it still trusts its lease when another node has the
+ * name.
+ */
 const TOO_SLOW: LeasePlan = {
   format: 1,
   workload: "leases",
@@ -100,12 +106,12 @@ test.each<[words: string[], message: string]>([
   [["--seed"], "--seed"],
   [["--speed", "5"], "--speed"],
   [["s17"], "s17"],
-])("the simulator refuses %j, and says what would be right", (words, message) => {
+])("the simulator rejects the arguments %j, and explains the correct usage", (words, message) => {
   expect(() => readOptions(words)).toThrow(message);
   expect(() => readOptions(words)).toThrow("npm run sim -- [options]");
 });
 
-test("the simulator ends with 2, without a stack, when it was called wrongly, or with a plan that cannot be run", async () => {
+test("the simulator exits with 2 and no stack trace on bad arguments or an invalid plan", async () => {
   const misused = { code: 2, stdout: "" };
   const wrong = await run("--speed", "5");
   expect(wrong).toMatchObject({ ...misused, stderr: expect.stringContaining("--speed") });
@@ -132,36 +138,33 @@ test.each<[what: string, text: string, message: RegExp]>([
     /at faults\[0\]\.kind/,
   ],
   ["lacks its nodes", JSON.stringify({ ...TOO_LATE, nodes: undefined }), /expected number[\s\S]*at nodes/],
-])("a plan that %s is refused, with what is wrong where", (_what, text, message) => {
+])("the simulator rejects a plan file that %s, and locates the error", (_what, text, message) => {
   expect(() => TIERS.machine.parse(text)).toThrow(message);
 });
 
-test("the simulator's --help has every option", async () => {
+test("the simulator's --help lists every option", async () => {
   const { code, stdout } = await run("--help");
   expect(code).toBe(0);
   for (const option of ["seeds", "from", "workload", "tier", "seed", "plan", "svg", "jobs", "json"])
     expect(stdout).toContain(`--${option} `);
 });
 
-/** As another process tells it, and without what depends on the machine. */
+/** The summary as another process would print it, without machine-dependent timings. */
 const untimed = (summary: Summary): unknown =>
   JSON.parse(JSON.stringify({ ...summary, elapsedMs: 0, seedsPerSecond: 0 }));
 
-test.each(NAMES)(
-  "many runs of tier %s, shared by OS processes, have the same summary as in one",
-  async (name) => {
-    const { options } = TIERS[name];
-    const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
-    expect(code).toBe(0);
-    const summary = JSON.parse(stdout) as Summary;
-    expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
-    const clock = new VirtualClock();
-    const here = await withTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
-    expect(untimed(summary)).toEqual(untimed(here));
-  },
-);
+test.each(NAMES)("simulator tier %s gives the same summary in several processes as in one", async (name) => {
+  const { options } = TIERS[name];
+  const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
+  expect(code).toBe(0);
+  const summary = JSON.parse(stdout) as Summary;
+  expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
+  const clock = new VirtualClock();
+  const here = await withTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
+  expect(untimed(summary)).toEqual(untimed(here));
+});
 
-test.each(NAMES)("a seed does the same in two OS processes, of tier %s", async (name) => {
+test.each(NAMES)("simulator tier %s gives the same run for one seed in two processes", async (name) => {
   const hashOf = (seed: string) => withTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
   const { code, stdout } = await run(...TIERS[name].options, "--seed", "s7", "--json");
   expect(code).toBe(0);
@@ -188,7 +191,7 @@ test.each([
   { name: "shell", fault: "crash", ...LATE },
   { name: "leases", fault: "clock runs at 0.3", ...SLOW },
 ] as const)(
-  "a plan that fails is told of with a smaller one that fails alike, of tier $name",
+  "simulator tier $name shrinks a failing plan to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
     const expectReport = async <P extends AnyPlan>(tier: Tier<P>): Promise<void> => {
       const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);
@@ -203,7 +206,7 @@ test.each([
   },
 );
 
-test("the simulator tells of a plan that fails, draws it on request only, and ends with 1", async () => {
+test("the simulator reports a failing plan, exits with 1, and draws a diagram only on request", async () => {
   const file = inFolder("late.json", JSON.stringify(TOO_LATE));
   const svg = join(folder, "late.svg");
   const { code, stdout } = await run("--plan", file, "--svg", svg);
@@ -227,14 +230,14 @@ test("the simulator tells of a plan that fails, draws it on request only, and en
   expect(TIERS.leases.parse(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
 });
 
-test("the simulator says that a plan which does not fail is not drawn", async () => {
+test("the simulator says that it draws no diagram for a passing plan", async () => {
   const { code, stderr } = await run("--seed", "s1", "--svg", join(folder, "passes.svg"));
   expect(code).toBe(0);
   expect(stderr).toMatch(/passes\.svg was not written, because only failing runs are drawn\.$/m);
   expect(pictures()).not.toContain("passes.svg");
 });
 
-test("the simulator tells of a failure though it cannot be drawn", async () => {
+test("the simulator reports a failure even if its diagram cannot be written", async () => {
   const file = inFolder("undrawn.json", JSON.stringify(TOO_LATE));
   const { code, stdout, stderr } = await run("--plan", file, "--svg", join(folder, "nowhere", "x.svg"));
   expect(code).toBe(1);
@@ -242,8 +245,8 @@ test("the simulator tells of a failure though it cannot be drawn", async () => {
   expect(stdout).toContain("breaks a rule");
 });
 
-// In one OS process: `cli-programs.test.ts`.
-test("the simulator gives the summary so far when it is interrupted, of two OS processes", async () => {
+// `test/real/cli/programs.test.ts` covers the single-process case.
+test("the simulator prints a partial summary when a two-process run is interrupted", async () => {
   const words = ["--workload", "leases", "--seeds", "1000000", "--jobs", "2", "--json"];
   await using simulator = begin(words, STDERR_AS_TERMINAL);
   await simulator.says(" of 1000000 seeds");

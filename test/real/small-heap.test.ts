@@ -21,7 +21,7 @@ async function run(program: string): Promise<Record<string, number>> {
   return JSON.parse((await promisify(execFile)(process.execPath, flags)).stdout);
 }
 
-test("buffers of twice the heap's size wait in a mailbox", async () => {
+test("a mailbox can hold buffers of twice the heap size", async () => {
   const program =
     "for (let sent = 0; sent < 400; sent += 1) node.send(stuck, Buffer.alloc(500_000)); report();";
   expect(await run(program)).toMatchObject({ dropped: 0 });
@@ -30,7 +30,7 @@ test("buffers of twice the heap's size wait in a mailbox", async () => {
 test.each([
   ["in one turn", ""],
   ["over many turns", "await turn();"],
-])("texts that are sent %s fill most of the heap, and the rest is dropped", async (_when, pause) => {
+])("strings sent %s fill most of the heap, and further messages are dropped", async (_when, pause) => {
   const { dropped, heap } = await run(`
     for (let sent = 0; sent < 3_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); ${pause} }
     report();`);
@@ -39,7 +39,7 @@ test.each([
   expect(heap).toBeLessThan(0.8);
 });
 
-test("what the program itself keeps leaves less for mailboxes", async () => {
+test("mailboxes use less of the heap when the application itself uses more", async () => {
   const { heap, kept } = await run(`
     const own = Array.from({ length: 40 }, () => new Array(2 ** 17).fill(0));
     for (let sent = 0; sent < 1_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); await turn(); }

@@ -31,7 +31,7 @@ async function serverWith(config: string) {
   return { server, start };
 }
 
-/** How often this node has asked others for what it missed. */
+/** How many times this node has asked its peers for missed updates. */
 function repairsOf(node: ClusterNode): number {
   const { cluster } = node.stats();
   return (cluster["tables.gaps"] ?? 0) + (cluster["tables.digestMismatches"] ?? 0);
@@ -43,13 +43,13 @@ describe.each([
 ])("on a server with a max_payload of %s", (title, maxPayload, metaBytes) => {
   const limits = { metadataBytes: 1_048_576 };
 
-  test(`with a max_payload of ${title} all that a node writes reaches the others, and nodes can join`, async () => {
+  test(`with a NATS max_payload of ${title}, all writes replicate and new nodes can join`, async () => {
     const { start } = await serverWith(`max_payload: ${maxPayload}`);
     const [a, b] = [await start("a", limits), await start("b", limits)];
     const meta = "m".repeat(metaBytes);
     const holder = a.spawn();
     await a.names.register("own", holder, { meta });
-    // By another node, for a process of this one.
+    // Another node registers the name for a process of this node.
     await b.names.register("asked for", holder, { meta });
     await b.names.update("own", (present) => `${String(present)}!`);
     a.groups.join("group", holder, { meta });
@@ -59,7 +59,7 @@ describe.each([
     await Promise.all(
       Array.from({ length: 2_000 }, (_, index) => a.names.register(`${index}`.padEnd(60, "-"), a.spawn())),
     );
-    // They all stand in a greeting, and in each heartbeat.
+    // Every open scope is listed in the node's greeting and in each heartbeat.
     for (let index = 0; index < 20; index += 1) await a.scope(`${index}`.padEnd(500, "s"));
     await a.settled();
     const c = await start("c", limits);
@@ -74,7 +74,7 @@ describe.each([
     for (const node of [a, b, c]) expect(node.stats().messages.stateDropped).toBe(0);
   });
 
-  test(`with a max_payload of ${title} ends with long reasons reach whoever watches`, async () => {
+  test(`with a NATS max_payload of ${title}, long exit reasons reach monitors`, async () => {
     const { start } = await serverWith(`max_payload: ${maxPayload}`);
     const [a, b] = [await start("a"), await start("b")];
     const processes = Array.from({ length: 200 }, () => a.spawn());
@@ -88,7 +88,7 @@ describe.each([
   });
 });
 
-test("entries from when the server took more reach everybody after it was loaded anew", async () => {
+test("large entries still replicate after NATS is reloaded with a smaller max_payload", async () => {
   const { server, start } = await serverWith("max_payload: 1048576");
   const limits = { metadataBytes: 1_048_576 };
   const [a, b] = [await start("a", limits), await start("b", limits)];
@@ -110,7 +110,7 @@ test("entries from when the server took more reach everybody after it was loaded
   expect([b, c].map(repairsOf)).toEqual(repairs);
 });
 
-test("a server that takes too little is refused at the start, with what to do", async () => {
+test("node startup fails with advice if the NATS max_payload is too small", async () => {
   const { start } = await serverWith("max_payload: 1024");
   await expect(start("a")).rejects.toThrow(/up to 1024 bytes\. A node needs at least 2048\. .*max_payload/);
 });

@@ -34,7 +34,9 @@ async function serve(program: string) {
 
 const connected = (client: Socket) => eventually(() => client.connected);
 
-test.concurrent("the example chat recovers on another server", async ({ expect }) => {
+test.concurrent("a client of the Socket.IO chat example recovers its session on another server", async ({
+  expect,
+}) => {
   await using ann = await serve("examples/socket-io-chat/server.js");
   await using bob = await serve("examples/socket-io-chat/server.js");
   await Promise.all([connected(ann.client), connected(bob.client)]);
@@ -60,7 +62,10 @@ test.concurrent("the example chat recovers on another server", async ({ expect }
   ]);
 });
 
-test.concurrent("the first documented program runs as printed", async ({ expect, onTestFinished }) => {
+test.concurrent("the first Socket.IO program in the docs runs as printed", async ({
+  expect,
+  onTestFinished,
+}) => {
   const programs = new Programs("socket-io");
   onTestFinished(() => programs.end());
   const code = /```js\n([\s\S]*?)```/.exec(readFileSync("docs/socket-io.md", "utf8"))?.[1] ?? "";

@@ -6,8 +6,8 @@ import { WorkerCluster } from "../support/worker-cluster.ts";
 const BATCHES = 100;
 const BATCH = 10;
 
-test("a stopped subscriber costs only its own messages on a real server", async () => {
-  // Everything that is published below is several times what the server keeps for one client.
+test("a paused subscriber loses only its own messages on a real NATS server", async () => {
+  // The test publishes several times more than the server buffers for one client.
   await using cluster = await WorkerCluster.start(1, { config: "max_pending: 16MB" });
   const [stopped] = cluster.workers;
   const start = () =>
@@ -32,7 +32,7 @@ test("a stopped subscriber costs only its own messages on a real server", async 
     for (let batch = 1; batch <= BATCHES; batch += 1) {
       for (let index = 0; index < BATCH; index += 1) publisher.groups.publish("video", picture);
       expect(await publisher.call(member.pid, "count", { timeoutMs: 60_000 })).toBe(batch * BATCH);
-      // Before the limit is reached, the subscriber has to be known as slow: a mere burst would be refused.
+      // The subscriber must be marked as slow before the limit is reached, because a plain burst would be refused.
       if (batch === 2) await eventually(() => publisher.nodes().some(({ state }) => state === "suspect"));
     }
     expect(publisher.stats().messages.undelivered).toBeGreaterThan(800);

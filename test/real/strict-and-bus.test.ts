@@ -6,10 +6,10 @@ import { eventually } from "../support/eventually.ts";
 import { NatsServer } from "../support/nats-server.ts";
 import { RedisServer } from "../support/redis-server.ts";
 
-/** Long enough for a machine that is busy with other tests, or the lease is lost for that alone. */
+/** Long enough that the lease does not expire only because the machine is busy with other tests. */
 const TTL_MS = 5_000;
 
-test("strict names do not need the bus: without it they are granted, kept, refused and looked up", async () => {
+test("strict names can be granted, renewed, refused and looked up during a bus outage", async () => {
   const [nats, ...redis] = await Promise.all([
     NatsServer.start(),
     ...Array.from({ length: 3 }, () => RedisServer.start()),
@@ -37,7 +37,7 @@ test("strict names do not need the bus: without it they are granted, kept, refus
   await nats.kill();
   await expect(b.call(address, "?", { timeoutMs: 300 })).rejects.toThrow();
   const other = b.spawn(() => "b");
-  // Longer than it would last without renewals.
+  // Longer than the lease would last without renewals.
   await sleep(1.2 * TTL_MS);
   expect(lease.isHeld()).toBe(true);
   await expect(b.strictNames.register("x", other)).rejects.toMatchObject({ code: "NAME_TAKEN" });

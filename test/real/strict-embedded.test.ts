@@ -5,7 +5,7 @@ import { Journal } from "../support/cli/journal.ts";
 import { eventually, pause } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 
-test.concurrent("strict names need no server on one machine, and are kept when the host of the bus leaves", async () => {
+test.concurrent("strict names work on the embedded bus, and survive the exit of its host", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const start = (name: string) => startNode({ cluster: "strict", name, bus });
   const host = await start("host");
@@ -17,7 +17,7 @@ test.concurrent("strict names need no server on one machine, and are kept when t
   const waiting = b.strictNames.register("job", b.spawn(), { wait: true });
   await eventually(() => b.stats().leases.waiting === 1);
   await host.stop();
-  // Longer than the lease would last by itself.
+  // Longer than the lease would last without renewals.
   await pause(4_000);
   expect(first.isHeld()).toBe(true);
   expect(await b.strictNames.lookup("job")).toMatchObject({ pid: first.pid, token: first.token });
@@ -26,7 +26,7 @@ test.concurrent("strict names need no server on one machine, and are kept when t
   expect(second.token).toBeGreaterThan(first.token);
 });
 
-test.concurrent("a strict singleton goes on with what it left, though it ran on the node that hosted the bus and the leases", async () => {
+test.concurrent("a strict singleton keeps its state when its node, the embedded bus host, leaves", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const starts: unknown[] = [];
   const stand = async (name: string): Promise<ClusterNode> => {
@@ -44,12 +44,12 @@ test.concurrent("a strict singleton goes on with what it left, though it ran on 
   await using _b = await stand("b");
   await host.drain();
   await eventually(() => starts.length === 2);
-  // Longer than the lease would last by itself.
+  // Longer than the lease would last without renewals.
   await pause(4_000);
   expect(starts).toEqual([undefined, 1]);
 });
 
-test("a job runs once over three processes of one machine, though the one that hosts the bus and the leases is killed", async () => {
+test("a job runs on one of three local processes at a time, even if the embedded bus host is killed", async () => {
   using journal = new Journal();
   const variables = { ROLLCALL_BUS_PORT: `${await freePort()}` };
   const run = (name: string): Cli =>

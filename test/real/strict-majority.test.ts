@@ -5,32 +5,35 @@ import type { ServerProcess } from "../support/server-process.ts";
 import { type LeaseStage, StrictCluster } from "../support/strict-cluster.ts";
 import type { Worker } from "../support/worker-client.ts";
 
-/** For whoever is not to be told because their time is over: longer than the test may take. */
+/** A timeout for calls that must fail for another reason. It is longer than the test can take. */
 const LONG_MS = 600_000;
 
-/** What the nodes reach, as they see it. */
+/** The lease server counts that nodes report. */
 interface Reach {
   readonly servers: number;
   readonly needed: number;
-  /** When two of three servers are gone. */
+  /** The reachable count when two of three servers are down. */
   readonly reachedWithOne: number;
-  /** When one of these is back. */
+  /** The reachable count when one of those two is back. */
   readonly reachedWithTwo: number;
 }
 
 const REDIS: Reach = { servers: 3, needed: 2, reachedWithOne: 1, reachedWithTwo: 2 };
-/** The stream is one server, whatever it is kept on. */
+/** A JetStream stream counts as one lease server, however many replicas it has. */
 const JETSTREAM: Reach = { servers: 1, needed: 1, reachedWithOne: 0, reachedWithTwo: 1 };
 
 type Start = () => Promise<LeaseStage>;
 const onRedis: Start = () => StrictCluster.start(2, 3_000);
 const onJetstream: Start = () => JetstreamCluster.start(2, 15_000);
 
-/** Every way to ask is refused with what is reached. When exactly is told in virtual time: `test/unit/lease/no-quorum.test.ts`. */
+/**
+ * Checks that every request is refused with the number of reachable servers. `test/unit/lease/no-quorum.test.ts` checks
+ * the timing in virtual time.
+ */
 async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Reach): Promise<void> {
   const asked = [
     node.strictRegister("free", undefined, { timeoutMs: LONG_MS }),
-    // It was held.
+    // This name was held before the outage.
     node.strictRegister("x", undefined, { timeoutMs: LONG_MS }),
     node.strictRegister("other", undefined, { timeoutMs: 400 }),
     node.strictRegister("awaited", undefined, { timeoutMs: 2_000, wait: true }),
@@ -44,14 +47,15 @@ async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Reac
 
 type Harm = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
 
-describe("C3, C4: with two of three servers gone nothing is granted, holders stop, and service returns with one", () => {
+describe("loss of the lease server majority", () => {
   test.concurrent.each([
-    // The first comes back as it was. One that was killed may have forgotten tokens, which two others would have to know.
+    // The paused server comes back, because it keeps its data. A killed one may have lost tokens, and would need two
+    // others to recover them.
     ["Redis: one stopped and one killed", onRedis, REDIS, ["SIGSTOP", "SIGKILL"]],
     // The first comes back with its data.
     ["JetStream: both killed", onJetstream, JETSTREAM, ["SIGKILL", "SIGKILL"]],
   ] as const satisfies readonly (readonly [string, Start, Reach, Harm])[])(
-    "C3, C4: with two of three servers gone nothing is granted, holders stop, and service returns with one (%s)",
+    "C3, C4: losing two of three lease servers ends leases and grants none, until one returns (%s)",
     async (_what, start, reach, signals) => {
       await using stage = await start();
       const [a, b] = stage.cluster.running;
@@ -62,7 +66,7 @@ describe("C3, C4: with two of three servers gone nothing is granted, holders sto
       await a.node.strictRegister("x", process);
       first.signal(signals[0]);
       second.signal(signals[1]);
-      // Also while sessions last, and nobody knows yet.
+      // Lookups must fail even before the sessions expire and the outage is detected.
       const atOnce = b.node.strictLookup("free", { timeoutMs: 400 });
       await expect(atOnce).rejects.toMatchObject({ code: "NO_QUORUM", reached: reach.reachedWithOne });
       await a.saw("leaseEnded", ({ name }) => name === "x");
@@ -78,7 +82,7 @@ describe("C3, C4: with two of three servers gone nothing is granted, holders sto
       const waiting = b.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
       await bringBack(first, signals[0]);
       const again = await waiting;
-      // Each node connects again in its own time.
+      // Each node reconnects on its own schedule.
       await eventually(async () => (await a.node.stats()).leases.reached === reach.reachedWithTwo);
       expect(await a.node.strictLookup("x", { timeoutMs: 10_000 })).toMatchObject({ pid: again.pid });
       const { needed, reachedWithTwo: reached, servers } = reach;

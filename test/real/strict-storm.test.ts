@@ -2,12 +2,12 @@ import { expect, test } from "vitest";
 import { judgeStorm, planStorm } from "../support/storm-judge.ts";
 import { RedisStage } from "../support/storm-stage.ts";
 
-/** Short, so that much is lost and taken over. */
+/** A short TTL, so that many leases expire and are taken over. */
 const TTL_MS = 1_000;
 const PLAN = planStorm(15, { acquisitions: 50, takeovers: 5 });
 
 test(
-  `C1, C2, C3: nobody overlaps, tokens go up, and the history has an order, while servers and nodes are killed and stopped (STORM_SEED=${PLAN.seed})`,
+  `C1, C2, C3: strict names stay exclusive and linearizable while Redis servers and nodes are killed and paused (STORM_SEED=${PLAN.seed})`,
   async () => {
     expect.hasAssertions();
     await using stage = await RedisStage.start(TTL_MS);

@@ -9,7 +9,7 @@ import { Complaints, everybodySees, TalkVisitor } from "../support/talk-visitor.
 
 let browser: Browser;
 let nats: NatsServer;
-/** For those whose network lets no WebSockets through. Each of them loses one of its nodes. */
+/** The example for visitors whose network blocks WebSockets. Each such test takes down one of its nodes. */
 let plain: Talk;
 
 beforeAll(async () => {
@@ -28,7 +28,7 @@ afterAll(async () => {
   await nats?.[Symbol.asyncDispose]();
 });
 
-/** On NATS, where a node that hangs does not take the bus along. Each in a cluster of its own. */
+/** Starts the example in a new cluster on NATS, where a hung node does not take down the bus. */
 async function startTalk(cluster: string): Promise<Talk> {
   return Talk.start(["--port", `${await freePort()}`, "--cluster", cluster], { NATS_URL: nats.url });
 }
@@ -37,7 +37,7 @@ test.each([
   { tunnels: "refuse", signal: "SIGKILL", own: "talk-1", next: "talk-2" },
   { tunnels: "hold", signal: "SIGSTOP", own: "talk-2", next: "talk-3" },
 ] as const)(
-  "where WebSockets do not get through ($tunnels) the page polls, and finds another node when its own gets $signal",
+  "the talk page polls if WebSockets are blocked ($tunnels), and fails over when its node gets $signal",
   async ({ next, own, signal, tunnels }) => {
     await using network = await PlainProxy.start(tunnels);
     const complaints = new Complaints();
@@ -61,14 +61,14 @@ test.each([
     await ann.hasSaid(`${own} does not answer, moving on …`);
     await ann.connectedTo(next);
     await everybodySees([ann, bob], [`Ann ${next}`, `Bob ${next}`]);
-    // It has learnt, and waits for no more WebSockets.
+    // The page remembers the fallback, and tries no further WebSocket.
     expect(webSockets).toHaveLength(1);
     expect(complaints.all).toEqual([]);
     if (signal === "SIGSTOP") process.kill(pid, "SIGCONT");
   },
 );
 
-test("a node that hangs is left for another", async () => {
+test("the talk page switches to another node when its node hangs", async () => {
   await using talk = await startTalk("hangs");
   const ann = await TalkVisitor.openOn(browser, talk.node("talk-1"));
   const webSockets: string[] = [];
@@ -82,10 +82,10 @@ test("a node that hangs is left for another", async () => {
   process.kill(pid, "SIGSTOP");
   await bob.hasSaid("talk-2 does not answer, moving on …");
   await bob.connectedTo("talk-3");
-  // It was not tried a second time, which takes longer than the first.
+  // The page did not retry the hung node, which would take longer than the first attempt.
   const { port } = new URL(talk.node("talk-2").url);
   expect(webSockets.filter((url) => new URL(url).port === port)).toHaveLength(1);
-  // The one who moved counts, long before the node is taken for dead.
+  // The visitor's new connection is shown long before the old node is declared dead.
   await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-3"]);
   await ann.seesNode("talk-2", "gone");
   process.kill(pid, "SIGCONT");
@@ -93,9 +93,9 @@ test("a node that hangs is left for another", async () => {
   await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-3"]);
 });
 
-test("a node that hangs and hosts the embedded bus is left, too, and the others serve on", async () => {
+test("the talk page fails over even if the hung node hosts the embedded bus", async () => {
   const args = ["--port", `${await freePort()}`, "--bus-port", `${await freePort()}`];
-  // The first to come hosts the bus.
+  // The first node to start hosts the bus.
   await using first = await Talk.start([...args, "--only", "1"]);
   await using second = await Talk.start([...args, "--only", "2"]);
   const ann = await TalkVisitor.openOn(browser, first.node("talk-1"));
@@ -115,7 +115,7 @@ test("a node that hangs and hosts the embedded bus is left, too, and the others 
   await bob.seesNode("talk-1", "reachable");
 });
 
-test("when the last node is gone the page says so, and goes on when one is back", async () => {
+test("the talk page reports the loss of all nodes, and resumes when one returns", async () => {
   const args = ["--port", `${await freePort()}`, "--cluster", "last"];
   const talk = await Talk.start(args, { NATS_URL: nats.url });
   const phone = { viewport: { width: 390, height: 844 }, hasTouch: true };

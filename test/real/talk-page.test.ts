@@ -5,7 +5,7 @@ import { freePort } from "../support/free-port.ts";
 import { Talk } from "../support/talk.ts";
 import { Complaints, everybodySees, SOON, TalkVisitor } from "../support/talk-visitor.ts";
 
-/** A name for this machine that no node knows of. */
+/** A host name for this machine that no node accepts as its origin. */
 const ALIAS = "talk.example";
 const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true };
 
@@ -24,7 +24,7 @@ afterAll(async () => {
   expect(talk.output).not.toContain("was killed");
 });
 
-/** Nobody who was in one test is there in the next. */
+/** Removes all visitors, so that the next test starts without any. */
 afterEach(async () => {
   await Promise.all(browser.contexts().map((context) => context.close()));
 });
@@ -36,7 +36,7 @@ async function visit(node: string, name: string, options: BrowserContextOptions 
   return visitor;
 }
 
-test("names are shown as far as they can be seen, in their own direction, and no wider than a phone", async () => {
+test("the talk page strips invisible characters from names, and fits long names on a phone", async () => {
   const ann = await visit("talk-1", "Ann", PHONE);
   const bob = await visit("talk-2", "Bob");
   await bob.rename("W".repeat(24));
@@ -52,16 +52,16 @@ test("names are shown as far as they can be seen, in their own direction, and no
   expect(await bob.page.getByLabel("Your name").inputValue()).toBe("eve (uoy)");
   expect(await ann.page.locator("#people bdi").allInnerTexts()).toEqual(["Ann", "eve (uoy)"]);
 
-  // The last of many at once counts, though it was too much.
+  // The last of many quick renames takes effect, even though they exceed the rate limit.
   for (let each = 0; each < 9; each += 1) await bob.rename(`Bob ${each}`);
   await everybodySees([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
 });
 
-test("of a visitor in two tabs all pages show what was said last, those that come later too", async () => {
+test("all talk pages show the latest rating of a visitor with two tabs, including pages opened later", async () => {
   const ann = await visit("talk-1", "Ann");
   const again = await ann.copy(talk.node("talk-3").url);
   await again.connectedTo("talk-3");
-  // Whichever tab it is, and whether it is more or less than before.
+  // The latest rating counts, from either tab, and whether it is higher or lower than before.
   for (const [tab, rating] of [
     [ann, 2],
     [again, 9],
@@ -74,14 +74,14 @@ test("of a visitor in two tabs all pages show what was said last, those that com
   await late.seesAverage("3.0");
 });
 
-test("who sends more emoji than they may is told so", async () => {
+test("the talk page notifies a visitor who exceeds the emoji rate limit", async () => {
   const ann = await visit("talk-1", "Ann");
   const cheering = `for (let each = 0; each < 60; each += 1) document.querySelector("#emoji button").click()`;
   await ann.page.evaluate(cheering);
   await ann.hint("Not sent, because that was too many at once.");
 });
 
-test("faces and controls stand out, in light and in dark", async () => {
+test("avatars and controls on the talk page have enough contrast in light and dark mode", async () => {
   const ann = await visit("talk-1", "Ann");
   await everybodySees([ann], ["Ann talk-1"]);
   await ann.seesNode("talk-2", "reachable");
@@ -94,7 +94,10 @@ test("faces and controls stand out, in light and in dark", async () => {
   }
 });
 
-/** After WCAG 2: of letters on faces of any hue, the least; and of the edges of what can be used, to what they stand on. */
+/**
+ * Computes WCAG 2 contrast ratios: the lowest for letters on avatars of any hue, and those of control borders against
+ * their background.
+ */
 const CONTRASTS = `(() => {
   const light = (color) => {
     const parts = color.match(/[\\d.]+/g).slice(0, 3).map((part) => part / 255);
@@ -120,7 +123,7 @@ const CONTRASTS = `(() => {
   };
 })()`;
 
-test("a page that no node lets in says why", async () => {
+test("the talk page explains why the nodes refuse its origin", async () => {
   const { url } = talk.node("talk-1");
   const ann = await TalkVisitor.open(browser, url.replace("127.0.0.1", ALIAS));
   const { origin, port } = new URL(url);
@@ -128,7 +131,7 @@ test("a page that no node lets in says why", async () => {
   await ann.status("lost", `talk-1 refused this page: open ${known} instead of http://${ALIAS}:${port}`);
 });
 
-test("the page shows what visitors of all nodes do, goes on elsewhere when a node is killed, and knows it when it is back", async () => {
+test("the talk page shows visitors of all nodes, fails over after a kill, and sees the node return", async () => {
   const ann = await visit("talk-1", "Ann");
   const bob = await visit("talk-2", "Bob", PHONE);
   const cid = await visit("talk-3", "Cid", { colorScheme: "dark" });
@@ -137,7 +140,7 @@ test("the page shows what visitors of all nodes do, goes on elsewhere when a nod
   await bob.seesNode("talk-2", "here");
   for (const other of ["talk-1", "talk-3"]) await bob.seesNode(other, "reachable");
 
-  // Else it would be read out whenever anybody moves a slider.
+  // In a live region, screen readers would announce the average whenever any visitor moves a slider.
   const live = `document.querySelector("#average").closest("output, [aria-live], [role=status]")`;
   expect(await ann.page.evaluate(live)).toBeNull();
   await ann.rate(8);
@@ -162,7 +165,7 @@ test("the page shows what visitors of all nodes do, goes on elsewhere when a nod
   await bob.rate(10);
   for (const each of all) await each.seesAverage("9.0");
 
-  // By hand, with the command that it gave.
+  // Restarts the node by hand, with the command that the example printed.
   const [, command = ""] =
     /talk-2 is gone\. .* To restart it, run npm run example:pubsub -- (.*)/.exec(talk.output) ?? [];
   await using back = await Talk.start(command.split(" "));

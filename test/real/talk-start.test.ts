@@ -4,7 +4,7 @@ import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
 import { Talk } from "../support/talk.ts";
 
-/** Something that listens, and hangs up on whoever comes. */
+/** A server that occupies a port and closes every connection. */
 let stranger: Server;
 let taken: number;
 let nats: NatsServer;
@@ -23,7 +23,7 @@ afterAll(async () => {
   await nats[Symbol.asyncDispose]();
 });
 
-/** It ends with this code, having said one line, and nothing else. */
+/** Expects the example to exit with this code after printing exactly one line. */
 async function failsWith(
   line: RegExp,
   args: readonly string[],
@@ -34,14 +34,14 @@ async function failsWith(
   expect(code).toBe(1);
 }
 
-test("a port that is taken is named, with the option that gives another", async () => {
+test("the talk example reports a port in use, and the option that changes it", async () => {
   const busPort = `${await freePort()}`;
   const line = new RegExp(`^Port ${taken} is already in use\\. Choose others with --port\\.$`);
   await failsWith(line, ["--port", `${taken - 1}`, "--bus-port", busPort]);
   await failsWith(line, ["--port", `${taken - 1}`, "--bus-port", busPort, "--only", "2"]);
 });
 
-test("so is that of the bus", async () => {
+test("the talk example reports a bus port in use, and the option that changes it", async () => {
   await failsWith(
     new RegExp(
       `^Cannot use port ${taken} for the embedded bus\\. .* Choose another port with --bus-port\\.$`,
@@ -50,7 +50,7 @@ test("so is that of the bus", async () => {
   );
 });
 
-test("a host that is not this machine is named", async () => {
+test("the talk example reports a listen address that is not local", async () => {
   await failsWith(/^203\.0\.113\.7 is not an address of this machine\. /, [
     "--port",
     "0",
@@ -59,7 +59,7 @@ test("a host that is not this machine is named", async () => {
   ]);
 });
 
-test("NATS that cannot be reached is named, without what its address keeps secret", async () => {
+test("the talk example reports an unreachable NATS server without revealing credentials", async () => {
   const port = await freePort();
   const NATS_URL = `nats://ann:s3cret@127.0.0.1:${port}`;
   await failsWith(
@@ -71,7 +71,7 @@ test("NATS that cannot be reached is named, without what its address keeps secre
   );
 });
 
-test("two talks on one NATS need a cluster each, and then do not know of each other", async () => {
+test("two talk examples on one NATS server need different cluster names, and are then isolated", async () => {
   const env = { NATS_URL: nats.url };
   await using _ann = await Talk.start(["--port", "0", "--cluster", "ann"], env);
   await failsWith(
@@ -80,6 +80,6 @@ test("two talks on one NATS need a cluster each, and then do not know of each ot
     env,
   );
   await using bob = await Talk.start(["--port", "0", "--cluster", "bob"], env);
-  // Their ports are not in a row: nobody can start one again by hand.
+  // Their ports are not consecutive, so a single node cannot be restarted by hand.
   expect(bob.output).not.toContain("--only");
 });

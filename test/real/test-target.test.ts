@@ -3,7 +3,7 @@ import { expect, inject, test } from "vitest";
 import { isPublicOnly } from "../../scripts/test-target.ts";
 import { startNode } from "../../src/index.ts";
 
-test("a test of entry points runs the bundle, unless it runs the sources", async () => {
+test("a test that imports only entry points runs against the bundle, except in source mode", async () => {
   const { stack } = await startNode({ cluster: "" }).catch((error) => error);
   expect(stack).toMatch(
     inject("isBuilt") ? /parseOptions .*\/dist\/chunks\// : /parseOptions .*\/src\/node\//,
@@ -14,6 +14,6 @@ test.each([
   ["../support/service-stage.ts", true],
   ["../support/shells.ts", false],
   ["../unit/features/objects/alarms.test.ts", false],
-])("%s uses only entry points, also through its helpers: %s", (file, expected) => {
+])("whether %s and its helpers import only entry points is detected as %s", (file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { OsProcess } from "../support/os-process.ts";
 import { Programs } from "../support/program.ts";
 
-/** A shop's own resolver, handler and workload, with what happened printed at the end. */
+/** A sample user program with its own resolver, handler and workload. It prints its results at the end. */
 const SHOP = `
 import { simulate } from "rollcall/testing";
 
@@ -67,7 +67,7 @@ describe("rollcall/testing, as a program imports it", () => {
     return program.output;
   };
 
-  test("rollcall/testing does the same for the same seed in two OS processes, and something else for another", async () => {
+  test("rollcall/testing gives identical runs for one seed in two processes, and different runs for another", async () => {
     const run = (name: string, seed: string) => outputOf(programs.run(name, SHOP, seed), "done");
     const [first, again, other] = await Promise.all([
       run("first", "5"),
@@ -81,7 +81,7 @@ describe("rollcall/testing, as a program imports it", () => {
     expect(other).not.toBe(first);
   });
 
-  test("rollcall/testing refuses real time, and gives it back", async () => {
+  test("rollcall/testing forbids real time during a simulation, and restores it afterwards", async () => {
     const output = await outputOf(programs.run("leak", LEAK), "real again");
     expect(output).toBe(
       "true SIMULATION_FAILED 1 node:timers/promises setTimeout in a simulation. Use the time and random numbers of the simulation instead.\nreal again\n",

@@ -16,7 +16,7 @@ import { PostgresServer } from "../support/postgres-server.ts";
 
 const MAIN = new URL("../../examples/todo-lists/main.ts", import.meta.url);
 
-/** With whom the list is shared during each kill. Each is an object, on either node. */
+/** The users that the list is shared with during each kill. Each is an object that may run on either node. */
 const FRIENDS = ["carol", "dave", "erin", "frank", "grace", "heidi"];
 
 let browser: Browser;
@@ -28,7 +28,7 @@ afterEach(async () => {
   await Promise.all(browser.contexts().map((context) => context.close()));
 });
 
-test("nothing that two people type or share is lost or doubled when nodes are killed, with lists in files", async () => {
+test("the todo example with file storage loses and duplicates no edit when nodes are killed", async () => {
   const folder = mkdtempSync(join(tmpdir(), "todo-lists-"));
   try {
     await typeThroughKills({ DATA: folder });
@@ -37,7 +37,7 @@ test("nothing that two people type or share is lost or doubled when nodes are ki
   }
 });
 
-test("nor with lists in PostgreSQL", async () => {
+test("the todo example with PostgreSQL loses and duplicates no edit when nodes are killed", async () => {
   await using postgres = await PostgresServer.start();
   await typeThroughKills({ DATABASE_URL: postgres.url });
   const saved =
@@ -64,7 +64,7 @@ async function typeThroughKills(env: Readonly<Record<string, string>>): Promise<
 
   const wanted: string[] = [];
   const members = ["ann", "bob"];
-  // Each node once, so the list's owner is among them. The second one is killed when the first is back.
+  // Kills each node once, so that the list's owner is hit. The second is killed when the first is back.
   for (const killed of [port, port + 1]) {
     const friends = FRIENDS.map((friend) => `${friend} ${killed}`);
     members.push(...friends);
@@ -123,7 +123,7 @@ async function firstSeen(port: number, user: string, topic: string): Promise<See
   return seen;
 }
 
-/** Each letter is a todo: it is sent once, so none can be missed without being missing in the end. */
+/** Types each letter as one todo. Each is sent only once, so a lost one shows in the final list. */
 async function typeAll(page: Page, letters: string): Promise<void> {
   const field = page.getByLabel("New todo");
   for (const letter of letters) {
@@ -143,7 +143,7 @@ function todosOf(page: Page): Promise<readonly string[]> {
   return page.locator("li span").allInnerTexts();
 }
 
-/** Of the present process on that port, and of those that were killed before it. */
+/** The pids of the current process on that port and of its killed predecessors. */
 function pidsOf(example: OsProcess, port: number): readonly number[] {
   const lines = example.output.matchAll(new RegExp(`:${port} .* -9 (\\d+)`, "g"));
   return [...lines].map(([, pid]) => Number(pid));

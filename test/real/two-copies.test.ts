@@ -15,7 +15,7 @@ let directory: string;
 let one: Library;
 let other: Library & Http & Testing;
 
-/** As a monorepo has them, or a program that is bundled and loads an installed package that uses Rollcall too. */
+/** Two copies of the package occur in a monorepo, or when a bundled program loads a dependency that also uses Rollcall. */
 beforeAll(async () => {
   directory = await mkdtemp(join(tmpdir(), "rollcall-copy-"));
   for (const part of ["dist", "package.json"])
@@ -44,7 +44,7 @@ async function startNode(cluster: string) {
   return node;
 }
 
-test("every error of one copy is an instance of the other's class, and of no other class", () => {
+test("instanceof works for error classes across two copies of the package", () => {
   const classes = Object.entries(one).filter(
     ([name, value]) => name.endsWith("Error") && name !== "RollcallError" && typeof value === "function",
   );
@@ -63,7 +63,7 @@ test("every error of one copy is an instance of the other's class, and of no oth
   );
 });
 
-test("the service of one copy answers for a node of the other as for its own", async () => {
+test("the HTTP service works with a node from another copy of the package", async () => {
   const node = await startNode("two-copies-http");
   const service = await other.startService(node, { port: 0 });
   onTestFinished(() => service.close());
@@ -81,7 +81,7 @@ test("the service of one copy answers for a node of the other as for its own", a
   });
 });
 
-test("topics and presence of one copy are had on a node of the other", async () => {
+test("pub-sub and presence work with a node from another copy of the package", async () => {
   const node = await startNode("two-copies-topics");
   const heard: unknown[] = [];
   const topics = other.createPubSub(node);
@@ -100,14 +100,14 @@ test("topics and presence of one copy are had on a node of the other", async () 
   expect(Object.keys(other.createPresence(topics).list("t"))).toEqual(["ann"]);
 });
 
-test("a lease of a store of the other copy is had, and refused in words", async () => {
+test("a lease store from another copy of the package grants and refuses leases", async () => {
   const node = await startNode("two-copies-leases");
   await using lease = await node.strictNames.register("x", node.spawn());
   expect(lease.isHeld()).toBe(true);
   await expect(node.strictNames.register("x", node.spawn())).rejects.toBeInstanceOf(other.NameTakenError);
 });
 
-test("what an older copy has made, which brings nothing along, is refused with the reason", () => {
+test("a node from an older copy of the package is rejected with an explanation", () => {
   const old = { spawn: () => undefined, groups: {} };
   expect(() => one.createPubSub(old as never)).toThrow(/an older copy of the package rollcall/);
   expect(() => one.createPresence({ broadcast: () => undefined } as never)).toThrow(/an older copy/);

@@ -27,7 +27,7 @@ const lineEnd = fc.constantFrom("\r\n", "\n");
 const payload = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes).toString("latin1"));
 const either = (name: string): fc.Arbitrary<string> => fc.constantFrom(name, name.toLowerCase());
 
-/** A command as it is on the wire, and what must be read of it. */
+/** A command in wire format, and its expected parse result. */
 const command: fc.Arbitrary<{ wire: string; read: Command | undefined }> = fc.oneof(
   fc.tuple(either("PING"), lineEnd).map(([name, end]) => ({ wire: `${name}${end}`, read: ["ping"] })),
   fc.tuple(either("PONG"), lineEnd).map(([name, end]) => ({ wire: `${name}${end}`, read: undefined })),
@@ -59,7 +59,7 @@ const command: fc.Arbitrary<{ wire: string; read: Command | undefined }> = fc.on
   }),
 );
 
-/** Cuts bytes at the given places, in any order and repeated. */
+/** Splits the bytes at the given offsets, which may be unsorted or repeated. */
 function split(bytes: Buffer, cuts: readonly number[]): Buffer[] {
   const places = [...new Set(cuts.map((cut) => cut % (bytes.length + 1)))].sort(
     (left, right) => left - right,
@@ -93,7 +93,7 @@ describe("the broker's parser", () => {
     expect(commands).toEqual([["ping"], ["pub", "a.b", "r", 0, "\r\nPI\n"], ["sub", "x", undefined, "1"]]);
   });
 
-  test("the broker's parser takes nothing after garbage, never throws, and holds no more than one command", () => {
+  test("the broker's parser stops at garbage, never throws, and buffers at most one command", () => {
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 200 }), { maxLength: 20 }), (chunks) => {
         const { sink, commands } = recorder();
@@ -136,7 +136,7 @@ describe("the broker's parser", () => {
     expect(commands).toEqual([]);
   });
 
-  test("a line that never ends is refused as soon as it is too long, in pieces too", () => {
+  test("the broker's parser rejects an overlong line early, even if it arrives in pieces", () => {
     const { sink } = recorder();
     const parser = new CommandParser(sink, BROKER_LIMITS);
     let pushed = 0;

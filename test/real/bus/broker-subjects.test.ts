@@ -23,7 +23,7 @@ const SUBSCRIBED = [
 ];
 const PUBLISHED = ["a>b.c", "a.>b", "a*b", "a.b", "a..b", ".a", "a.", "a.*", "a.>", "*", ">"];
 
-/** Everything that a broker says to a client that subscribes and publishes all of these, but its greeting. */
+/** Subscribes and publishes to all test subjects, and returns the broker's output after its greeting. */
 function converse(port: number, pedantic: boolean): Promise<readonly string[]> {
   const commands = [
     `CONNECT ${JSON.stringify({ verbose: false, pedantic })}`,
@@ -39,14 +39,14 @@ function converse(port: number, pedantic: boolean): Promise<readonly string[]> {
       text += chunk.toString();
       if (!text.includes("PONG")) return;
       socket.destroy();
-      // To whom of several a message is sent first is nobody's promise.
+      // The delivery order among several subscribers is unspecified.
       resolve(text.split("\r\n").slice(1).sort());
     });
     socket.write(commands.map((command) => `${command}\r\n`).join(""));
   });
 }
 
-test("the embedded broker takes the subjects that nats-server takes", async () => {
+test("the embedded broker accepts the same subjects as nats-server", async () => {
   const server = await NatsServer.start();
   const port = await freePort();
   const host = await BusPeer.connect(embeddedBus({ port }), "host@1");

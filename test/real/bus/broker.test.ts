@@ -28,7 +28,7 @@ async function connectClient(name: string, options: object = {}): Promise<NatsCo
   return client;
 }
 
-/** A bare TCP connection, for what no client would say. */
+/** A raw TCP connection, for input that no real client would send. */
 class RawClient {
   text = "";
   closed = false;
@@ -52,7 +52,7 @@ class RawClient {
 }
 
 describe("the embedded broker speaks core NATS to any client", () => {
-  test("requests and replies, queue groups, headers and limited subscriptions work", async () => {
+  test("the embedded broker supports request-reply, queue groups, headers and auto-unsubscribe", async () => {
     await startHost();
     const [a, b] = [await connectClient("a"), await connectClient("b")];
     b.subscribe("echo", { callback: (_, message) => void message.respond(message.data) });
@@ -93,7 +93,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     await expect(a.request("nobody", "x", { timeout: 1_000 })).rejects.toMatchObject({ code: "503" });
   });
 
-  test("echo is on unless the client says otherwise", async () => {
+  test("the embedded broker echoes a client's own messages unless echo is disabled", async () => {
     await startHost();
     const [loud, quiet] = [await connectClient("loud"), await connectClient("quiet", { noEcho: true })];
     const heard: string[] = [];
@@ -111,7 +111,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(heard.sort()).toEqual(["loud from loud", "loud from quiet", "quiet from loud"]);
   });
 
-  test("a subscription that is to end after two messages ends, also when it had two already", async () => {
+  test("UNSUB with a message limit ends a subscription, even if the limit is already reached", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -125,7 +125,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(raw.text.match(/MSG t 2 0/g)).toHaveLength(2);
   });
 
-  test("`>` takes one token or more, `*` exactly one, and neither matches inside a token", async () => {
+  test("the broker wildcard `>` matches one or more whole tokens, and `*` exactly one", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -139,7 +139,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
   });
 });
 
-describe("the embedded broker bears bad clients", () => {
+describe("the embedded broker with misbehaving clients", () => {
   test.each([
     ["GET / HTTP/1.1\r\nHost: localhost\r\n\r\n", "Unknown Protocol Operation"],
     ["PUB t 5\r\nabcdefgh\r\n", "Parser Error"],
@@ -147,21 +147,24 @@ describe("the embedded broker bears bad clients", () => {
     ["PUB t 2000000\r\n", "Maximum Payload Violation"],
     ["CONNECT {nonsense\r\n", "Parser Error"],
     [Buffer.from([0, 255, 254, 10, 13, 10]).toString("latin1"), "Unknown Protocol Operation"],
-  ])("%j is answered with an error and a hang-up, and the others go on", async (garbage, error) => {
-    const host = await startHost();
-    await host.listen("t.ok");
-    const raw = new RawClient();
-    await raw.says("INFO");
-    raw.socket.write(Buffer.from(garbage, "latin1"));
-    await raw.says(`-ERR '${error}'`);
-    await eventually(() => raw.closed);
-    const client = await connectClient("good");
-    client.publish("t.ok", "fine");
-    await eventually(() => host.texts.includes("fine"));
-    expect(host.connection.epoch).toBe(1);
-  });
+  ])(
+    "the embedded broker answers %j with an error, and disconnects only that client",
+    async (garbage, error) => {
+      const host = await startHost();
+      await host.listen("t.ok");
+      const raw = new RawClient();
+      await raw.says("INFO");
+      raw.socket.write(Buffer.from(garbage, "latin1"));
+      await raw.says(`-ERR '${error}'`);
+      await eventually(() => raw.closed);
+      const client = await connectClient("good");
+      client.publish("t.ok", "fine");
+      await eventually(() => host.texts.includes("fine"));
+      expect(host.connection.epoch).toBe(1);
+    },
+  );
 
-  test("a bad subject is refused, and the connection lives on", async () => {
+  test("the embedded broker rejects an invalid subject and keeps the connection", async () => {
     await startHost();
     const raw = new RawClient();
     raw.socket.write(
@@ -177,7 +180,7 @@ describe("the embedded broker bears bad clients", () => {
     expect(raw.closed).toBe(false);
   });
 
-  test("a client that does not read is cut off at the limit, its host is warned, and the others go on", async () => {
+  test("the embedded broker disconnects a slow consumer at the buffer limit, with a warning", async () => {
     const host = await startHost({ pendingBytes: 1_000_000 });
     const raw = new RawClient();
     await raw.says("INFO");
@@ -201,7 +204,7 @@ describe("the embedded broker bears bad clients", () => {
     await eventually(() => host.texts.includes("fine"));
   });
 
-  test("a client to which more is sent in one turn than may wait for it is cut off in the midst of that", async () => {
+  test("the embedded broker enforces a client's buffer limit in the middle of a burst", async () => {
     const host = await startHost({ pendingBytes: 1_000_000 });
     const raw = new RawClient();
     await raw.says("INFO");
@@ -216,7 +219,7 @@ describe("the embedded broker bears bad clients", () => {
     expect(left).toBeLessThan(1_001_000);
   });
 
-  test("there is a limit to clients and to subscriptions, and each is named", async () => {
+  test("the embedded broker limits clients and subscriptions, and its errors name the limit", async () => {
     await startHost({ clients: 3, subscriptionsPerClient: 10 });
     const greedy = new RawClient();
     greedy.socket.write(
@@ -232,7 +235,7 @@ describe("the embedded broker bears bad clients", () => {
     await eventually(() => fourth.closed);
   });
 
-  test("whoever never says CONNECT is ended, and makes room; who has said it may be silent", async () => {
+  test("the embedded broker drops clients that never send CONNECT, but keeps idle ones", async () => {
     await startHost({ clients: 4, connectMs: 300 });
     const quiet = new RawClient();
     quiet.socket.write("CONNECT {}\r\n");
@@ -247,12 +250,12 @@ describe("the embedded broker bears bad clients", () => {
     expect([quiet.closed, quiet.text]).toEqual([false, expect.not.stringContaining("-ERR")]);
   });
 
-  test("a CONNECT that came while the broker's own process stood still is in time", async () => {
+  test("the embedded broker accepts a CONNECT that arrived while its event loop was blocked", async () => {
     await startHost({ connectMs: 200 });
     const raw = new RawClient();
     await raw.says("INFO");
     raw.socket.write("CONNECT {}\r\nPING\r\n");
-    // The event loop stands still: the timer is due before the socket is read.
+    // Blocks the event loop, so that the timer fires before the socket is read.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 400);
     await raw.says("PONG");
     const later = new RawClient();
@@ -260,7 +263,7 @@ describe("the embedded broker bears bad clients", () => {
     expect([raw.closed, raw.text]).toEqual([false, expect.not.stringContaining("-ERR")]);
   });
 
-  test("nothing that stands behind a refused command is carried out, though it came with it", async () => {
+  test("the embedded broker ignores commands that follow a rejected one in the same packet", async () => {
     const host = await startHost({ subscriptionsPerClient: 10 });
     await host.listen("t.ok");
     const unreadable = new RawClient();
@@ -269,7 +272,7 @@ describe("the embedded broker bears bad clients", () => {
     const tooMany = Array.from({ length: 11 }, (_, index) => `SUB t ${index}\r\n`).join("");
     greedy.socket.write(`CONNECT {}\r\n${tooMany}SUB t.gone 11\r\n`);
     await eventually(() => unreadable.closed && greedy.closed);
-    // A subscription left behind would answer for a node that is gone, and a name would stay taken.
+    // A leaked subscription would answer probes for a dead node, so its name would stay taken.
     host.connection.probe("t.gone");
     await eventually(() => host.noResponders.includes("t.gone"));
     await (await connectClient("node@1")).close();
@@ -277,7 +280,7 @@ describe("the embedded broker bears bad clients", () => {
     expect(host.texts).toEqual([]);
   });
 
-  test("it listens on 127.0.0.1 only", async () => {
+  test("the embedded broker listens on 127.0.0.1 only", async () => {
     await startHost();
     const socket = createConnection({ host: "127.0.0.2", port });
     const outcome = await new Promise((resolve) => {
@@ -289,8 +292,8 @@ describe("the embedded broker bears bad clients", () => {
   });
 });
 
-describe("the broker tells who has gone", () => {
-  test("the end of the last connection of a name is told, that of an earlier one is not", async () => {
+describe("disconnect advisories of the embedded broker", () => {
+  test("the embedded broker announces a disconnect only for a client name's latest connection", async () => {
     const host = await startHost();
     const [first, second] = [await connectClient("peer@1"), await connectClient("peer@1")];
     const other = await connectClient("other@1");

@@ -5,8 +5,8 @@ import { freePort } from "../../support/free-port.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 
 /**
- * A host, and a proxy for each other peer. A proxy that is cut goes on listening, so its peer finds the port taken and waits,
- * in place of becoming a host itself.
+ * Starts a broker host, and a proxy for each other peer. A cut proxy keeps listening, so its peer finds the port in use
+ * and waits instead of becoming a host itself.
  */
 async function embeddedHarness(): Promise<BusHarness> {
   const port = await freePort();

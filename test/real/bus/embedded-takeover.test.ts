@@ -35,7 +35,7 @@ async function connectMember(port: number, name: string): Promise<Member> {
 }
 
 describe("when the host of the embedded bus is killed", () => {
-  test("when the host of the embedded bus is killed, the others take over, know that it is gone, and keep hearing each other", async () => {
+  test("when the embedded bus host is killed, another node takes over and messaging continues", async () => {
     const port = await freePort();
     const host = await startProcess(port, "host@1");
     const others = [
@@ -64,7 +64,7 @@ describe("when the host of the embedded bus is killed", () => {
     }
   });
 
-  test("when the host of the embedded bus is killed, one host after another may be killed, until one node is left", async () => {
+  test("the embedded bus survives repeated kills of its host until one node is left", async () => {
     const port = await freePort();
     let left = [
       await startProcess(port, "a@1"),
@@ -86,7 +86,7 @@ describe("when the host of the embedded bus is killed", () => {
   });
 });
 
-test("a killed node that is not the host is known to the others, who stay connected", async () => {
+test("peers on the embedded bus detect a killed non-host node and stay connected", async () => {
   const port = await freePort();
   const [a, b] = [await connectMember(port, "a@1"), await connectMember(port, "b@1")];
   const child = await startProcess(port, "killed@1");
@@ -96,7 +96,7 @@ test("a killed node that is not the host is known to the others, who stay connec
 });
 
 describe("when the host of the embedded bus closes", () => {
-  test("when the host of the embedded bus closes, what it sent arrives, another takes over, and its end is told once", async () => {
+  test("a closing embedded bus host delivers its messages, hands over, and is reported gone once", async () => {
     const port = await freePort();
     const [host, b, c] = [
       await connectMember(port, "host@1"),
@@ -110,7 +110,7 @@ describe("when the host of the embedded bus closes", () => {
     await eventually(() => [b, c].every((peer) => peer.connection.epoch === 2 && peer.connection.connected));
     expect([b, c].map((peer) => peer.texts.length)).toEqual([1_000, 1_000]);
     expect([b, c].filter(({ embedded }) => embedded.isHosting)).toHaveLength(1);
-    // The new host has its subscriptions.
+    // After this flush, the new host has the subscriptions of `c`.
     await c.connection.flush();
     b.publish("t.x", "from b");
     await eventually(() => c.texts.includes("from b"));
@@ -118,7 +118,7 @@ describe("when the host of the embedded bus closes", () => {
     expect([b.advisories, c.advisories]).toEqual([["host@1"], ["host@1"]]);
   });
 
-  test("when the host of the embedded bus closes, an OS process that closed ends by itself", async () => {
+  test("a process exits by itself after closing the embedded bus that it hosted", async () => {
     const port = await freePort();
     const child = await startProcess(port, "host@1");
     child.signal("SIGTERM");
@@ -126,7 +126,7 @@ describe("when the host of the embedded bus closes", () => {
     expect(await child.ended()).toBe(0);
   });
 
-  test("when the host of the embedded bus closes, a node of the old host's name that has connected again is not told of as gone", async () => {
+  test("a former embedded bus host that has reconnected is not reported as gone", async () => {
     const port = await freePort();
     const [host, b] = [await connectMember(port, "host@1"), await connectMember(port, "b@1")];
     await host.connection.close();
@@ -136,25 +136,25 @@ describe("when the host of the embedded bus closes", () => {
     const c = await connectMember(port, "c@1");
     await c.connection.close();
     await eventually(() => b.advisories.includes("c@1"));
-    // The question about the former host was asked and answered by then, or will be: its answer decides.
+    // Leaves time for the probe of the former host, whose reply decides whether it is reported as gone.
     await pause(400);
     expect(b.advisories).not.toContain("host@1");
   });
 });
 
-test("nodes of one OS process share one broker, and each ends alone", async () => {
+test("nodes in one OS process share an embedded broker, and close independently", async () => {
   const port = await freePort();
   const members = await Promise.all(["a@1", "b@1", "c@1", "d@1"].map((name) => connectMember(port, name)));
   expect(members.filter(({ embedded }) => embedded.isHosting)).toHaveLength(1);
   expect(new Set(members.map((member) => member.connection.serverId)).size).toBe(1);
 });
 
-describe("a port that is not free", () => {
+describe("an embedded bus port that is in use", () => {
   test.each([
     ["says nothing", {}, /did not answer within 2000 ms/],
     ["is another program", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
-    "a port whose listener %s is a clear error with the port and the option",
+    "embedded bus error names the port and the option if the port's listener %s",
     async (_, options, message) => {
       const other = await SilentServer.start(options);
       disposables.push(other);
@@ -166,14 +166,14 @@ describe("a port that is not free", () => {
     },
   );
 
-  test("a port whose listener is a NATS server is told to be for natsBus", async () => {
+  test("embedded bus error suggests natsBus if a NATS server has the port", async () => {
     const server = await NatsServer.start();
     disposables.push(server);
     const failure = BusPeer.connect(embeddedBus({ port: server.port }), "a@1");
     await expect(failure).rejects.toThrow(/call natsBus\(\)/);
   });
 
-  test("a port whose broker takes no more clients says so, and is not taken for another program", async () => {
+  test("embedded bus error distinguishes a full broker from an unrelated program", async () => {
     const port = await freePort();
     const host = await BusPeer.connect(embeddedBusWithLimits(port, { clients: 1 }), "host@1");
     disposables.push({ [Symbol.asyncDispose]: () => host.connection.close() });
@@ -185,13 +185,13 @@ describe("a port that is not free", () => {
     await expect(failure).rejects.not.toThrow(/another program/);
   });
 
-  test("options of the embedded bus that are wrong are refused", () => {
+  test("embeddedBus rejects invalid options", () => {
     for (const options of [{ port: 0 }, { port: "4229" }, { port: 65_536 }, { ports: 1 }]) {
       expect(() => Reflect.apply(embeddedBus, undefined, [options])).toThrow(/embeddedBus/);
     }
   });
 
-  test("an abort while it is being looked at rejects with the reason", async () => {
+  test("aborting while the embedded bus checks its port rejects with the signal's reason", async () => {
     const silent = await SilentServer.start();
     disposables.push(silent);
     const controller = new AbortController();
@@ -202,7 +202,7 @@ describe("a port that is not free", () => {
   });
 });
 
-test("what the service of a host knew goes to one node that offers the same, however many others there are", async () => {
+test("a closing embedded bus host hands its service state to exactly one node with that service", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

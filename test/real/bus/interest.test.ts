@@ -8,7 +8,7 @@ const subject = fc
   .array(fc.constantFrom("a", "b", "a*", "*"), { minLength: 1, maxLength: 4 })
   .map((tokens) => tokens.join("."));
 
-/** The rule of NATS, written down a second time, as slowly as it is said. */
+/** A simple, slow reference implementation of NATS subject matching. */
 function isMatch(pattern: string, subject: string): boolean {
   const [want, have] = [pattern.split("."), subject.split(".")];
   const isOpen = want.at(-1) === ">";
@@ -17,11 +17,11 @@ function isMatch(pattern: string, subject: string): boolean {
   return want.every((token, index) => token === "*" || token === have[index]);
 }
 
-test("as many as there are have their say, and no more is remembered than may be", () => {
+test("the subscriber index returns every subscriber, and bounds its match cache", () => {
   const interest = new SubscriberIndex<number>();
   const many = Array.from({ length: 600_000 }, (_, index) => index);
   for (const subscriber of many) interest.add("a.*", subscriber);
-  // Compared by hand: an assertion on lists of this length looks at each of their items.
+  // Compares by identity, because an assertion would visit every item of these long lists.
   const isRemembered = (subject: string, answer: readonly number[]): boolean =>
     interest.match(subject) === answer;
   const first = interest.match("a.1");
@@ -29,7 +29,7 @@ test("as many as there are have their say, and no more is remembered than may be
   expect(isRemembered("a.1", first)).toBe(true);
   const small = interest.match("b");
   expect(interest.match("a.2").length).toBe(many.length);
-  // Both lists of `a` would be too much together: what was there made room.
+  // The two lists for `a` together exceed the cache limit, so older entries were evicted.
   expect(isRemembered("b", small)).toBe(false);
   expect(isRemembered("a.1", first)).toBe(false);
   for (const subscriber of many) interest.add("a.3", -1 - subscriber);
@@ -40,7 +40,7 @@ test("as many as there are have their say, and no more is remembered than may be
   expect(isRemembered("b", kept)).toBe(true);
 });
 
-test("interest matches as the rule of NATS says, through any additions and removals", () => {
+test("the subscriber index follows NATS wildcard rules through random additions and removals", () => {
   const step = fc.record({ remove: fc.option(fc.nat()), pattern, subscriber: fc.nat(3), subject });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {
@@ -60,7 +60,7 @@ test("interest matches as the rule of NATS says, through any additions and remov
           const [who = "", wanted = ""] = entry.split(" ");
           return isMatch(wanted, subject) ? [Number(who)] : [];
         });
-        // Twice: the second answer is the remembered one.
+        // The second lookup comes from the cache.
         expect([...interest.match(subject)].sort()).toEqual(expected.sort());
         expect([...interest.match(subject)].sort()).toEqual(expected.sort());
       }

@@ -29,7 +29,7 @@ function connect(name: string, subjects: readonly string[] = [], serverId?: stri
 beforeEach(() => start());
 
 describe("MemoryNetwork in virtual time", () => {
-  test("nothing arrives before time passes, and no promise is needed for it to arrive", () => {
+  test("the in-memory network delivers synchronously, and only when virtual time advances", () => {
     const [a, b] = [connect("a"), connect("b", ["t.x"])];
     a.publish("t.x", "hello");
     clock.advanceBy(0.99);
@@ -38,7 +38,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(b.texts).toEqual(["hello"]);
   });
 
-  test("order holds on each link, while different senders overtake each other, and receivers differ in time", () => {
+  test("the in-memory network keeps order per link, but not across senders or receivers", () => {
     const [a, b] = [connect("a"), connect("b")];
     const receivers = [connect("c", ["t"]), connect("d", ["t"])];
     const firstAt = new Map<string, number>();
@@ -65,7 +65,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(receivers[0]?.texts).not.toEqual(sentOrder);
   });
 
-  test("a seed gives the same run again; and what passes on one link does not change the delays of another", () => {
+  test("in-memory network delays repeat for a seed, and are independent between links", () => {
     const run = (noise: boolean, seed: string): string => {
       start({}, seed);
       const [a, b] = [connect("a"), connect("b", ["t"])];
@@ -87,7 +87,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(run(false, "two")).not.toBe(run(false, "one"));
   });
 
-  test("flush resolves through the clock, and is rejected by a drop", async () => {
+  test("an in-memory flush resolves as time advances, and rejects on a disconnect", async () => {
     const a = connect("a");
     const outcomes: string[] = [];
     a.connection.flush().then(() => outcomes.push("taken"));
@@ -102,8 +102,8 @@ describe("MemoryNetwork in virtual time", () => {
   });
 });
 
-describe("faults of the MemoryNetwork", () => {
-  test("a drop loses what is under way to and from it, and the reconnect has a new epoch and the old subscriptions", () => {
+describe("MemoryNetwork faults", () => {
+  test("a simulated disconnect loses in-flight messages, and the reconnect restores subscriptions", () => {
     const [a, b] = [connect("a", ["to.a"]), connect("b", ["to.b"])];
     a.publish("to.b", "from the dropped");
     b.publish("to.a", "to the dropped");
@@ -118,7 +118,7 @@ describe("faults of the MemoryNetwork", () => {
     expect(a.texts).toEqual(["again"]);
   });
 
-  test("a partition cuts silently, also what is under way, and probes across it have no responders", () => {
+  test("a simulated partition silently drops messages, and probes across it get no responders", () => {
     const [a, b, c] = [connect("a", ["p.a", "t"]), connect("b", ["p.b", "t"]), connect("c", ["p.c", "t"])];
     a.publish("t", "under way");
     network.partition([["a"], ["b", "c"]]);
@@ -137,7 +137,7 @@ describe("faults of the MemoryNetwork", () => {
     expect([b.texts, c.texts]).toEqual([["healed"], ["same side", "healed"]]);
   });
 
-  test("across a black hole probes vanish, but those of subjects nobody has anywhere are answered", () => {
+  test("a simulated black hole drops probes, except for subjects without any subscriber", () => {
     const a = connect("a");
     connect("b", ["p.b"]);
     network.partition([["a"], ["b"]], { blackHole: true });
@@ -147,7 +147,7 @@ describe("faults of the MemoryNetwork", () => {
     expect(a.noResponders).toEqual(["p.nobody"]);
   });
 
-  test("names that a partition does not mention are together on a side of their own", () => {
+  test("nodes not listed in a simulated partition form one side together", () => {
     const [a, b, c] = [connect("a", ["t"]), connect("b", ["t"]), connect("c", ["t"])];
     network.partition([["a"]]);
     b.publish("t", "x");
@@ -155,7 +155,7 @@ describe("faults of the MemoryNetwork", () => {
     expect([a.texts, c.texts]).toEqual([[], ["x"]]);
   });
 
-  test("a killed node is called back no more, and no responders never overtakes its last words", () => {
+  test("a killed simulated node gets no callbacks, and its last messages precede any no-responders reply", () => {
     fc.assert(
       fc.property(fc.string({ minLength: 1, maxLength: 8 }), (seed) => {
         start({}, seed);
@@ -172,7 +172,7 @@ describe("faults of the MemoryNetwork", () => {
     );
   });
 
-  test("a node killed may start again under its name, and hears nothing that was meant for the former", () => {
+  test("a restarted simulated node receives no messages meant for its predecessor", () => {
     const b = connect("b");
     connect("a", ["to.a"]);
     b.publish("to.a", "for the former");
@@ -184,7 +184,7 @@ describe("faults of the MemoryNetwork", () => {
     expect(() => connect("a")).toThrow(/a name that no open connection uses/);
   });
 
-  test("a paused node is found by probes, and gets what came, in order, when it resumes", () => {
+  test("a paused simulated node still counts as a responder, and gets its messages in order on resume", () => {
     const [a, b] = [connect("a", ["to.a"]), connect("b")];
     network.pause("a");
     for (let index = 0; index < 5; index += 1) b.publish("to.a", `${index}`);
@@ -197,7 +197,7 @@ describe("faults of the MemoryNetwork", () => {
     expect(a.statusKinds).toEqual(["disconnected"]);
   });
 
-  test("with advisories the end of a connection is told to the others it could reach, not to itself", () => {
+  test("simulated advisories report a disconnect to reachable peers, but not to the node itself", () => {
     start({ advisories: true });
     const [a, b, c] = [connect("a"), connect("b"), connect("c")];
     network.partition([["c"]]);
@@ -210,14 +210,14 @@ describe("faults of the MemoryNetwork", () => {
     expect([b.advisories, c.advisories]).toEqual([["a"], ["b"]]);
   });
 
-  test("servers may differ from node to node", () => {
+  test("simulated nodes can be connected to different servers", () => {
     const [a, b] = [connect("a", [], "s1"), connect("b", [], "s2")];
     expect([a.connection.serverId, b.connection.serverId]).toEqual(["s1", "s2"]);
   });
 });
 
-describe("MemoryNetwork misbehaves one way, late or twice", () => {
-  test("what a deaf connection is sent is lost; the other way goes on", () => {
+describe("MemoryNetwork one-way loss, delay and duplication", () => {
+  test("a simulated one-way fault loses messages in that direction only", () => {
     const [a, b] = [connect("a", ["to.a"]), connect("b", ["to.b"])];
     const end = network.deafen("a", "b");
     a.publish("to.b", "lost");
@@ -230,7 +230,7 @@ describe("MemoryNetwork misbehaves one way, late or twice", () => {
     expect(network.effects.lostOneWay).toBe(1);
   });
 
-  test("a clogged way is slow, in order, and fast again afterwards", () => {
+  test("a congested simulated link delays messages in order, and then recovers", () => {
     const [a, b] = [connect("a"), connect("b", ["t"])];
     const end = network.clog("a", "b", 100);
     a.publish("t", "slow");
@@ -242,7 +242,7 @@ describe("MemoryNetwork misbehaves one way, late or twice", () => {
     expect(b.texts).toEqual(["slow", "behind it"]);
   });
 
-  test("frames come twice while they are repeated", () => {
+  test("the in-memory network delivers frames twice while duplication is on", () => {
     const [a, b] = [connect("a"), connect("b", ["t"])];
     const end = network.repeat("a", "b");
     a.publish("t", "one");
@@ -253,7 +253,7 @@ describe("MemoryNetwork misbehaves one way, late or twice", () => {
     expect(b.texts).toEqual(["one", "one", "two"]);
   });
 
-  test("several cuts hold at once, and part nobody they do not mention", () => {
+  test("simulated network cuts can overlap, and affect only the listed nodes", () => {
     const [a, b, c] = [connect("a", ["t"]), connect("b", ["t"]), connect("c")];
     const ends = [network.cut([["a"], ["c"]]), network.cut([["a", "b"], ["c"]])];
     c.publish("t", "for nobody");
@@ -265,7 +265,7 @@ describe("MemoryNetwork misbehaves one way, late or twice", () => {
     expect([a.texts, b.texts]).toEqual([["for both"], ["for b", "for both"]]);
   });
 
-  test("until a drop is noticed, what is published is taken and lost", () => {
+  test("messages published before a disconnect is detected are accepted and lost", () => {
     const [a, b] = [connect("a"), connect("b", ["t"])];
     network.disconnectUnnoticed("a");
     expect(a.connection.connected).toBe(true);
@@ -280,7 +280,7 @@ describe("MemoryNetwork misbehaves one way, late or twice", () => {
     expect(b.texts).toEqual(["again"]);
   });
 
-  test("a flush of a connection that has dropped unnoticed is rejected once that is noticed", async () => {
+  test("a flush on a dropped connection rejects once the drop is detected", async () => {
     const a = connect("a");
     network.disconnectUnnoticed("a");
     const flushed = a.connection.flush();

@@ -9,7 +9,7 @@ function loginOf(servers: string): unknown {
   return checkNatsOptions({ servers }).authenticator?.("");
 }
 
-describe("addresses of servers are taken as NATS's own clients take them", () => {
+describe("NATS server addresses are parsed like the official clients parse them", () => {
   test.each([
     ["localhost", "localhost:4222"],
     ["localhost.", "localhost.:4222"],
@@ -27,17 +27,17 @@ describe("addresses of servers are taken as NATS's own clients take them", () =>
     ["nats://[fe80::1%25eth0]:4223", "[fe80::1%eth0]:4223"],
     ["[::ffff:127.0.0.1]:4223", "[::ffff:127.0.0.1]:4223"],
     ["b%C3%BCcher.example", "xn--bcher-kva.example:4222"],
-  ])("the address %j is %s", (given, text) => {
+  ])("NATS address %j parses as %s", (given, text) => {
     expect(serversOf(given)).toEqual([text]);
   });
 
-  test("several may stand in one text, with blanks and empty ones between them", () => {
+  test("a comma-separated NATS server list may contain spaces and empty entries", () => {
     expect(serversOf("a:1, nats://b:2/ ,,\ttls://u:p@c:3,")).toEqual(["a:1", "b:2", "c:3"]);
     expect(serversOf("nats://u:p@a:1,nats://u:p@b:2")).toEqual(["a:1", "b:2"]);
     expect(serversOf(["a:1,b:2", "c:3"])).toEqual(["a:1", "b:2", "c:3"]);
   });
 
-  test("TLS is asked for by tls://, in whatever case", () => {
+  test("the tls:// scheme enables TLS, in upper or lower case", () => {
     expect([checkNatsOptions({ servers: "TLS://a" }).tls, checkNatsOptions({ servers: "a" }).tls]).toEqual([
       {},
       undefined,
@@ -52,23 +52,23 @@ describe("addresses of servers are taken as NATS's own clients take them", () =>
     ["nats://us%40er:p%2Fa%25ss%3A@host", { user: "us@er", pass: "p/a%ss:" }],
     ["nats://user:p@ss?#@host", { user: "user", pass: "p@ss?#" }],
     ["nats://user:pa,ss@host", { user: "user", pass: "pa,ss" }],
-  ])("an address %s logs in as it says", (given, login) => {
+  ])("credentials are read from the NATS URL %s", (given, login) => {
     expect([serversOf(given), loginOf(given)]).toEqual([["host:4222"], login]);
   });
 
-  test("each server is told its own user, and those without one the first that there is", () => {
+  test("each NATS server uses its own URL's login, or else the first login in the list", () => {
     const { authenticator, logins } = checkNatsOptions({ servers: "nats://a:1@a,nats://b:2@b,c" });
     expect(logins.get("b:4222")?.("")).toEqual({ user: "b", pass: "2" });
     expect(authenticator?.("")).toEqual({ user: "a", pass: "1" });
   });
 
-  test("an option that says who we are counts, whatever the addresses say", () => {
+  test("a credentials option overrides credentials in the NATS URL", () => {
     const { authenticator, logins } = checkNatsOptions({ servers: "nats://a:1@a", token: "t" });
     expect([authenticator?.(""), logins.size]).toEqual([{ auth_token: "t" }, 0]);
   });
 });
 
-describe("an address that cannot be right is refused for what is wrong with it", () => {
+describe("invalid NATS addresses", () => {
   test.each([
     ["host:99999", /servers is a string of 10 characters\. It must be a server with a port from 1 to 65535/],
     ["host:0", /a port from 1 to 65535/],
@@ -84,11 +84,11 @@ describe("an address that cannot be right is refused for what is wrong with it",
     ["nats://u:a/b@host", /%2F for a slash/],
     ["", /a server such as/],
     [" , ", /a server such as/],
-  ])("an address that cannot be right is refused for what is wrong with it: %j", (given, message) => {
+  ])("invalid NATS address %j is rejected with the reason", (given, message) => {
     expect(() => serversOf(given)).toThrow(message);
   });
 
-  test("in a list the one that is wrong is named", () => {
+  test("the error for a NATS server list names the invalid address", () => {
     expect(() => serversOf(["a", "b:0"])).toThrow(/natsBus\.servers\[1\] is a string of 3 characters/);
   });
 });

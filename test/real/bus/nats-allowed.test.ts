@@ -18,7 +18,7 @@ function keep<T extends AsyncDisposable>(disposable: T): T {
   return disposable;
 }
 
-/** What a node logged. */
+/** The messages that the nodes logged. */
 const told: string[] = [];
 afterEach(() => void told.splice(0));
 const tell = (details: object): void => void told.push(JSON.stringify(details));
@@ -33,13 +33,13 @@ const user = (permissions: string): string =>
   `authorization { users: [ { user: u, password: p, permissions: { ${permissions} } } ] }`;
 const login = { user: "u", pass: "p" };
 
-describe("a node that NATS keeps from the others does not start, and says why in the server's words", () => {
+describe("a node that NATS isolates at startup", () => {
   test.each([1, 2, 3, 4, 5])(
-    "a node does not start, and says why in the server's words, where the server takes %i of its subscriptions",
+    "node startup fails with the NATS error if only %i subscriptions are allowed",
     async (limit) => {
       const server = keep(await NatsServer.start({ config: `max_subscriptions: ${limit}` }));
       const starting = join(server, "a");
-      // The inbox, the node, its name, everyone, the default scope.
+      // A node needs five subscriptions: its inbox, its id, its name, broadcasts, and the default scope.
       if (limit === 5) await starting;
       else {
         await expect(starting).rejects.toThrow(/maximum subscriptions exceeded/);
@@ -67,24 +67,21 @@ describe("a node that NATS keeps from the others does not start, and says why in
       'publish: { allow: [">"], deny: ["rc.*.scope.>"] }',
       /Publish to "rc\..*\.scope/,
     ],
-  ])(
-    "a node does not start, and says why in the server's words, where it is not allowed %s",
-    async (_what, permissions, words) => {
-      const server = keep(await NatsServer.start({ config: user(permissions) }));
-      const starting = join(server, "a", login);
-      await expect(starting).rejects.toThrow(words);
-      await expect(starting).rejects.toMatchObject({ code: "UNAUTHORIZED" });
-      // Each complaint once, however often the node has tried.
-      expect(new Set(told).size).toBe(told.length);
-    },
-  );
+  ])("node startup fails with the NATS error if it is not allowed %s", async (_what, permissions, words) => {
+    const server = keep(await NatsServer.start({ config: user(permissions) }));
+    const starting = join(server, "a", login);
+    await expect(starting).rejects.toThrow(words);
+    await expect(starting).rejects.toMatchObject({ code: "UNAUTHORIZED" });
+    // Each warning is logged once, however often the node retried.
+    expect(new Set(told).size).toBe(told.length);
+  });
 
-  test("the server ends the connection over what a node says", async () => {
+  test("node startup fails if a protocol line exceeds the server's max_control_line", async () => {
     const server = keep(await NatsServer.start({ config: "max_control_line: 70" }));
     await expect(join(server, "a", { user: "u" })).rejects.toThrow(/maximum control line exceeded/i);
   });
 
-  test("the same on connections that the user made, with either package", async () => {
+  test("node startup also reports NATS refusals on user-supplied connections of both client packages", async () => {
     const server = keep(await NatsServer.start({ config: "max_subscriptions: 2" }));
     const [v2, v3] = [await connectV2({ servers: server.url }), await connectV3({ servers: server.url })];
     keep({ [Symbol.asyncDispose]: async () => void (await Promise.all([v2.close(), v3.close()])) });
@@ -92,7 +89,7 @@ describe("a node that NATS keeps from the others does not start, and says why in
       await expect(join(server, "a", { connection })).rejects.toThrow(/maximum subscriptions exceeded/);
   });
 
-  test("the server has as many connections as it takes", async () => {
+  test("node startup fails if the NATS server is at its connection limit", async () => {
     const server = keep(await NatsServer.start());
     await join(server, "a");
     await server.configure("max_connections: 1");
@@ -101,7 +98,7 @@ describe("a node that NATS keeps from the others does not start, and says why in
     await expect(join(server, "b")).rejects.toThrow(/refuses connections: maximum connections exceeded/);
   });
 
-  test("the account has as many connections as it may", async () => {
+  test("node startup fails if the NATS account is at its connection limit", async () => {
     const config = "accounts { A: { users: [ { user: u, password: p } ], limits: { max_connections: 1 } } }";
     const server = keep(await NatsServer.start({ config }));
     await join(server, "a", login);
@@ -109,7 +106,7 @@ describe("a node that NATS keeps from the others does not start, and says why in
   });
 });
 
-test("a scope that NATS keeps the node from is refused in time, and the node lives on", async () => {
+test("opening a scope that NATS forbids fails promptly, and the node keeps running", async () => {
   const server = keep(await NatsServer.start({ config: "max_subscriptions: 6" }));
   const node = await join(server, "a");
   await node.scope("one");
@@ -120,7 +117,7 @@ test("a scope that NATS keeps the node from is refused in time, and the node liv
   expect(node.names.whereis("still")).toBeDefined();
 });
 
-test("a scope that is forbidden takes none along that are opened at the same time", async () => {
+test("a scope that NATS forbids does not fail other scopes opened concurrently", async () => {
   const subjects = new Subjects("allowed", makeNodeId("a", makeIncarnation(1, [0, 1])));
   const forbidden = Subjects.withAnySender(subjects.scope("forbidden"));
   const config = user(`subscribe: { allow: [">"], deny: ["${forbidden}"] }`);
@@ -133,8 +130,8 @@ test("a scope that is forbidden takes none along that are opened at the same tim
   ]);
 });
 
-describe("a node that is kept from the others later on", () => {
-  test("a node that is kept from the others later on counts as disconnected, says why, and is back when it is allowed again", async () => {
+describe("a node that loses its NATS permissions while running", () => {
+  test("a node that loses its NATS permissions reports a disconnect, and recovers when they return", async () => {
     const server = keep(await NatsServer.start({ config: user('subscribe: [">"]') }));
     const [a, b] = [await join(server, "a", login), await join(server, "b", login)];
     await server.kill();
@@ -150,7 +147,7 @@ describe("a node that is kept from the others later on", () => {
     await b.names.waitFor("back");
   });
 
-  test("the same when it may not publish any more, while it is connected", async () => {
+  test("a connected node that loses its publish permission reports a disconnect", async () => {
     const server = keep(await NatsServer.start({ config: user('publish: [">"]') }));
     const [a, b] = [await join(server, "a", login), await join(server, "b", login)];
     await server.configure(user('publish: ["_INBOX_rc.>"]'));
@@ -163,31 +160,28 @@ describe("a node that is kept from the others later on", () => {
   });
 });
 
-describe("two nodes on one connection of the user", () => {
+describe("two nodes on one user-supplied connection", () => {
   test.each([
     ["nats 2", connectV2],
     ["nats 3", connectV3],
-  ])(
-    "two nodes on one connection of the user hear each other, or the second is told why it would not: %s",
-    async (_name, connect) => {
-      const server = keep(await NatsServer.start());
-      for (const noEcho of [false, true]) {
-        const connection = await connect({ servers: server.url, noEcho });
-        keep({ [Symbol.asyncDispose]: () => connection.close() });
-        const first = await join(server, "first", { connection });
-        if (noEcho) {
-          await expect(join(server, "second", { connection })).rejects.toThrow(/noEcho/);
-          await first.stop();
-          await (await join(server, "second", { connection })).stop();
-        } else {
-          const second = await join(server, "second", { connection });
-          await first.names.register("job", first.spawn());
-          await expect(second.names.register("job", second.spawn())).rejects.toMatchObject({
-            code: "NAME_TAKEN",
-          });
-          await Promise.all([first.stop(), second.stop()]);
-        }
+  ])("two nodes can share a NATS connection unless it has noEcho: %s", async (_name, connect) => {
+    const server = keep(await NatsServer.start());
+    for (const noEcho of [false, true]) {
+      const connection = await connect({ servers: server.url, noEcho });
+      keep({ [Symbol.asyncDispose]: () => connection.close() });
+      const first = await join(server, "first", { connection });
+      if (noEcho) {
+        await expect(join(server, "second", { connection })).rejects.toThrow(/noEcho/);
+        await first.stop();
+        await (await join(server, "second", { connection })).stop();
+      } else {
+        const second = await join(server, "second", { connection });
+        await first.names.register("job", first.spawn());
+        await expect(second.names.register("job", second.spawn())).rejects.toMatchObject({
+          code: "NAME_TAKEN",
+        });
+        await Promise.all([first.stop(), second.stop()]);
       }
-    },
-  );
+    }
+  });
 });

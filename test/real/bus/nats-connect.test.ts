@@ -28,7 +28,7 @@ async function connectPeer(...parameters: Parameters<typeof BusPeer.connect>): P
   return peer;
 }
 
-/** Two peers of one bus, one message between them: the bus works. */
+/** Checks that the bus works by sending one message between two peers. */
 async function proveItCarries(bus: ReturnType<typeof natsBus>): Promise<void> {
   const [a, b] = [await connectPeer(bus, "a"), await connectPeer(bus, "b")];
   await b.listen("t.x");
@@ -53,19 +53,19 @@ describe("options", () => {
     [{ dialTimeoutMs: 1 }, "natsBus.dialTimeoutMs"],
     [{ server: "x" }, "natsBus.server"],
     [null, "natsBus"],
-  ])("options %j are refused at %s", (options, path) => {
+  ])("natsBus rejects the options %j and names %s", (options, path) => {
     const make = (): unknown => Reflect.apply(natsBus, undefined, [options]);
     expect(make).toThrow(expect.objectContaining({ code: "INVALID_ARGUMENT", path }));
   });
 
-  test("an error about a secret does not show it", () => {
+  test("an error about an invalid NATS secret does not reveal it", () => {
     expect(() => natsBus({ nkeySeed: "SUsecret" })).not.toThrow(/SUsecret/);
     expect(() => natsBus({ credentials: "secret" })).not.toThrow(/secret/);
   });
 });
 
 describe("the first connect", () => {
-  test("where nobody listens it fails, naming each server and what to check", async () => {
+  test("connecting to closed NATS ports fails, and the error names each server", async () => {
     const [first, second] = [await freePort(), await freePort()];
     const failure = BusPeer.connect(
       natsBus({ servers: [`nats://u:hush@127.0.0.1:${first}`, `127.0.0.1:${second}`] }),
@@ -78,12 +78,12 @@ describe("the first connect", () => {
     await expect(failure).rejects.not.toThrow(/hush/);
   });
 
-  test("a host name none of whose addresses answers is named with the reason", async () => {
+  test("the connect error names an unreachable host name and the reason", async () => {
     const failure = BusPeer.connect(natsBus({ servers: `localhost:${await freePort()}` }), "a");
     await expect(failure).rejects.toThrow(/localhost:\d+ \(.*ECONNREFUSED/);
   });
 
-  test("a listener that never speaks is given up in time, and no socket is left", async () => {
+  test("connecting to a silent listener times out and leaks no socket", async () => {
     const silent = await SilentServer.start();
     disposables.push(silent);
     const failure = BusPeer.connect(
@@ -94,21 +94,21 @@ describe("the first connect", () => {
     await eventually(() => silent.open === 0);
   });
 
-  test("a listener that is not NATS is named as such", async () => {
+  test("the connect error says when the listener is not a NATS server", async () => {
     const http = await SilentServer.start({ greeting: "HTTP/1.1 400 Bad Request\r\n\r\n" });
     disposables.push(http);
     const failure = BusPeer.connect(natsBus({ servers: `127.0.0.1:${http.port}` }), "a");
     await expect(failure).rejects.toThrow(/not a NATS server/);
   });
 
-  test("a server that turns the client away with an error is told with that error", async () => {
+  test("the connect error includes the NATS server's own error message", async () => {
     const other = await SilentServer.start({ greeting: "-ERR 'maximum connections exceeded'\r\n" });
     disposables.push(other);
     const failure = BusPeer.connect(natsBus({ servers: `127.0.0.1:${other.port}` }), "node@1");
     await expect(failure).rejects.toThrow(/refuses connections: maximum connections exceeded/);
   });
 
-  test("an abort rejects it with the signal's reason, and no socket is left", async () => {
+  test("aborting a NATS connect rejects with the signal's reason and leaks no socket", async () => {
     const silent = await SilentServer.start();
     disposables.push(silent);
     const controller = new AbortController();
@@ -122,7 +122,7 @@ describe("the first connect", () => {
     await eventually(() => silent.open === 0);
   });
 
-  test("an abort while the server hesitates rejects it too; when the server comes round, nobody stays connected", async () => {
+  test("aborting a NATS connect during the handshake rejects and closes the socket", async () => {
     const info = {
       server_id: "X",
       server_name: "x",
@@ -151,7 +151,7 @@ describe("the first connect", () => {
     await eventually(() => slow.open === 0);
   });
 
-  test("a server that was down at first is not forgotten", async () => {
+  test("a NATS server that was down at the first connect is used later", async () => {
     const port = await freePort();
     const up = await startServer();
     const servers = [`127.0.0.1:${port}`, `127.0.0.1:${await freePort()}`, up.url];
@@ -164,7 +164,7 @@ describe("the first connect", () => {
 });
 
 describe("credentials", () => {
-  test("wrong ones are refused with UnauthorizedError, right ones work, by option and in the URL", async () => {
+  test("a NATS password works as an option or in the URL, and a wrong one throws UnauthorizedError", async () => {
     const server = await startServer({ config: "authorization { user: shop, password: s3cret }" });
     for (const options of [{}, { user: "shop", pass: "wrong" }, { token: "shop" }]) {
       const failure = BusPeer.connect(natsBus({ servers: server.url, ...options }), "a");
@@ -174,7 +174,7 @@ describe("credentials", () => {
     await proveItCarries(natsBus({ servers: `nats://shop:s3cret@127.0.0.1:${server.port}` }));
   });
 
-  test("a token works, by option and in the URL", async () => {
+  test("a NATS token works as an option or in the URL", async () => {
     const server = await startServer({ config: "authorization { token: t0ken }" });
     await proveItCarries(natsBus({ servers: server.url, token: "t0ken" }));
     await proveItCarries(natsBus({ servers: `nats://t0ken@127.0.0.1:${server.port}` }));
@@ -182,7 +182,7 @@ describe("credentials", () => {
     await expect(failure).rejects.toMatchObject({ code: "UNAUTHORIZED" });
   });
 
-  test("an NKey works, and permissions may be bound to one inbox prefix", async () => {
+  test("NKey login works with permissions limited to one inbox prefix", async () => {
     const pair = nkeys.createUser();
     const allowed = '["t.>", "_INBOX_shop.>"]';
     const server = await startServer({
@@ -200,7 +200,7 @@ describe("credentials", () => {
     await expect(failure).rejects.toMatchObject({ code: "UNAUTHORIZED" });
   });
 
-  test("a creds file works, by content and by path", async () => {
+  test("NATS credentials can be given as text or as a file path", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer({ config: setup.serverConfig });
     const path = join(server.directory, "user.creds");
@@ -211,7 +211,7 @@ describe("credentials", () => {
 });
 
 describe("TLS", () => {
-  test("a server with a certificate of our own authority is reached, and without it refused", async () => {
+  test("a NATS server with a private CA is accepted only when that CA is configured", async () => {
     const server = await NatsServer.start();
     disposables.push(server);
     const files = makeCertificates(server.directory);
@@ -225,8 +225,8 @@ describe("TLS", () => {
   });
 });
 
-describe("a connection that the user made", () => {
-  test("a connection that the user made is left open by close(), with nothing of ours on it", async () => {
+describe("a user-supplied NATS connection", () => {
+  test("close() leaves a user-supplied NATS connection open, and removes our subscriptions", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     try {
@@ -243,7 +243,7 @@ describe("a connection that the user made", () => {
     }
   });
 
-  test("closed by its user is told as closed, and not as unauthorized", async () => {
+  test("a NATS connection closed by the user is reported as closed, not as unauthorized", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     const peer = await connectPeer(natsBus({ connection }), "a");
@@ -252,14 +252,14 @@ describe("a connection that the user made", () => {
     expect(peer.statuses).toEqual([{ kind: "disconnected" }, { kind: "closed", unauthorized: false }]);
   });
 
-  test("a connection that the user made that is closed already is refused", async () => {
+  test("natsBus rejects a user-supplied connection that is already closed", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     await connection.close();
     await expect(BusPeer.connect(natsBus({ connection }), "a")).rejects.toMatchObject({ code: "BUS_CLOSED" });
   });
 
-  test("a connection that the user made may be drained by its user: nothing is thrown", async () => {
+  test("draining a user-supplied NATS connection throws no error", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     const peer = await connectPeer(natsBus({ connection }), "a");

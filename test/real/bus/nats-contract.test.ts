@@ -18,7 +18,7 @@ afterAll(async () => {
 
 type UserConnection = V2 | V3;
 
-/** Each peer has a proxy of its own to the one server, so that one can be cut off. */
+/** Each peer reaches the server through its own proxy, so that it can be cut off alone. */
 async function natsHarness(
   makeBus: (port: number) => Promise<[Bus, UserConnection?]>,
   echoes: boolean,

@@ -37,7 +37,7 @@ async function connectPeer(bus: Bus): Promise<BusPeer> {
   return peer;
 }
 
-describe("a calendar that was set back by an hour keeps nobody from connecting again", () => {
+describe("wall clock set back by an hour", () => {
   const userOptions = { maxReconnectAttempts: -1, reconnectTimeWait: 100 };
   test.each<[string, (servers: string) => Promise<Bus>]>([
     ["with servers", async (servers) => natsBus({ servers })],
@@ -57,34 +57,31 @@ describe("a calendar that was set back by an hour keeps nobody from connecting a
         return natsBus({ connection });
       },
     ],
-  ])(
-    "a calendar that was set back by an hour keeps nobody from connecting again %s",
-    async (_name, makeBus) => {
-      const server = keep(await NatsServer.start());
-      const peer = await connectPeer(await makeBus(server.url));
-      const now = Date.now;
-      let stepMs = 3_600_000;
-      vi.spyOn(Date, "now").mockImplementation(() => now() - stepMs);
-      await server.kill();
-      // Once more, while it dials.
-      await eventually(() => !peer.connection.connected);
-      stepMs *= 2;
-      await server.run();
-      await eventually(() => peer.connection.epoch === 2);
-    },
-  );
+  ])("the bus reconnects after the wall clock is set back an hour, %s", async (_name, makeBus) => {
+    const server = keep(await NatsServer.start());
+    const peer = await connectPeer(await makeBus(server.url));
+    const now = Date.now;
+    let stepMs = 3_600_000;
+    vi.spyOn(Date, "now").mockImplementation(() => now() - stepMs);
+    await server.kill();
+    // Sets the clock back again during the reconnect.
+    await eventually(() => !peer.connection.connected);
+    stepMs *= 2;
+    await server.run();
+    await eventually(() => peer.connection.epoch === 2);
+  });
 });
 
-describe("a program that has much to do when it starts, and stands still for longer than a server may take to answer", () => {
+describe("an event loop that is blocked at startup for longer than the connect timeout", () => {
   const standStill = async (): Promise<void> => {
-    // What was begun is under way.
+    // Lets the connection attempt start.
     await new Promise((resolve) => setImmediate(resolve));
     const endsAtMs = performance.now() + 1_000;
     while (performance.now() < endsAtMs);
   };
 
   test.each(["127.0.0.1", "localhost"])(
-    "a program that stands still at its start for longer than a server may take to answer connects to a server at %s",
+    "connecting to NATS at %s survives an event loop stall longer than the timeout",
     async (host) => {
       const server = keep(await NatsServer.start());
       const connecting = connectPeer(natsBus({ servers: `${host}:${server.port}`, dialTimeoutMs: 500 }));
@@ -93,7 +90,7 @@ describe("a program that has much to do when it starts, and stands still for lon
     },
   );
 
-  test("a program that stands still at its start for longer than a server may take to answer hears who hosts the embedded bus", async () => {
+  test("joining the embedded bus survives an event loop stall longer than the timeout", async () => {
     const { port } = keep(await NatsServer.start());
     const { signal } = new AbortController();
     const clock = new RealClock();
@@ -104,7 +101,7 @@ describe("a program that has much to do when it starts, and stands still for lon
 });
 
 describe("host names", () => {
-  test("host names are looked up as the system does, whatever a name server says or does not say", async () => {
+  test("NATS host names resolve through the system resolver, even if DNS is silent", async () => {
     const server = keep(await NatsServer.start());
     const questions = await withSilentNameServer(async () => {
       for (const host of ["localhost", "localhost.", "LOCALHOST"]) {
@@ -115,7 +112,7 @@ describe("host names", () => {
     expect(questions).toBe(0);
   });
 
-  test("host names stand in the TLS handshake, for those who choose a server by it", async () => {
+  test("the TLS handshake sends the NATS host name as SNI", async () => {
     const directory = await mkdtemp(join(tmpdir(), "rollcall-sni-"));
     keep({ [Symbol.asyncDispose]: () => rm(directory, { recursive: true }) });
     const files = makeCertificates(directory);
@@ -128,7 +125,7 @@ describe("host names", () => {
     const gateway = createServer((socket) => {
       sockets.add(socket);
       const info = { server_id: "T", server_name: "t", version: "2.9.0", max_payload: 1_024, client_id: 1 };
-      // What stands behind the greeting was not said under its protection, and counts for nothing.
+      // Data after the greeting was sent before TLS began, so the client must ignore it.
       socket.write(`INFO ${JSON.stringify({ ...info, tls_required: true })}\r\nMSG a 1 1000\r\n`);
       const encrypted = new TLSSocket(socket, {
         isServer: true,
@@ -154,20 +151,20 @@ describe("host names", () => {
     const tls = { caFile: files.ca };
     await connectPeer(natsBus({ servers: `tls://localhost:${port}`, tls }));
     await connectPeer(natsBus({ servers: `tls://localhost.:${port}`, tls }));
-    // An address is no name, but the certificate may be for it.
+    // An IP address is not sent as SNI, but the certificate may be issued for it.
     await connectPeer(natsBus({ servers: `tls://127.0.0.1:${port}`, tls }));
     expect(asked).toEqual(["localhost", "localhost"]);
   });
 });
 
-describe("of several addresses", () => {
+describe("a host with several addresses", () => {
   const clock = new VirtualClock();
   const { signal } = new AbortController();
   const settle = async (): Promise<void> => {
     for (let turn = 0; turn < 10; turn += 1) await Promise.resolve();
   };
 
-  test("the next is tried when one has failed, and when one shows no life, until somebody answers", async () => {
+  test("the dialer tries the next address when one fails or stays silent", async () => {
     const begun: string[] = [];
     const given = new Map<string, AbortSignal>();
     const outcome = firstSuccessful(
@@ -187,14 +184,14 @@ describe("of several addresses", () => {
     expect(begun).toEqual(["dead", "silent"]);
     clock.advanceBy(1_000);
     await settle();
-    // One that has greeted is given its time.
+    // An address that has sent its greeting gets the full timeout.
     expect(begun).toEqual(["dead", "silent", "well"]);
     clock.advanceBy(5_000);
     await expect(outcome).resolves.toBe("well");
     expect([given.get("silent")?.aborted, clock.pending]).toEqual([true, 0]);
   });
 
-  test("the reason of each is told when all have failed, and what came too late is discarded", async () => {
+  test("the dialer reports each address's error when all fail, and discards late connections", async () => {
     const failing = firstSuccessful(
       ["a", "b"],
       (address) => Promise.reject(new Error(address)),
@@ -218,7 +215,7 @@ describe("of several addresses", () => {
   });
 });
 
-test("a program outlives an outage of its bus, with nothing else to do", async () => {
+test("an otherwise idle process stays alive during a bus outage", async () => {
   const server = keep(await NatsServer.start());
   const script = new URL("./fixtures/waiting-process.ts", import.meta.url);
   const child = keep(new NodeProcess("waiting", script, [server.url]));

@@ -38,7 +38,7 @@ async function startRoutedClient() {
 }
 
 describe("a connection whose server does not answer a ping", () => {
-  test("reconnects to a different server, and subscribes there", async () => {
+  test("a client whose NATS server freezes reconnects to another server and resubscribes", async () => {
     const { client, other, port, proxy } = await startRoutedClient();
     proxy.stallOpen();
     proxy.redirect(port);
@@ -50,7 +50,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statusKinds).toEqual(["disconnected", "connected"]);
   });
 
-  test("does not wait for a dial that a load balancer has sent to the frozen server", async () => {
+  test("NATS failover does not wait for an attempt that a load balancer sent to the frozen server", async () => {
     const { client, port, proxy } = await startRoutedClient();
     const frozen = keep(await SilentServer.start({}));
     proxy.stallOpen();
@@ -62,7 +62,7 @@ describe("a connection whose server does not answer a ping", () => {
     await eventually(() => client.connection.epoch === 2);
   });
 
-  test("stays if the other server has no route to the cluster", async () => {
+  test("a client does not fail over to a NATS server that has no route to the cluster", async () => {
     const { client, proxy } = await startClient();
     proxy.stallOpen();
     proxy.redirect(keep(await NatsServer.start()).port);
@@ -71,7 +71,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statuses).toEqual([]);
   });
 
-  test("stays if only the same server answers, and loses nothing", async () => {
+  test("a client keeps its connection and messages if only the same NATS server answers", async () => {
     const { client, proxy, sender } = await startClient();
     proxy.stallOpen();
     sender.publish("in", "held");
@@ -83,9 +83,9 @@ describe("a connection whose server does not answer a ping", () => {
     await eventually(() => proxy.open === 1);
   });
 
-  test("stays if data arrives before the other server has answered", async () => {
+  test("a client cancels NATS failover if data arrives before the other server answers", async () => {
     const greeting = (id: string) => `INFO {"server_id":"${id}","max_payload":1024,"headers":true}\r\n`;
-    // Its pongs are stuck behind data after the login.
+    // After the login, this server's pongs are stuck behind other data.
     const reply = (data: string) => (data.includes("CONNECT") ? "PONG\r\n" : "");
     const slow = keep(await SilentServer.start({ greeting: greeting("slow"), reply }));
     const other = keep(await SilentServer.start({ greeting: greeting("other") }));
@@ -105,7 +105,7 @@ describe("a connection whose server does not answer a ping", () => {
   });
 });
 
-test("a node that is alone on a frozen server changes to another before it is declared down", async () => {
+test("the only node on a frozen NATS server fails over before it is declared down", async () => {
   const { servers } = keep(await startNatsCluster({ size: 2 }));
   const [frozen = expect.unreachable(), healthy = expect.unreachable()] = servers;
   const proxy = keep(await TcpProxy.start(frozen.port));

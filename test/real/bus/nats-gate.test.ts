@@ -11,8 +11,8 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { BusPeer } from "../../support/bus-peer.ts";
 
 /**
- * A client whose every step the test decides. The orders of events tested here are allowed by the packages' interfaces, but a
- * real server brings them about once in a million times.
+ * A NATS client that the test controls step by step. The client packages allow the event orders tested here, but a real
+ * server produces them very rarely.
  */
 class ScriptedClient implements NatsClient {
   info: NatsServerInfo | undefined = infoOf(1);
@@ -53,7 +53,7 @@ class ScriptedClient implements NatsClient {
     return false;
   }
 
-  /** Tells a status, and lets whoever listens take it. */
+  /** Emits a status event, and lets the listener process it. */
   async tell(type: string): Promise<void> {
     this.#statuses.push({ type });
     this.#wake();
@@ -90,8 +90,8 @@ beforeEach(async () => {
   await Promise.resolve();
 });
 
-describe("the gate of a NATS connection", () => {
-  test("the gate of a NATS connection closes with the client's own knowledge, before any status is told", () => {
+describe("state tracking of a NATS connection", () => {
+  test("the bus stops publishing when the NATS client disconnects, even before its status event", () => {
     client.info = undefined;
     expect([peer.publish("t.y", "x"), peer.connection.probe("t.y"), peer.connection.connected]).toEqual([
       false,
@@ -107,13 +107,13 @@ describe("the gate of a NATS connection", () => {
     expect([client.published, peer.calls]).toEqual([[], []]);
   });
 
-  test("the gate of a NATS connection stays open when the server only sends news of itself", () => {
+  test("the bus stays connected when the NATS server only updates its info", () => {
     client.info = { ...infoOf(1), max_payload: 2_000 };
     expect(peer.publish("t.y", "x")).toBe(true);
     expect([peer.connection.maxPayload, peer.connection.epoch]).toEqual([2_000, 1]);
   });
 
-  test("a message of the new connection that comes before its status comes after its epoch", async () => {
+  test("the bus reports a reconnect before delivering the new connection's first message", async () => {
     await client.tell("disconnect");
     client.info = infoOf(2);
     client.deliver("t.x", "t.x", "first");
@@ -125,7 +125,7 @@ describe("the gate of a NATS connection", () => {
     ]);
   });
 
-  test("a drop that nobody told of is told when the new connection shows", async () => {
+  test("the bus reports a missed disconnect when it sees a new connection", async () => {
     client.info = infoOf(7, "T");
     client.deliver("t.x", "t.x", "first");
     expect(peer.calls.map((call) => (call.kind === "status" ? call.status.kind : call.kind))).toEqual([
@@ -133,21 +133,21 @@ describe("the gate of a NATS connection", () => {
       "connected",
       "message",
     ]);
-    // Told late, it may count once more, but must not leave the gate closed.
+    // A late status event may count as one more reconnect, but must not leave the bus disconnected.
     await client.tell("disconnect");
     await client.tell("reconnect");
     expect([peer.connection.connected, peer.statusKinds.at(-1)]).toEqual([true, "connected"]);
     expect(peer.connection.serverId).toBe("T");
   });
 
-  test("a message of the old connection that comes after the drop was told is not passed on", async () => {
+  test("the bus drops messages from an old connection after reporting its disconnect", async () => {
     await client.tell("disconnect");
     client.deliver("t.x", "t.x", "late");
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "", 503);
     expect(peer.calls).toEqual([{ kind: "status", status: { kind: "disconnected" } }]);
   });
 
-  test("a flush that the client leaves hanging is rejected by the drop", async () => {
+  test("a disconnect rejects a flush that the NATS client leaves pending", async () => {
     const flush = peer.connection.flush();
     await Promise.all([
       expect(flush).rejects.toMatchObject({ code: "BUS_CLOSED" }),
@@ -156,8 +156,8 @@ describe("the gate of a NATS connection", () => {
   });
 });
 
-describe("answers and advisories", () => {
-  test("only an empty message with code 503 means that nobody is there, and only once", () => {
+describe("probe replies and advisories", () => {
+  test("only an empty 503 reply to a probe means no responders, and it counts once", () => {
     peer.connection.probe("p.b");
     expect(client.published).toEqual(["p.b → _INBOX.x.1"]);
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "");
@@ -170,7 +170,7 @@ describe("answers and advisories", () => {
     expect(peer.noResponders).toEqual(["p.b"]);
   });
 
-  test("what is remembered of probes is bounded: the oldest are forgotten first", () => {
+  test("the table of pending probes is bounded, and evicts the oldest first", () => {
     for (let index = 0; index < 2_000; index += 1) peer.connection.probe(`p.${index}`);
     for (const reply of client.published.map((line) => line.split(" → ")[1] ?? "")) {
       client.deliver("_INBOX.x.*", reply, "", 503);
@@ -179,7 +179,7 @@ describe("answers and advisories", () => {
     expect(peer.noResponders.at(-1)).toBe("p.1999");
   });
 
-  test("probes of an earlier epoch are not answered in a later one", async () => {
+  test("replies to probes sent before a reconnect are ignored", async () => {
     peer.connection.probe("p.b");
     await client.tell("disconnect");
     client.info = infoOf(2);
@@ -188,7 +188,7 @@ describe("answers and advisories", () => {
     expect(peer.noResponders).toEqual([]);
   });
 
-  test("an advisory about this node's own former connection, or one that makes no sense, is not told", () => {
+  test("malformed disconnect advisories, and those about the node's own old connection, are ignored", () => {
     for (const text of ['{"client":{"name":"me@1"}}', '{"client":{}}', "{", "[]", '{"client":{"name":""}}']) {
       client.deliver("adv", "adv", text);
     }

@@ -13,7 +13,7 @@ import { TcpProxy } from "../../support/tcp-proxy.ts";
 
 const keep = ownedPerTest();
 
-/** No server cuts a client off by itself, however slow the machine is. */
+/** Long lame duck periods, so that no server disconnects a client even on a slow machine. */
 const config = 'lame_duck_grace_period: "200s"\nlame_duck_duration: "300s"';
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -101,7 +101,7 @@ async function startMover() {
 }
 
 describe("a connection to a server in lame duck mode", () => {
-  test("the new path does not overtake a slow old one", async () => {
+  test("messages on a new NATS connection do not overtake those on the slow old one", async () => {
     const { cluster, endOverlap, exchange, mover, peer, proxy, received, retire, untilSecondMarker } =
       await startMover();
     cluster.cut(0, 1, "stall");
@@ -118,7 +118,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
   });
 
-  test("the client reconnects if the old server ends before a marker has crossed", async () => {
+  test("a client reconnects if its old NATS server exits before the switchover marker arrives", async () => {
     const { cluster, first, mover, retire, untilSecondMarker } = await startMover();
     cluster.cut(0, 1, "stall");
     retire();
@@ -128,7 +128,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("the client stays until the new connection has heard the peers that replied", async () => {
+  test("a client keeps its old NATS connection until the new one has heard all live peers", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -138,7 +138,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.statusKinds.includes("moved"));
   });
 
-  test("nothing is lost if the old server ends during the overlap", async () => {
+  test("no message is lost if the old NATS server exits during a switchover", async () => {
     const { beginOverlap, cluster, exchange, first, mover, received } = await startMover();
     await beginOverlap();
     cluster.cut(0, 1, "stall");
@@ -151,7 +151,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "moved"]);
   });
 
-  test("a subscription made during the overlap moves too", async () => {
+  test("a subscription made during a NATS server switchover moves to the new server", async () => {
     const { beginOverlap, endOverlap, mover, peer } = await startMover();
     await beginOverlap();
     mover.connection.subscribe("late");
@@ -162,7 +162,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.texts.includes("news"));
   });
 
-  test("the client stays if the new server enters lame duck mode too", async () => {
+  test("a client cancels its switchover if the new NATS server also enters lame duck mode", async () => {
     const { beginOverlap, exchange, mover, proxy, received, second } = await startMover();
     await beginOverlap();
     second.signal("SIGUSR2");
@@ -172,7 +172,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("the client tries another server if no marker returns", async () => {
+  test("a client tries another NATS server if its switchover marker never arrives", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
@@ -202,7 +202,7 @@ describe("a connection to a server in lame duck mode", () => {
     });
   });
 
-  test("closing during the overlap closes both connections", async () => {
+  test("closing the bus during a NATS server switchover closes both connections", async () => {
     const { beginOverlap, mover, proxy } = await startMover();
     await beginOverlap();
     expect(proxy.open).toBe(2);
@@ -246,7 +246,7 @@ async function beginTraffic(nodes: readonly ClusterNode[]): Promise<() => Promis
 }
 
 describe("nodes on a server in lame duck mode", () => {
-  test("a rolling restart of all servers loses, repeats and reorders no message", async () => {
+  test("a rolling restart of all NATS servers loses, repeats and reorders no message", async () => {
     const { servers } = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable()] = servers;
     await untilRouted(servers);
@@ -271,31 +271,34 @@ describe("nodes on a server in lame duck mode", () => {
   test.each([
     ["old", 0],
     ["new", 1],
-  ])("a stall between the %s server and a third one loses no message", async (_, stalled) => {
-    const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
-    const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
-      cluster.servers;
-    await untilRouted(cluster.servers);
-    const proxy = keep(await TcpProxy.start(first.port));
-    const start = async (name: string, { port }: { port: number }) =>
-      keep(
-        await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
-      );
-    const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
-    cluster.cut(stalled, 2, "stall");
-    await pause(50);
-    proxy.redirect(second.port);
-    first.signal("SIGUSR2");
-    await pause(1.5 * MIN_OVERLAP_MS);
-    cluster.heal(stalled, 2);
-    await eventually(() => proxy.openTo(first.port) === 0);
-    await checkTraffic();
-  });
+  ])(
+    "a NATS switchover loses no message if the %s server's route to a third server stalls",
+    async (_, stalled) => {
+      const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
+      const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
+        cluster.servers;
+      await untilRouted(cluster.servers);
+      const proxy = keep(await TcpProxy.start(first.port));
+      const start = async (name: string, { port }: { port: number }) =>
+        keep(
+          await startNode({ cluster: "duck", name, bus: natsBus({ servers: `127.0.0.1:${port}` }), logger }),
+        );
+      const checkTraffic = await beginTraffic(await Promise.all([start("a", proxy), start("b", third)]));
+      cluster.cut(stalled, 2, "stall");
+      await pause(50);
+      proxy.redirect(second.port);
+      first.signal("SIGUSR2");
+      await pause(1.5 * MIN_OVERLAP_MS);
+      cluster.heal(stalled, 2);
+      await eventually(() => proxy.openTo(first.port) === 0);
+      await checkTraffic();
+    },
+  );
 
   test.each([
     ["the stopping server, is declared down at once", 0],
     ["a third server, does not hold up the move", 2],
-  ])("a peer that dies during a move, on %s", async (_, victimAt) => {
+  ])("during a NATS server switchover, a peer that dies on %s", async (_, victimAt) => {
     const cluster = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable(), second = expect.unreachable()] = cluster.servers;
     await untilRouted(cluster.servers);
@@ -321,7 +324,7 @@ describe("nodes on a server in lame duck mode", () => {
     expect(mover.nodes()).toHaveLength(victimAt === 0 ? 1 : 2);
   });
 
-  test("a node moves once a peer that hangs is down", async () => {
+  test("a NATS server switchover completes once a hung peer is declared down", async () => {
     const { bus, first, proxy, retire, second } = await startPair();
     const toPeer = keep(await TcpProxy.start(second.port));
     const failureDetection = { heartbeatMs: 100, suspectAfterMs: 300, deadAfterMs: 2_000 };
@@ -337,7 +340,7 @@ describe("nodes on a server in lame duck mode", () => {
     await eventually(() => mover.nodes().length === 2);
   });
 
-  test("a node announces its new server", async () => {
+  test("a node announces its new NATS server to its peers", async () => {
     const { bus, retire, second } = await startPair();
     keep(await startNode({ cluster: "duck", bus, logger }));
     const observer = await connectPeer(second);

@@ -28,8 +28,8 @@ async function connectPeer(bus: Bus, name: string): Promise<BusPeer> {
   return peer;
 }
 
-describe("what NATS says is passed on", () => {
-  test("a permission that is missing is a warning that names the subject, with either client package", async () => {
+describe("NATS server notices", () => {
+  test("a missing NATS permission causes a warning that names the subject, with both client packages", async () => {
     const config = `authorization { users: [ { user: a, password: p,
       permissions: { publish: ["t.>", "_INBOX_rc.>"], subscribe: ["t.>", "_INBOX_rc.>"] } } ] }`;
     const server = keep(await NatsServer.start({ config }));
@@ -49,7 +49,7 @@ describe("what NATS says is passed on", () => {
     }
   });
 
-  test("a subscription that was refused is made again at the next reconnect", async () => {
+  test("a refused NATS subscription is retried at the next reconnect", async () => {
     const users = (allowed: string): string => `authorization { users: [ { user: a, password: p,
       permissions: { subscribe: [${allowed}, "_INBOX_rc.>"] } } ] }`;
     const server = keep(await NatsServer.start({ config: users('"other"') }));
@@ -66,7 +66,7 @@ describe("what NATS says is passed on", () => {
     await eventually(() => b.texts.includes("now"));
   });
 
-  test("a server in lame duck mode is a warning, and its successor has another server id", async () => {
+  test("NATS lame duck mode causes a warning, and the next server has a different id", async () => {
     const config = 'lame_duck_grace_period: "100ms"\nlame_duck_duration: "30s"';
     const server = keep(await NatsServer.start({ config }));
     const peer = await connectPeer(natsBus({ servers: server.url }), "a");
@@ -79,7 +79,7 @@ describe("what NATS says is passed on", () => {
     expect(peer.connection.serverId).not.toBe(before);
   });
 
-  test("a server without headers is a warning, and its probes are not sent", async () => {
+  test("a NATS server without header support causes a warning, and gets no probes", async () => {
     const info = {
       server_id: "OLD",
       server_name: "old",
@@ -100,7 +100,7 @@ describe("what NATS says is passed on", () => {
     expect(peer.connection.maxPayload).toBe(1_024);
   });
 
-  test("$SYS advisories imported by the account tell of a peer's end within a second, and never of our own", async () => {
+  test("imported $SYS advisories report a peer's disconnect within a second, but never our own", async () => {
     const config = `accounts {
       REG: { users: [ { user: a, password: p } ]
         imports: [ { stream: { account: SYS, subject: "$SYS.ACCOUNT.REG.DISCONNECT" }, to: "reg.sys.disconnect" } ] }
@@ -123,7 +123,7 @@ describe("what NATS says is passed on", () => {
     expect(peer.advisories).toEqual([]);
   });
 
-  test("a handler that throws is a warning, and the connection goes on", async () => {
+  test("a bus handler that throws causes a warning, and the connection stays open", async () => {
     const server = keep(await NatsServer.start());
     const bus = natsBus({ servers: server.url });
     const [a, b] = [await connectPeer(bus, "a"), await connectPeer(bus, "b")];
@@ -139,7 +139,7 @@ describe("what NATS says is passed on", () => {
 });
 
 describe("a link that fails silently", () => {
-  test("a stalled connection with a full send buffer is given up and replaced", async () => {
+  test("a stalled NATS connection with a full send buffer is replaced", async () => {
     const server = keep(await NatsServer.start());
     const proxy = keep(await TcpProxy.start(server.port));
     const peer = new BusPeer("a");
@@ -156,7 +156,7 @@ describe("a link that fails silently", () => {
     expect(peer.connection.epoch).toBe(2);
   });
 
-  test("dials that get no answer leave no sockets behind", async () => {
+  test("unanswered connection attempts leak no sockets", async () => {
     const server = keep(await NatsServer.start());
     await connectPeer(natsBus({ servers: server.url, dialTimeoutMs: 60 }), "a");
     await server.kill();
@@ -165,7 +165,7 @@ describe("a link that fails silently", () => {
     await eventually(() => silent.open <= 1);
   });
 
-  test("close during a dial that gets no answer leaves no socket behind", async () => {
+  test("closing the bus during an unanswered connection attempt leaks no socket", async () => {
     const server = keep(await NatsServer.start());
     const peer = await connectPeer(natsBus({ servers: server.url }), "a");
     await server.kill();
@@ -175,18 +175,18 @@ describe("a link that fails silently", () => {
     await eventually(() => silent.open === 0);
   });
 
-  test("close during an outage ends the dialling", async () => {
+  test("closing the bus during an outage stops reconnect attempts", async () => {
     const server = keep(await NatsServer.start());
     const proxy = keep(await TcpProxy.start(server.port));
     const peer = await connectPeer(natsBus({ servers: `127.0.0.1:${proxy.port}` }), "a");
     proxy.cut();
     await eventually(() => !peer.connection.connected);
     await peer.connection.close();
-    // Whoever dialled before us has come, and was refused.
+    // Once this connection is refused, all earlier attempts have been refused too.
     await new Promise((resolve) => createConnection(proxy.port).on("error", resolve).on("close", resolve));
     const before = proxy.connections;
     proxy.heal();
-    // Longer than any wait between two dials.
+    // Longer than any delay between two connection attempts.
     await pause(400);
     expect(proxy.connections).toBe(before);
     expect(proxy.open).toBe(0);
@@ -194,7 +194,7 @@ describe("a link that fails silently", () => {
 });
 
 describe("a cluster of servers", () => {
-  test("a node whose server dies goes on at another, with another server id", async () => {
+  test("a node fails over to another NATS server when its server dies", async () => {
     const { servers } = keep(await startNatsCluster({ size: 2 }));
     const [first, second] = servers;
     if (first === undefined || second === undefined) throw new Error("no servers");
@@ -208,7 +208,7 @@ describe("a cluster of servers", () => {
     expect(peer.statuses.at(-1)).toEqual({ kind: "connected", epoch: 2, serverId: peer.connection.serverId });
   });
 
-  test("when a route is cut far subjects have no responders and no node is told; healed, messages pass again", async () => {
+  test("a cut NATS route causes no-responders replies without a disconnect, and delivery resumes after healing", async () => {
     const cluster = keep(await startNatsCluster({ size: 3, proxied: true }));
     const peers: BusPeer[] = [];
     for (const [index, server] of cluster.servers.entries()) {
@@ -229,7 +229,7 @@ describe("a cluster of servers", () => {
       c.connection.probe("p.0");
       return a.noResponders.includes("p.1") && c.noResponders.includes("p.0");
     });
-    // Until its server knows that somebody listens at the other.
+    // Waits until the subscription has propagated to the sender's server.
     await eventually(() => {
       b.publish("t.all", "same side");
       return c.texts.includes("same side");

@@ -33,7 +33,7 @@ async function restart(server: NatsServer): Promise<void> {
   await server.run();
 }
 
-/** On which a minute takes three seconds. */
+/** A clock on which a minute takes three real seconds. */
 class HurriedClock extends RealClock {
   override now() {
     const { monotonicMs, wallMs } = super.now();
@@ -43,8 +43,8 @@ class HurriedClock extends RealClock {
 
 const PASSWORD = "authorization { user: u, password: right }";
 
-describe("a refusal that passes does not end a connection", () => {
-  test("several in a row at one reconnect, and one more at the next", async () => {
+describe("temporary authentication failures", () => {
+  test("a NATS connection survives repeated authentication failures across two reconnects", async () => {
     const server = await startServer(PASSWORD);
     let refusals = 0;
     const authenticator = () => {
@@ -59,11 +59,11 @@ describe("a refusal that passes does not end a connection", () => {
     }
     await peer.connection.flush();
     expect(peer.statusKinds).not.toContain("closed");
-    // All these refusals are one line of log.
+    // All these refusals produce a single warning.
     expect(peer.warnings).toEqual(["NATS reported an error: Authorization Violation"]);
   });
 
-  test("an authenticator that throws for a while is asked again", async () => {
+  test("a NATS authenticator that throws temporarily is retried", async () => {
     const server = await startServer(PASSWORD);
     let failures = 0;
     const authenticator = () => {
@@ -78,7 +78,7 @@ describe("a refusal that passes does not end a connection", () => {
     expect(peer.warnings).toEqual([expect.stringContaining("the vault is sealed")]);
   });
 
-  test("a minute of them without a break does, as unauthorized", async () => {
+  test("a minute of continuous authentication failures closes the connection as unauthorized", async () => {
     const server = await startServer(PASSWORD);
     const peer = await connectPeer({ servers: server.url, user: "u", pass: "right" }, new HurriedClock());
     await server.configure("authorization { user: u, password: changed }");
@@ -92,7 +92,7 @@ describe("a refusal that passes does not end a connection", () => {
     expect([peer.connection.connected, peer.publish("t.x", "x")]).toEqual([false, false]);
   });
 
-  test("a break, or a login in between, begins the minute anew", () => {
+  test("a pause or a successful login resets the authentication failure timer", () => {
     const refusals = new AuthFailureTracker();
     const everySecond = (fromMs: number, toMs: number): boolean[] => {
       const verdicts = [];
@@ -107,8 +107,8 @@ describe("a refusal that passes does not end a connection", () => {
   });
 });
 
-describe("a file of credentials", () => {
-  test("a file of credentials that is away, or half written, when the connection is made again, was read before", async () => {
+describe("credentials files", () => {
+  test("a reconnect uses cached credentials if the file is missing or half written", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     const file = join(server.directory, "user.creds");
@@ -127,7 +127,7 @@ describe("a file of credentials", () => {
     expect(peer.warnings[0]).toMatch(/Cannot read .*user\.creds .*ENOENT/);
   });
 
-  test("a file of credentials that the user's own authenticator reads may be away for a moment too", async () => {
+  test("a reconnect tolerates a briefly missing file that a custom authenticator reads", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     let isAway = false;
@@ -143,7 +143,7 @@ describe("a file of credentials", () => {
     await eventually(() => peer.connection.epoch === 2);
   });
 
-  test("a file of credentials is understood however it was saved or pasted", async () => {
+  test("a NATS credentials file is accepted however it was saved or pasted", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     const file = join(server.directory, "user.creds");
@@ -177,7 +177,7 @@ describe("a file of credentials", () => {
   });
 });
 
-test("secrets that were read from a file work with its line end, and keep their blanks", async () => {
+test("NATS secrets lose a trailing newline, but keep their spaces", async () => {
   const pair = nkeys.createUser();
   const byPassword = await startServer('authorization { user: u, password: " right " }');
   await connectPeer({ servers: byPassword.url, user: "\ufeffu\n", pass: " right \r\n" });
@@ -187,7 +187,7 @@ test("secrets that were read from a file work with its line end, and keep their 
   await connectPeer({ servers: byKey.url, nkeySeed: `\ufeff${new TextDecoder().decode(pair.getSeed())} \n` });
 });
 
-test("a wrong password is told at once at the first connect", async () => {
+test("a wrong NATS password fails the first connect immediately", async () => {
   const server = await startServer(PASSWORD);
   const failure = connectPeer({ servers: server.url, user: "u", pass: "wrong" });
   await expect(failure).rejects.toMatchObject({ code: "UNAUTHORIZED" });

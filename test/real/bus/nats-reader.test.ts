@@ -38,7 +38,7 @@ const STREAM = Buffer.from(
   ].join("\r\n"),
 );
 
-test("what a server says is read the same wherever it is split", () => {
+test("the NATS protocol reader gives the same result wherever its input is split", () => {
   const whole = read(STREAM);
   expect(whole).toEqual([
     'info {"server_name":"Zoë"}',
@@ -61,9 +61,9 @@ test.each([
   "MSG a 1 x\r\n",
   "HMSG a 1 9 2\r\n",
   "HMSG a 1 -4 2\r\nxx\r\n",
-  // As long as the line itself: it would be read again for ever.
+  // This negative size equals the length of the line, so a naive reader would parse the line forever.
   "MSG a 1 -15\r\n",
   "x".repeat(2_000_000),
-])("what no NATS server says is an error, and not a wait", (text) => {
+])("the NATS protocol reader fails on invalid input instead of waiting", (text) => {
   expect(() => read(Buffer.from(text))).toThrow(/not a NATS server/);
 });

@@ -20,7 +20,7 @@ type Certificate = ReturnType<typeof makeCertificates>;
 let directory: string;
 let forAddress: Certificate;
 let forName: Certificate;
-/** Carries the nodes whose leases are under test. */
+/** The bus for the nodes whose leases are under test. */
 let plain: NatsServer;
 let buckets = 0;
 
@@ -80,8 +80,8 @@ async function expectBoth(options: NatsBusOptions, expected: RegExp = /^connecte
   expect(bus).not.toContain("is listening");
 }
 
-describe.concurrent("the bus and JetStream leases agree", () => {
-  test("each server gets the login of its own URL, also from the doctor", async () => {
+describe.concurrent("the bus and JetStream leases handle connection settings alike", () => {
+  test("the bus, JetStream leases and the doctor log in to each server with its own URL's credentials", async () => {
     const start = (user: string) =>
       NatsServer.start({
         jetstream: true,
@@ -105,7 +105,7 @@ describe.concurrent("the bus and JetStream leases agree", () => {
     expect(findings[0]).toMatchObject({ level: "ok", what: expect.stringContaining("JetStream is enabled") });
   });
 
-  test("a certificate is checked against the IP address or name in the URL", async () => {
+  test("a NATS certificate is checked against the IP address or name in the URL", async () => {
     await using server = await NatsServer.start({ jetstream: true, config: tlsConfig(forAddress) });
     const servers = server.url;
     const tls = { caFile: forAddress.ca };
@@ -122,7 +122,7 @@ describe.concurrent("the bus and JetStream leases agree", () => {
     ]);
   });
 
-  test("TLS that is only offered is used unless it is declined", async () => {
+  test("optional TLS on a NATS server is used unless the user disables it", async () => {
     const config = `${tlsConfig(forAddress)}\nallow_non_tls: true`;
     await using server = await NatsServer.start({ jetstream: true, config });
     const servers = server.url;
@@ -134,7 +134,7 @@ describe.concurrent("the bus and JetStream leases agree", () => {
     expect(() => natsBus({ servers: "tls://a", tls: false })).toThrow(/tls is false, but the URL of a:4222/);
   });
 
-  test("client certificates work from files as editors save them, and a missing one is named", async () => {
+  test("NATS client certificates load from editor-saved files, and the error names a missing file", async () => {
     const config = tlsConfig(forAddress, `ca_file: "${forAddress.ca}", verify: true`);
     await using server = await NatsServer.start({ jetstream: true, config });
     const servers = server.url;
@@ -151,7 +151,7 @@ describe.concurrent("the bus and JetStream leases agree", () => {
     ]);
   });
 
-  test("subjects and logins are UTF-8", async () => {
+  test("NATS subjects and logins are sent as UTF-8", async () => {
     const permissions = 'permissions: { subscribe: { allow: ["_INBOX_büro.>", "ворота.*"] } }';
     const config = `authorization { users: [{ user: "zoë", password: "pâté", ${permissions} }] }`;
     await using server = await NatsServer.start({ jetstream: true, config });
@@ -170,7 +170,7 @@ describe.concurrent("the bus and JetStream leases agree", () => {
   });
 });
 
-describe.concurrent("a server that is learnt from the cluster", () => {
+describe.concurrent("a NATS server discovered through the cluster", () => {
   /** Connects to one of two servers and kills it. Resolves with the warnings once the other is reached or refused. */
   async function failOver(host: string, own: Certificate, advertised: string, other: Certificate) {
     const [route, port] = [await freePort(), await freePort()];
@@ -191,23 +191,23 @@ describe.concurrent("a server that is learnt from the cluster", () => {
     return peer.warnings;
   }
 
-  test("may have a certificate for its own name or address", async () => {
+  test("a discovered NATS server may have a certificate for its own name or address", async () => {
     expect(await failOver("127.0.0.1", forAddress, "localhost", forName)).toEqual([]);
     expect(await failOver("localhost", forName, "127.0.0.1", forAddress)).toEqual([]);
   });
 
-  test("may have a certificate for the configured name", async () => {
+  test("a discovered NATS server may have a certificate for the configured host name", async () => {
     expect(await failOver("localhost", forName, "127.0.0.1", forName)).toEqual([]);
     expect(await failOver("127.0.0.1", forAddress, "localhost", forAddress)).toEqual([]);
   });
 
-  test("is named in a warning if its certificate is for neither", async () => {
+  test("a discovered NATS server with a mismatched certificate is named in a warning", async () => {
     expect(await failOver("127.0.0.1", forAddress, "127.0.0.1", forName)).toEqual([
       expect.stringMatching(/NATS server 127\.0\.0\.1:\d+: the server's certificate is for another name/),
     ]);
   });
 
-  test("passes the configured name on to the servers that it tells of", () => {
+  test("the configured TLS host name also applies to servers advertised by a discovered server", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

@@ -11,7 +11,7 @@ test.each([
   { timeoutMs: 2.1 * ROUND_TRIP_MS, isEnough: true },
   { timeoutMs: 1.5 * ROUND_TRIP_MS, isEnough: false },
 ])(
-  "dialTimeoutMs of $timeoutMs reaches a server with round trips of 2 s: $isEnough",
+  "connecting with 2 s round trips and dialTimeoutMs $timeoutMs succeeds: $isEnough",
   async ({ isEnough, timeoutMs }) => {
     const clock = new VirtualClock();
     const server = createServer((socket: Socket) => {

@@ -3,7 +3,7 @@ import { describe, expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
 describe("VirtualClock", () => {
-  test("VirtualClock fires timers in the order of time, then of setting, and never early", () => {
+  test("VirtualClock fires timers by due time, then by creation order, and never early", () => {
     fc.assert(
       fc.property(
         fc.array(fc.record({ delay: fc.nat(50), cancel: fc.boolean() }), { maxLength: 200 }),
@@ -30,7 +30,7 @@ describe("VirtualClock", () => {
     );
   });
 
-  test("timers set and withdrawn by the million do not pile up", () => {
+  test("VirtualClock does not accumulate cancelled timers", () => {
     const clock = new VirtualClock();
     let fired = 0;
     clock.after(5, () => {
@@ -43,7 +43,7 @@ describe("VirtualClock", () => {
     expect(clock.nextAtMs).toBeUndefined();
   });
 
-  test("the end of a turn comes after what runs and before any later timer, at the same time", () => {
+  test("VirtualClock runs end-of-turn callbacks before the next timer of the same instant", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => {
@@ -58,7 +58,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["first", "end at 1", "end of the end", "second"]);
   });
 
-  test("a step does not end before the turn that it began", () => {
+  test("a VirtualClock step includes the end-of-turn callbacks that it scheduled", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => clock.endOfTurn(() => order.push("end")));
@@ -66,7 +66,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end"]);
   });
 
-  test("what is put at the end of a turn outside any timer runs at the next step", () => {
+  test("VirtualClock runs an end-of-turn callback scheduled outside a timer at the next step", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.endOfTurn(() => order.push("end"));
@@ -77,7 +77,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end", "timer"]);
   });
 
-  test("a timer set by a timer for no delay runs in the same instant, after those that wait", () => {
+  test("VirtualClock runs a nested zero-delay timer in the same instant, after queued timers", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(3, () => clock.after(0, () => order.push(`inner at ${clock.now().monotonicMs}`)));
@@ -86,14 +86,14 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["second", "inner at 3"]);
   });
 
-  test("a turn that feeds itself is reported as a broken rule, not a hang", () => {
+  test("VirtualClock throws on an endless chain of end-of-turn callbacks instead of hanging", () => {
     const clock = new VirtualClock();
     const again = (): void => clock.endOfTurn(again);
     clock.endOfTurn(again);
     expect(() => clock.runNext()).toThrow(/rule was broken: a turn ends/);
   });
 
-  test("the wall may be set to anything; the monotonic reading goes on", () => {
+  test("setting the wall time of a VirtualClock does not affect its monotonic time", () => {
     const clock = new VirtualClock();
     clock.advanceBy(10);
     const { wallMs } = clock.now();

@@ -17,11 +17,11 @@ afterAll(async () => {
   await shop[Symbol.asyncDispose]();
 });
 
-/** As a user runs it. Each command is run so once at least. */
+/** Runs the command in its own process, as a user would. Each command is run this way at least once. */
 const run = (...words: readonly string[]) => rollcall(words, shop.variables);
 const here = (...words: readonly string[]) => rollcallHere(words, shop.variables);
 
-test("`nodes` lists nodes without its own, and leaves the cluster in good order", async () => {
+test("the `nodes` command lists all nodes except its own, and leaves the cluster cleanly", async () => {
   const reasons: string[] = [];
   const watching = new AbortController();
   const watched = (async () => {
@@ -37,7 +37,7 @@ test("`nodes` lists nodes without its own, and leaves the cluster in good order"
   await watched;
 });
 
-test("`names` lists names by prefix, `groups` groups with members, and `whereis` tells who holds a name", async () => {
+test("`names` lists names by prefix, `groups` lists members, and `whereis` prints a name's holder", async () => {
   const { groups, names } = shop.node;
   const worker = shop.node.spawn();
   await names.register("orders/1", worker, { meta: { shard: 1 } });
@@ -52,7 +52,7 @@ test("`names` lists names by prefix, `groups` groups with members, and `whereis`
   const table = await here("names", "orders/");
   expect(table.stdout).toContain("orders/2\\u001b[2J");
   expect(table.stdout).not.toContain("\u001b");
-  // Where nothing is found, it is mostly another cluster that was meant.
+  // An empty result usually means that the user chose the wrong cluster.
   expect((await here("names", "nobody")).stderr).toMatch(/^Found no names in cluster "[^"]+"\.\n$/);
   expect(JSON.parse((await run("groups", "--json")).stdout)).toMatchObject([
     { group: "workers", members: [{ pid: worker.pid, meta: "a" }] },
@@ -63,7 +63,7 @@ test("`names` lists names by prefix, `groups` groups with members, and `whereis`
   worker.exit();
 });
 
-test("a command sees only the scope that it is told", async () => {
+test("a CLI command sees only the scope that it is given", async () => {
   const rooms = await shop.node.scope("rooms");
   const room = shop.node.spawn();
   await rooms.names.register("lobby", room);
@@ -72,7 +72,7 @@ test("a command sees only the scope that it is told", async () => {
   room.exit();
 });
 
-test("flags may stand in front of the command, and a command that is alone in its cluster says so", async () => {
+test("CLI flags may precede the command, and a command reports when it finds no other node", async () => {
   const other = await here("--cluster", "other", "nodes", "--json");
   expect(other).toMatchObject({ code: 0, stdout: "[]\n" });
   expect(other.stderr).toContain('Found no other node of cluster "other" on NATS');
@@ -100,7 +100,7 @@ test("`publish` reaches the members of a group, which `join` prints one by one u
   expect((await here("publish", "room", "anyone?")).code).toBe(3);
 });
 
-test("`call` prints what the holder of the name answers, or why there is no answer", async () => {
+test("the `call` command prints the reply of a name's holder, or why the call failed", async () => {
   const echo = shop.node.spawn((message) => {
     if (message === "fail") throw new Error("no\nway");
     return { got: message };
@@ -118,7 +118,7 @@ test("`call` prints what the holder of the name answers, or why there is no answ
   expect((await here("call", "silent", "x", "--timeout-ms", "200")).code).toBe(4);
   silent.exit();
 });
-test("`watch` tells what is there, then every change, until it is interrupted", async () => {
+test("the `watch` command prints the current state, then every change until it is interrupted", async () => {
   const { names } = shop.node;
   const worker = shop.node.spawn();
   await names.register("here", worker);
@@ -156,7 +156,7 @@ test("`watch` tells what is there, then every change, until it is interrupted", 
   expect([await watch.ended(), await plain.ended(), await nodes.ended()]).toStrictEqual([130, 130, 130]);
 });
 
-test("`watch` in a pipe ends when its reader has seen enough, though nothing more happens", async () => {
+test("the `watch` command exits when its pipe closes, even without further events", async () => {
   const script = '"$0" dist/cli/main.js watch nodes | head -1';
   const run = promisify(execFile);
   const { stdout } = await run("bash", ["-c", script, process.execPath], {
@@ -165,7 +165,7 @@ test("`watch` in a pipe ends when its reader has seen enough, though nothing mor
   expect(stdout).toMatch(/^= node /);
 });
 
-test("`watch` ends without a word when nobody reads it any more", async () => {
+test("the `watch` command exits silently when its output is closed", async () => {
   const worker = shop.node.spawn();
   await shop.node.names.register("first", worker);
   await using watch = new Cli(["watch", "names"], shop.variables);
@@ -180,7 +180,7 @@ test("`watch` ends without a word when nobody reads it any more", async () => {
   }
 });
 
-test("`top --once` has a picture of the cluster, and `top --json` one on each line", async () => {
+test("`top --once` prints a cluster overview, and `top --json` prints one per line", async () => {
   const worker = shop.node.spawn();
   await shop.node.names.register("seen", worker);
   const once = await run("top", "--once");
@@ -232,7 +232,7 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   ["a key where there is none", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
   ["a name that is none", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
   ["a command to run that is missing", ["register", "x"], {}, 2, /missing required argument 'command'/],
-])("%s is told in one line that says what to do", async (_what, words, variables, code, says) => {
+])("the command line reports %s in one line with advice", async (_what, words, variables, code, says) => {
   const ended = await rollcallHere(words, {
     ROLLCALL_BUS_PORT: String(await freePort()),
     ROLLCALL_LEASE_TTL_MS: "1000",
@@ -247,12 +247,12 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   expect(lines[0]).toMatch(says);
 });
 
-test("with LOG_LEVEL=debug an error is told with its stack", async () => {
+test("with LOG_LEVEL=debug the command line prints an error's stack trace", async () => {
   const { stderr } = await rollcall(["nodes"], { NATS_URL: "nats://127.0.0.1:1", LOG_LEVEL: "debug" });
   expect(stderr).toMatch(/\n {4}at /);
 });
 
-test("bash completes commands and flags by the script that it is given", async () => {
+test("the bash completion script completes commands and flags", async () => {
   const { stdout } = await rollcall(["completion", "bash"]);
   const complete = async (...words: readonly string[]): Promise<string> => {
     const line = words.map((word) => `'${word}'`).join(" ");
@@ -264,7 +264,7 @@ test("bash completes commands and flags by the script that it is given", async (
   expect(await complete("rollcall", "--cluster", "shop", "reg")).toBe("register");
 });
 
-test("`sim` and `demo` read their own arguments, and end as those do", async () => {
+test("the `sim` and `demo` commands parse their own arguments, and return their own exit codes", async () => {
   const sim = await rollcall(["sim", "--seeds", "2", "--jobs", "1", "--json"]);
   expect(sim.code).toBe(0);
   expect(JSON.parse(sim.stdout)).toHaveProperty("seeds", 2);

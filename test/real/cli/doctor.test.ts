@@ -10,13 +10,16 @@ import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 import { RedisServer } from "../../support/redis-server.ts";
 
-/** A server keeps out where a node was away for half of it, which is no fault of the doctor. */
+/**
+ * Long enough for a busy machine: a server suspends grants after half a TTL without requests, which the doctor would
+ * report.
+ */
 const TTL_MS = 2_000;
 
 interface Report {
   readonly code: Ended["code"];
   readonly findings: readonly Finding[];
-  /** As `level check: what`. */
+  /** The findings, each as `level check: message`. */
   readonly lines: readonly string[];
 }
 
@@ -30,7 +33,7 @@ function reportOf({ code, stderr, stdout }: Ended): Report {
   return { code, findings, lines: findings.map(({ check, level, what }) => `${level} ${check}: ${what}`) };
 }
 
-test("the doctor finds nothing wrong with a cluster that works, and leaves no trace on lease servers that nobody used", async () => {
+test("`doctor` passes a healthy cluster, and writes nothing to unused lease servers", async () => {
   await using nats = await NatsServer.start();
   await using a = await RedisServer.start();
   await using b = await RedisServer.start();
@@ -64,7 +67,7 @@ test("the doctor finds nothing wrong with a cluster that works, and leaves no tr
   expect(used.lines).toContain("ok leases: 3 of 3 lease servers are available (2 needed).");
   expect(used.lines).toContain('ok cluster: Joined cluster "default" with these nodes: web-1');
 
-  // With another TTL than the others have: the library itself says so.
+  // With a TTL that differs from the other nodes', the library itself reports the mismatch.
   const other = await doctor({ ...variables, ROLLCALL_LEASE_TTL_MS: "3000" });
   expect(other.code).toBe(1);
   expect(
@@ -76,7 +79,7 @@ test("the doctor finds nothing wrong with a cluster that works, and leaves no tr
   expect(other.lines).toContain("fail leases: 0 of 3 lease servers are available (2 needed).");
 });
 
-test("the doctor finds servers that evict, are the same, or have lost what was kept there", async () => {
+test("`doctor` detects Redis servers that evict keys, are duplicates, or have lost data", async () => {
   await using a = await RedisServer.start();
   await using evicting = await RedisServer.start({ config: "maxmemory 100mb\nmaxmemory-policy allkeys-lru" });
   const variables = {
@@ -91,7 +94,7 @@ test("the doctor finds servers that evict, are the same, or have lost what was k
   for (const { level, remedy } of findings) if (level === "fail") expect(remedy).toMatch(/\w/);
 });
 
-test("the doctor finds that a majority was wiped, and says what an operator has to do", async () => {
+test("`doctor` detects that a majority of lease servers lost their data, and explains the fix", async () => {
   await using nats = await NatsServer.start();
   await using a = await RedisServer.start();
   await using b = await RedisServer.start();
@@ -103,7 +106,7 @@ test("the doctor finds that a majority was wiped, and says what an operator has 
     await node.strictNames.register("job", node.spawn(), { wait: true, timeoutMs: 20_000 });
     await eventually(() => node.stats().leases.reached === 3);
   }
-  // One comes back with its data, of which nobody knows how old they are, the other one without.
+  // One server restarts with data of unknown age, and the other without data.
   await a.ask("SAVE");
   for (const server of [a, b]) {
     await server.kill();
@@ -121,7 +124,8 @@ test("the doctor finds that a majority was wiped, and says what an operator has 
     expect(closed?.remedy).toContain("ROLLCALL_LEASE_NAMESPACE");
   };
   expectClosed(await doctor(variables));
-  // Nor when a node has been there since, and both know that they have to learn from others.
+  // The result is the same after a node has connected, and both servers know that they must recover tokens from the
+  // others.
   await using _ = await startNode({ cluster: "x", bus, leases: redisLeases(urls, { ttlMs: TTL_MS }) });
   for (const server of [a, b]) {
     const needsFloor = () => server.ask("HGET", "rollcall:{default}:state", "needsFloor");
@@ -130,7 +134,7 @@ test("the doctor finds that a majority was wiped, and says what an operator has 
   expectClosed(await doctor(variables));
 });
 
-test("the doctor finds permissions that are missing, and a payload that is too small", async () => {
+test("`doctor` detects missing NATS permissions and a max_payload that is too small", async () => {
   const template = /permissions: \{[\s\S]*?\n\}/.exec(readFileSync("docs/nats.md", "utf8"))?.[0] ?? "";
   const user = (name: string, permissions: string) => `{ user: "${name}", password: "p", ${permissions} }`;
   const right = template.replaceAll("web-1", "web-2");
@@ -156,13 +160,13 @@ test("the doctor finds permissions that are missing, and a payload that is too s
   expect(stranger.lines.join("\n")).not.toContain("wrong@");
 });
 
-test("the doctor tells of a node with another secret, and of the embedded bus", async () => {
+test("`doctor` reports a node with a different secret, and the use of the embedded bus", async () => {
   await using nats = await NatsServer.start();
   await using _ = await startNode({
     cluster: "default",
     secret: "this is the secret",
     bus: natsBus({ servers: nats.url }),
-    // Else its warnings are on the standard error that is looked at.
+    // Silences this node, whose warnings would mix with the standard error under test.
     logger: { debug() {}, info() {}, warn() {}, error() {} },
   });
   const { code, lines } = await doctor({ NATS_URL: nats.url, ROLLCALL_SECRET: "this is another" });
@@ -175,7 +179,7 @@ test("the doctor tells of a node with another secret, and of the embedded bus", 
   expect(alone.lines.some((line) => /^warn bus: Nodes use the embedded bus/.test(line))).toBe(true);
 });
 
-test("the doctor ends although the NATS server hangs, and finds lease servers well that nobody used for longer than a ttl", async () => {
+test("`doctor` finishes although NATS hangs, and accepts lease servers that were idle for over a TTL", async () => {
   await using hung = await NatsServer.start({ jetstream: true });
   hung.signal("SIGSTOP");
   expect((await rollcall(["doctor"], { NATS_URL: hung.url })).code).toBe(1);
@@ -188,7 +192,7 @@ test("the doctor ends although the NATS server hangs, and finds lease servers we
     ROLLCALL_LEASE_TTL_MS: String(TTL_MS),
   };
   await rollcallHere(["whereis", "nobody", "--strict"], variables);
-  // Nothing tells from outside when a server has been left alone for long enough: that is what the time is for.
+  // A server's idle time cannot be observed from outside, so the test has to wait.
   await pause(2 * TTL_MS);
   const { code, lines } = await doctor(variables);
   expect([code, lines.filter((line) => line.startsWith("fail"))]).toEqual([0, []]);

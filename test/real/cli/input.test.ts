@@ -21,14 +21,14 @@ afterAll(async () => {
   await shop[Symbol.asyncDispose]();
 });
 
-test("a message is read from a pipe", async () => {
+test("the command line reads a message from a pipe", async () => {
   await using cli = new Cli(["call", "echo"], shop.variables);
   cli.child.stdin?.write("hel");
   cli.child.stdin?.end("lo\n");
   expect([await cli.ended(), cli.stdout, cli.stderr]).toEqual([0, "hello\n", ""]);
 });
 
-/** What is called with this on its standard input. */
+/** Runs `call` with this standard input, and returns the result. */
 async function piped(input: string | Buffer) {
   const { code, stderr, stdout } = await rollcallHere(["call", "echo", "--json"], shop.variables, input);
   return { code, said: stdout + stderr };
@@ -38,7 +38,7 @@ test.each<[string, string | Buffer, string]>([
   ["JSON", '{"name":\n"café"}\n', '{\n  "name": "café"\n}\n'],
   ["text, without the end of its line", "hello\r\n", '"hello"\n'],
   ["JSON as PowerShell writes it", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
-])("standard input may be %s", async (_what, input, said) => {
+])("the command line accepts %s on standard input", async (_what, input, said) => {
   expect(await piped(input)).toEqual({ code: 0, said });
 });
 
@@ -46,7 +46,7 @@ test.each<[string, string | Buffer, RegExp]>([
   ["that is empty", "", /Standard input is empty/],
   ["in another encoding", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
   ["that would arrive changed", '{"id":1234567890123456789}', /message\.id is a number that loses digits/],
-])("standard input %s is refused", async (_what, input, why) => {
+])("the command line rejects standard input %s", async (_what, input, why) => {
   expect(await piped(input)).toEqual({ code: 2, said: expect.stringMatching(why) });
 });
 
@@ -56,7 +56,7 @@ test.each([
     ["join", "room", "--meta", '{"id":12345678901234567890}'],
     /^rollcall: --meta\.id is a number that loses digits/,
   ],
-])("an argument that would arrive changed is refused: %j", async (words, why) => {
+])("the command line rejects a JSON number that would lose digits: %j", async (words, why) => {
   expect(await rollcallHere(words, shop.variables)).toEqual({
     code: 2,
     stdout: "",
@@ -64,7 +64,7 @@ test.each([
   });
 });
 
-test("what looks like JSON and is none is sent as text, and that is told", async () => {
+test("the command line sends malformed JSON as text, with a warning", async () => {
   const { code, stderr, stdout } = await rollcallHere(["call", "echo", "{add:5}"], shop.variables);
   expect([code, stdout]).toEqual([0, "{add:5}\n"]);
   expect(stderr).toMatch(/^rollcall: The message is not valid JSON and is sent as text: .*JSON.*\n$/);
@@ -74,8 +74,8 @@ test("what looks like JSON and is none is sent as text, and that is told", async
   });
 });
 
-test("an argument that is not UTF-8 is refused", async () => {
-  // A shell, because Node.js writes arguments in UTF-8.
+test("the command line rejects an argument that is not UTF-8", async () => {
+  // Uses a shell, because Node.js always encodes arguments as UTF-8.
   const shell = spawn("sh", ["-c", `exec "$0" "$1" whereis "$(printf 'caf\\351')"`, process.execPath, MAIN], {
     stdio: "pipe",
   });

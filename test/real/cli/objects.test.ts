@@ -35,7 +35,7 @@ afterAll(async () => {
 const run = (...words: readonly string[]) => rollcall(words, shop.variables);
 const here = (...words: readonly string[]) => rollcallHere(words, shop.variables);
 
-test("`call` and `send` reach objects by type and key", async () => {
+test("the `call` and `send` commands reach objects by type and key", async () => {
   expect(await run("call", "home", '{"call":"add","args":["milk"]}', "--object", "list")).toMatchObject({
     code: 0,
     stdout: "1\n",
@@ -55,7 +55,7 @@ test("`call` and `send` reach objects by type and key", async () => {
   });
 });
 
-test("a key may have 512 bytes, and a broken array is used as text with a warning", async () => {
+test("the command line accepts 512-byte object keys, and treats a malformed array key as text", async () => {
   const read = (key: string) => here("call", key, "todos", "--object", "list");
   const longest = "é".repeat(256);
   for (const key of [longest, JSON.stringify([longest, ""])])
@@ -70,7 +70,7 @@ test("a key may have 512 bytes, and a broken array is used as text with a warnin
   });
 });
 
-test("`send` reaches the holder of a name", async () => {
+test("the `send` command reaches the holder of a name", async () => {
   const heard: unknown[] = [];
   const printer = shop.node.spawn((message) => void heard.push(message));
   await shop.node.names.register("printer", printer);
@@ -84,7 +84,7 @@ test("`send` reaches the holder of a name", async () => {
   printer.exit();
 });
 
-test("`doctor` tells of an object that fails to start again and again", async () => {
+test("`doctor` reports an object that repeatedly fails to start", async () => {
   const failing = async () => {
     await shop.node
       .object(List, "broken")
@@ -113,7 +113,7 @@ test("`send --strict` reaches the holder of a strict name", async () => {
   expect((await rollcallHere(["send", "nobody", "go", "--strict"], variables)).code).toBe(3);
 });
 
-test("`objects` lists types with their hosts, and what cannot start", async () => {
+test("the `objects` command lists types with their hosts, and objects that fail to start", async () => {
   await shop.node.object(List, "home").add("eggs");
   const { shards } = shop.node.stats().objects;
   const { code, stderr, stdout } = await run("objects");

@@ -7,14 +7,17 @@ import { eventually } from "../../support/eventually.ts";
 import { STDERR_AS_TERMINAL } from "../../support/node-flags.ts";
 import { OsProcess } from "../../support/os-process.ts";
 
-/** `rollcall sim` with more to do than it is given time for, in a group of processes of its own, as a terminal has it. */
+/** A `rollcall sim` run that is too long to finish. It has its own process group, as it would in a terminal. */
 class LongSimulation extends OsProcess {
   constructor(flags: readonly string[] = []) {
     const words = ["sim", "--seeds", "10000000", "--jobs", "1", "--json"];
     super([...flags, shippedProgram("cli/main.js"), ...words], { detached: true });
   }
 
-  /** Until it hands signals on. It begins to with all of them at once, and no other program of ours catches this one. */
+  /**
+   * Waits until the command forwards signals. It installs all handlers at once, and no other program of ours catches
+   * SIGCONT.
+   */
   async handsOn(): Promise<void> {
     const { SIGCONT } = constants.signals;
     await eventually(() => {
@@ -24,17 +27,20 @@ class LongSimulation extends OsProcess {
     });
   }
 
-  /** Until it tells how far it is. */
+  /** Waits until the simulator prints its progress. */
   async runs(): Promise<void> {
     await this.says(/ of \d+ seeds/);
   }
 
-  /** As Ctrl-C does it. */
+  /** Signals the whole process group, as Ctrl-C does. */
   signalGroup(signal: NodeJS.Signals): void {
     process.kill(-this.pid, signal);
   }
 
-  /** By a signal that it hands on: the simulation is in a session of its own, and would go on. */
+  /**
+   * Uses a signal that the command forwards, because the simulation runs in its own session and would otherwise
+   * continue.
+   */
   override async [Symbol.asyncDispose](): Promise<void> {
     if (!this.hasEnded) this.signal("SIGTERM");
     await this.ended();
@@ -45,7 +51,7 @@ test.each([
   ["it alone", []],
   ["its whole group", STDERR_AS_TERMINAL],
 ] as const)(
-  "SIGINT to %s ends the simulator in good order, once: it tells what it has found",
+  "SIGINT to %s stops `rollcall sim` cleanly, and it prints its results once",
   async (to, flags) => {
     await using simulation = new LongSimulation(flags);
     await simulation.runs();
@@ -62,7 +68,7 @@ test.each([
   ["SIGHUP", 129],
   ["SIGTERM", 143],
   ["SIGQUIT", 131],
-] as const)("%s to it alone ends the simulator too", async (signal, code) => {
+] as const)("%s to the `rollcall sim` process also stops its simulator child", async (signal, code) => {
   await using simulation = new LongSimulation();
   await simulation.handsOn();
   simulation.signal(signal);

@@ -3,12 +3,12 @@ import { isAlive, type JournalLine } from "../../support/cli/journal.ts";
 import { RunnerStage } from "../../support/cli/stage.ts";
 import { eventually } from "../../support/eventually.ts";
 
-/** Long enough for a busy machine, where a renewal has to be answered within a sixth of it. */
+/** Long enough for a busy machine, since a renewal must be answered within a sixth of the TTL. */
 const TTL_MS = 3_000;
 const NAMES = ["one", "two", "three"] as const;
 const STRICT = { flags: ["--strict"] };
 
-test("a strict name has one job over three runners; its runner is killed, and another has it, with a higher token", async () => {
+test("of three `register --strict` instances one runs the job, and its successor gets a higher token", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   for (const name of NAMES) stage.run(name, STRICT);
@@ -26,7 +26,7 @@ test("a strict name has one job over three runners; its runner is killed, and an
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("a runner that is stopped has its command ended before another one starts, and finds so when it goes on", async () => {
+test("a paused `register --strict` has its command killed before a successor starts, and reports that on resume", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   for (const name of NAMES) stage.run(name, { ...STRICT, mode: "stubborn" });
@@ -36,7 +36,7 @@ test("a runner that is stopped has its command ended before another one starts, 
   const second = await journal.started(2);
   expect(second.alive).toStrictEqual([]);
   expect(tokenOf(second)).toBeGreaterThan(tokenOf(first));
-  // It was asked before it was made to.
+  // The command got a termination request before it was killed.
   expect(journal.lines.some(({ kind, pid }) => kind === "asked" && pid === first.pid)).toBe(true);
   stopped.signal("SIGCONT");
   expect(await stopped.ended()).toBe(5);
@@ -45,7 +45,7 @@ test("a runner that is stopped has its command ended before another one starts, 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("with --again a runner that was stopped goes back in line, and has its turn", async () => {
+test("with --again, a paused `register --strict` rejoins the queue and runs again", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   stage.run("one", { flags: ["--strict", "--again"] });
@@ -63,7 +63,7 @@ test("with --again a runner that was stopped goes back in line, and has its turn
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("the watchdog is killed, and the command ends; the name is free at once", async () => {
+test("killing the watchdog of `register --strict` stops the command, and frees the name at once", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   for (const name of NAMES.slice(0, 2)) stage.run(name, { ...STRICT, mode: "stubborn" });
@@ -76,7 +76,7 @@ test("the watchdog is killed, and the command ends; the name is free at once", a
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a watchdog that is stopped does not keep a command alive whose name is lost", async () => {
+test("a paused watchdog does not keep a command running after its name is lost", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   const runner = stage.run("one", { ...STRICT, mode: "stubborn" });
@@ -88,7 +88,7 @@ test("a watchdog that is stopped does not keep a command alive whose name is los
   expect(isAlive(first.ppid)).toBe(false);
 });
 
-test("a majority of the lease servers is gone: the command is asked to end while the name is still held", async () => {
+test("`register --strict` terminates its command before the lease expires if the lease quorum is lost", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   const runner = stage.run("one", STRICT);
@@ -99,7 +99,7 @@ test("a majority of the lease servers is gone: the command is asked to end while
   expect(kinds).toStrictEqual(["start", "asked", "end"]);
 });
 
-test("--no-wait is refused a name that is held, with 5, and nothing runs", async () => {
+test("`register --no-wait` exits with 5 and runs nothing if the name is held", async () => {
   await using stage = await RunnerStage.start(TTL_MS);
   const { journal } = stage;
   stage.run("one", STRICT);

@@ -7,7 +7,7 @@ import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 
-test("a non-strict name has one job; its runner is killed, the command with it, and another one runs it", async () => {
+test("killing `rollcall register` kills its command, and another instance takes over the name", async () => {
   await using stage = await RunnerStage.start();
   const { journal } = stage;
   const first = await stage.line(["one", "two", "three"], "stubborn");
@@ -18,7 +18,7 @@ test("a non-strict name has one job; its runner is killed, the command with it, 
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a runner that hangs has its command ended before it is taken for dead", async () => {
+test("the command of a hung `rollcall register` is stopped before the node is declared dead", async () => {
   await using stage = await RunnerStage.start();
   const { journal } = stage;
   const first = await stage.line(["one", "two"], "stubborn");
@@ -28,7 +28,7 @@ test("a runner that hangs has its command ended before it is taken for dead", as
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("SIGTERM is for the command; the name is given on only when it has ended, and its exit code is the runner's", async () => {
+test("`rollcall register` forwards SIGTERM, holds the name until its command exits, and returns its exit code", async () => {
   await using stage = await RunnerStage.start();
   const { journal } = stage;
   const first = await stage.line(["one", "two"], "slow");
@@ -40,7 +40,7 @@ test("SIGTERM is for the command; the name is given on only when it has ended, a
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a name that was taken over, or freed by somebody, is lost: the command is asked to end, and the runner exits with 5", async () => {
+test("`rollcall register` terminates its command and exits with 5 when it loses the name", async () => {
   await using stage = await RunnerStage.start();
   const { journal } = stage;
   const bus = natsBus({ servers: stage.variables["NATS_URL"] ?? "" });
@@ -61,7 +61,7 @@ test("a name that was taken over, or freed by somebody, is lost: the command is 
   }
 });
 
-test("everything that the command has started ends with it, and with its runner", async () => {
+test("child processes of a command under `rollcall register` exit when either of the two exits", async () => {
   const script = "sleep 300 & echo $!; sleep 300 & echo $!; wait";
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()) };
   await using runner = new Cli(["register", "job", "--", "sh", "-c", script], variables);
@@ -84,14 +84,14 @@ test.each<[string, readonly string[], number, string]>([
     "a b/\n",
   ],
   ["gives it words as they are", ["printf", "%s|", "a b", "$HOME", "--json", ";"], 0, "a b|$HOME|--json|;|"],
-])("a runner %s", async (_what, command, code, words) => {
+])("rollcall register %s", async (_what, command, code, words) => {
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
   const ended = await rollcall(["register", "a b", "--", ...command], variables);
   expect(ended).toMatchObject({ code });
   expect(ended.stdout + ended.stderr).toContain(words);
 });
 
-test("what is typed reaches the command, and Ctrl-C while it waits for the name ends the runner", async () => {
+test("`rollcall register` passes standard input to its command, and exits on Ctrl-C while waiting", async () => {
   await using nats = await NatsServer.start();
   const variables = { NATS_URL: nats.url };
   await using holder = new Cli(["register", "job", "--", "cat"], variables);

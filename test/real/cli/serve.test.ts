@@ -13,9 +13,9 @@ function accepts(port: number): Promise<boolean> {
   });
 }
 
-describe("a server that is asked to end while it starts", () => {
+describe("`rollcall serve` terminated during startup", () => {
   test.each(["SIGTERM", "SIGINT"] as const)(
-    "a server that is asked to end while it starts ends with 0 on %s, though the bus is silent",
+    "`rollcall serve` exits with 0 on %s while it waits for an unresponsive bus",
     async (signal) => {
       await using bus = await SilentServer.start();
       await using cli = new Cli(["serve", "--port", "0"], { NATS_URL: `nats://127.0.0.1:${bus.port}` });
@@ -26,7 +26,7 @@ describe("a server that is asked to end while it starts", () => {
     },
   );
 
-  test("a server that is asked to end while it starts ends with 0 when it has the bus, and looks for other nodes", async () => {
+  test("`rollcall serve` exits with 0 when terminated while it discovers other nodes", async () => {
     const port = await freePort();
     await using cli = new Cli(["serve", "--port", "0"], { ROLLCALL_BUS_PORT: `${port}` });
     await eventually(() => accepts(port));

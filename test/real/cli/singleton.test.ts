@@ -4,7 +4,7 @@ import { Singleton } from "../../../src/cli/singleton/singleton.ts";
 import { embeddedBus, startNode } from "../../../src/index.ts";
 import { freePort } from "../../support/free-port.ts";
 
-// A watchdog is started as this process was: here, from the sources.
+// A watchdog starts with the same flags as this process, which here runs the sources.
 beforeEach(() => {
   process.execArgv.push("--import", "tsx");
 });
@@ -13,10 +13,10 @@ afterEach(() => {
   process.execArgv.splice(-2);
 });
 
-test("the end of a watchdog whose round is over does not end the command of the next round", async () => {
+test("the exit of a previous run's watchdog does not kill the restarted command", async () => {
   await using node = await startNode({ cluster: "rounds", bus: embeddedBus({ port: await freePort() }) });
   let round = 0;
-  // The name is lost with the first round, and had again at once: before the pipe to the first watchdog is seen to end.
+  // The name is lost in the first round and reacquired at once, before the pipe to the first watchdog is seen to close.
   const line: NameAcquirer = {
     acquire: async () => {
       round += 1;

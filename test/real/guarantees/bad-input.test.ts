@@ -35,7 +35,7 @@ test.each([
   ["another secret", "not the secret of the others"],
   ["no secret", ""],
 ])(
-  "X1: a node with %s meets nobody, and neither side takes anything from the other",
+  "X1: a node with %s cannot join the cluster, and neither side accepts the other's data",
   async (_title, secret) => {
     const before = await droppedBy(cluster.running);
     const bus = natsBus({ servers: cluster.server.url });
@@ -61,7 +61,7 @@ test.each([
   },
 );
 
-test("X1: a name, group or scope may be any Unicode string of up to 512 bytes, however hostile", async () => {
+test("X1: a name, group or scope may be any Unicode string of up to 512 bytes", async () => {
   const hostile = [
     ...[
       "__proto__",
@@ -115,7 +115,7 @@ test("X1: a name, group or scope may be any Unicode string of up to 512 bytes, h
   await agree([a, b, c], (worker) => worker.node.groups(), []);
 });
 
-test("X1: bad arguments throw a typed error before anything happens", async () => {
+test("X1: invalid arguments throw a typed error before any side effect", async () => {
   const pid = local.spawn();
   const before = JSON.stringify(local.stats().cluster["tables.names"]);
   const badTexts: unknown[] = ["", "x".repeat(513), "\ud800", 1, null, undefined, {}, ["a"]];

@@ -5,7 +5,7 @@ import { eventually, pause } from "../../support/eventually.ts";
 import type { Refusal, Worker } from "../../support/worker-client.ts";
 import { agree, WorkerCluster } from "../../support/worker-cluster.ts";
 
-/** Short, so that many splits, deaths and returns fit in. That somebody is taken for dead who is not does no harm here. */
+/** Short timeouts, so that many partitions, crashes and restarts fit in. False failure detections are harmless here. */
 const HASTY = {
   heartbeatMs: 200,
   suspectAfterMs: 700,
@@ -20,7 +20,7 @@ const STEP_MS = 25;
 const NAMES = 15;
 const GROUPS = ["g0", "g1", "g2", "g3", "g4"] as const;
 
-/** What a write may be refused with while nodes come, go, and lose sight of each other. */
+/** The errors that a write may get while nodes join, leave and are partitioned. */
 const MAY_BE_REFUSED = new Set([
   "NAME_TAKEN",
   "NO_SUCH_NAME",
@@ -36,7 +36,7 @@ beforeAll(async () => {
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("A5, G1: however writes, exits, restarts, splits and heals interleave, all nodes end with the same tables, and with nothing dead in them", async () => {
+test("A5, G1: after random writes, exits, restarts and partitions, all nodes converge without stale entries", async () => {
   const storm = new Storm(cluster, "storm 1");
   for (let step = 0; step < STEPS; step += 1) {
     storm.step();
@@ -45,7 +45,7 @@ test("A5, G1: however writes, exits, restarts, splits and heals interleave, all 
   cluster.heal();
   await storm.calm();
   await cluster.allUp();
-  // A storm may leave nothing, and tables that are empty agree too easily.
+  // The random steps may leave the tables empty, and empty tables agree trivially.
   for (const worker of cluster.running) {
     const pid = await worker.node.spawn();
     storm.pids.add(pid);
@@ -54,13 +54,13 @@ test("A5, G1: however writes, exits, restarts, splits and heals interleave, all 
   await expectSameTables(cluster.running);
   await cluster.checkBugs();
 
-  // Everything goes with its process: what is left now would be a ghost.
+  // Exits every process. Any entry that remains afterwards is stale.
   for (const pid of storm.pids.values()) for (const worker of cluster.running) await worker.node.exit(pid);
   await agree(cluster.running, (worker) => worker.node.names(), {});
   await agree(cluster.running, (worker) => worker.node.groups(), []);
 });
 
-/** Waits until no table differs from another, or from the truth. */
+/** Waits until all nodes' tables match each other and the actual processes. */
 async function expectSameTables(workers: readonly Worker[]): Promise<void> {
   let flaws: readonly string[] = [];
   await eventually(
@@ -86,7 +86,7 @@ async function flawsOfNames(workers: readonly Worker[]): Promise<readonly string
   return flaws;
 }
 
-/** What each node says of its own processes is the truth, and all know the union of it. */
+/** Each node is authoritative for its own members, and all nodes must have the union of them. */
 async function flawsOfGroups(workers: readonly Worker[]): Promise<readonly string[]> {
   const flaws: string[] = [];
   for (const group of GROUPS) {
@@ -104,7 +104,7 @@ async function flawsOfGroups(workers: readonly Worker[]): Promise<readonly strin
   return flaws;
 }
 
-/** Does everything at random, without waiting for any of it. */
+/** Performs random writes and faults without waiting for them. */
 class Storm {
   readonly pids = new Set<Pid>();
   readonly #cluster: WorkerCluster<3>;
@@ -132,7 +132,7 @@ class Storm {
     else this.#write(worker, pid);
   }
 
-  /** Waits for all that is under way. */
+  /** Waits for all pending operations. */
   async calm(): Promise<void> {
     while (this.#underWay.size > 0) await Promise.all(this.#underWay);
     expect(this.#unexpected).toStrictEqual([]);
@@ -173,7 +173,7 @@ class Storm {
     return [...this.pids].filter((pid) => !ended.has(pid) && this.#ofOwner(pid) !== undefined);
   }
 
-  /** For a moment, or so long that the others give it up. */
+  /** Pauses a worker, either briefly or until the others declare it down. */
   async #freeze(worker: Worker): Promise<void> {
     this.#away.add(worker);
     worker.signal("SIGSTOP");

@@ -8,7 +8,7 @@ test.each([
   ["What is promised", 30],
   ["Fault by fault", 26],
   ["Objects and singletons", 25],
-])("the table under %s names test files that exist", (heading, least) => {
+])("the guarantees table under %s cites only test files that exist", (heading, least) => {
   const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
   const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));
   const tests = rows.flatMap((row) => [...(row.split(" | ").at(-1) ?? "").matchAll(/`([a-z]+\/[a-z/-]+)`/g)]);
@@ -17,7 +17,7 @@ test.each([
     expect(readFileSync(`test/${name}.test.ts`, "utf8").length).toBeGreaterThan(0);
 });
 
-test("every promise has tests", () => {
+test("every documented guarantee has tests", () => {
   const promises = GUARANTEES.match(/(?<=^- \*\*)[A-Z]\d(?=\*\*)/gm) ?? [];
   expect(promises.length).toBeGreaterThanOrEqual(29);
   expect(TESTS.match(/(?<=^\| )[A-Z]\d(?= \| `)/gm)?.sort()).toEqual([...promises].sort());

@@ -10,7 +10,7 @@ let a: Worker;
 let b: Worker;
 let c: Worker;
 
-describe("with limits that are soon reached", () => {
+describe("with small limits", () => {
   const LIMITS = {
     metadataBytes: 256,
     messageBytes: 16_384,
@@ -52,7 +52,7 @@ describe("with limits that are soon reached", () => {
     await a.node.exit(pid);
   });
 
-  test("X2: messageBytes bounds messages, calls and answers", async () => {
+  test("X2: messageBytes bounds messages, calls and replies", async () => {
     const [echo, far] = [await a.node.spawn("echo"), await b.node.spawn("record")];
     const message = "m".repeat(LIMITS.messageBytes);
     await expect(a.node.send(far, message)).rejects.toMatchObject(over("messageBytes"));
@@ -64,14 +64,14 @@ describe("with limits that are soon reached", () => {
     await b.node.exit(far);
   });
 
-  test("X2: namesPerNode bounds the names of a node's processes, whoever registers them", async () => {
+  test("X2: namesPerNode bounds the names of a node's processes, whichever node registers them", async () => {
     const pid = await c.node.spawn();
     const first = await c.node.raceMany("limited-", 30, pid);
     const second = await a.node.raceMany("limited-also-", 30, pid);
     expect(first.won.length + second.won.length).toBe(LIMITS.namesPerNode);
     expect(second.failed.length).toBe(10);
     for (const error of second.failed) expect(error).toMatchObject(over("namesPerNode"));
-    // A name of another scope is one too many just as well.
+    // Names in other scopes count toward the same limit.
     await c.node.openScope("second");
     await expect(c.in("second").register("limited", pid)).rejects.toMatchObject(over("namesPerNode"));
     await c.node.exit(pid);
@@ -85,7 +85,7 @@ describe("with limits that are soon reached", () => {
     const full = async (): Promise<number> => (await b.node.stats()).messages.mailboxFull;
     expect(await a.node.sendMany(pid, 50)).toStrictEqual({ taken: 50 });
     await eventually(async () => (await full()) === 40);
-    // One has left the mailbox to be handled, for ever: there is room for one.
+    // One message has left the mailbox for a handler that never returns, so there is room for one more.
     await eventually(async () => (await b.node.stats()).mailboxes === 9);
     await a.node.sendMany(pid, 2);
     await eventually(async () => (await full()) === 41);
@@ -98,7 +98,7 @@ describe("with limits that are soon reached", () => {
     await b.node.exit(pid);
   });
 
-  test("X2: a reader that falls behind watchQueue gets one resync with the state in place of what it missed", async () => {
+  test("X2: a watcher that overflows watchQueue gets one resync snapshot instead of the missed events", async () => {
     const pid = await b.node.spawn();
     await a.node.watchNamesLazily();
     expect(await a.node.readNames(1)).toMatchObject([{ kind: "state" }]);
@@ -115,7 +115,7 @@ describe("with limits that are soon reached", () => {
     await b.node.exit(pid);
   });
 
-  test("X2: while the bus is down outboundBytes bounds what waits for it; flushed() tells when there is room; what was taken comes", async () => {
+  test("X2: outboundBytes bounds the send buffer during a bus outage, and accepted messages arrive afterwards", async () => {
     const pid = await b.node.spawn("record");
     cluster.proxy(a).cut();
     await eventually(
@@ -147,7 +147,7 @@ describe("with limits that are soon reached", () => {
     for (let index = 0; index < LIMITS.monitors; index += 1) await a.node.monitor(pid);
     await expect(a.node.monitor(pid)).rejects.toMatchObject(over("monitors"));
     await b.node.exit(pid);
-    // One is held by the test of the slow reader.
+    // The earlier test of the slow watcher still holds one watch.
     const watches = [];
     for (let index = 1; index < LIMITS.watches; index += 1) watches.push(await a.node.watchGroups());
     await expect(a.node.watchNodes()).rejects.toMatchObject(over("watches"));
@@ -157,7 +157,7 @@ describe("with limits that are soon reached", () => {
     await expect(a.node.openScope("fourth")).rejects.toMatchObject(over("scopes"));
   });
 
-  test("X2: every wait has a limit of its own by default, and what is under way at once is bounded", async () => {
+  test("X2: every wait has a default timeout, and the number of pending requests is bounded", async () => {
     const pid = await c.node.spawn("hang", { concurrency: 100 });
     await expect(a.node.call(pid, 1)).rejects.toMatchObject({ code: "TIMEOUT", timeoutMs: LIMITS.callMs });
     const calls = Array.from({ length: LIMITS.pendingCalls + 5 }, () =>
@@ -185,14 +185,14 @@ describe("with limits that are soon reached", () => {
   }
 });
 
-describe("the end of a node", () => {
+describe("node shutdown", () => {
   beforeAll(async () => {
     cluster = await WorkerCluster.start(3, { proxied: true });
     [a, b, c] = cluster.workers;
   });
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("X3: stop() ends all that waits, and every method then says that the node is stopped", async () => {
+  test("X3: stop() ends all pending operations, and later method calls report that the node is stopped", async () => {
     await useAll(c);
     const hang = await b.node.spawn("hang");
     const waits = [c.node.waitFor("never there"), c.node.call(hang, 1), c.node.call({ name: "far" }, 1)];
@@ -210,7 +210,7 @@ describe("the end of a node", () => {
   });
 
   test.each(["connected", "cut off"] as const)(
-    "X3: stop() of a node that is %s leaves no timer, socket or other handle, and the OS process ends by itself",
+    "X3: stop() of a node that is %s leaks no timer or socket, so the process can exit",
     async (how) => {
       const worker = how === "connected" ? a : b;
       await cluster.stopNode(worker);
@@ -228,13 +228,13 @@ describe("the end of a node", () => {
         },
         { what: () => `left over: ${left.join(", ")}` },
       );
-      // Nothing but the channel to this test keeps it now.
+      // Only the IPC channel to this test keeps the process alive now.
       worker.finish();
       expect(await within(worker.ended, 5_000)).toStrictEqual({ code: 0, signal: null });
     },
   );
 
-  /** Something of everything that could leave something behind. */
+  /** Uses every feature that could leak a handle. */
   async function useAll(worker: Worker): Promise<void> {
     const { node } = worker;
     const [pid, slow] = [await node.spawn("echo"), await node.spawn("slow", { ms: 50 })];

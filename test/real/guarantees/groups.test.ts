@@ -20,14 +20,14 @@ beforeEach(() => cluster.forget());
 afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
-test("G1: join is local and immediate, and all nodes come to know it", async () => {
+test("G1: a group join takes effect locally at once, and replicates to all nodes", async () => {
   const [first, second] = [await a.node.spawn(), await b.node.spawn()];
   expect(await a.node.joinAndLook("local", first)).toMatchObject([{ pid: first, joins: 1 }]);
   await b.node.join("local", second);
   await agree([a, b, c], (worker) => pidsIn(worker, "local"), [first, second].sort());
 });
 
-test("G1: only the owner node writes its members: a remote process cannot be joined, and then none of the list is", async () => {
+test("G1: a join that includes a remote process fails, and adds none of the listed processes", async () => {
   const [mine, theirs] = [await a.node.spawn(), await b.node.spawn()];
   await expect(a.node.join("foreign", theirs)).rejects.toMatchObject({ code: "NOT_LOCAL", pid: theirs });
   await expect(a.node.join("foreign", [mine, theirs])).rejects.toMatchObject({ code: "NOT_LOCAL" });
@@ -35,14 +35,14 @@ test("G1: only the owner node writes its members: a remote process cannot be joi
   await agree([a, b, c], (worker) => pidsIn(worker, "foreign"), [theirs]);
 });
 
-test("G1: everyone converges to the exact union, whatever was lost meanwhile", async () => {
+test("G1: group memberships converge on all nodes despite lost messages", async () => {
   const [stays, leaves, joins] = await a.node.spawnMany(3);
   const theirs = await b.node.spawn();
   if (stays === undefined || leaves === undefined || joins === undefined)
     throw new Error("three were spawned");
   await a.node.join("union", [stays, leaves]);
   await a.node.settled();
-  // The bus drops what is said while nobody listens: this must be repaired.
+  // The bus drops messages for a disconnected node, so the node must catch up afterwards.
   cluster.proxy(a).cut();
   await a.node.leave("union", leaves);
   await a.node.join("union", joins);
@@ -51,7 +51,7 @@ test("G1: everyone converges to the exact union, whatever was lost meanwhile", a
   await agree([a, b, c], (worker) => pidsIn(worker, "union"), [stays, joins, theirs].sort());
 });
 
-test("G2: between one sender and one receiver messages keep their order, however they are sent, and come once", async () => {
+test("G2: messages between two processes arrive once and in order, however they are addressed", async () => {
   const target = await makeTarget("ordered");
   const count = 2_000;
   const answered = await Promise.all([
@@ -66,7 +66,7 @@ test("G2: between one sender and one receiver messages keep their order, however
   expect(numbersFrom(received, target.ofC)).toStrictEqual(all);
 });
 
-test("G2: the order holds, and nothing comes twice, when the sender's bus connection drops meanwhile", async () => {
+test("G2: messages stay in order and are not duplicated when the sender's bus connection drops", async () => {
   const target = await makeTarget("dropped");
   const count = 20_000;
   let isSending = true;
@@ -83,13 +83,13 @@ test("G2: the order holds, and nothing comes twice, when the sender's bus connec
   await eventually(async () => (await b.node.received(target.pid)).at(-1)?.message === count);
   const numbers = numbersFrom(await b.node.received(target.pid), target.ofA);
   for (const [index, number] of numbers.entries()) expect(number).toBeGreaterThan(numbers[index - 1] ?? -1);
-  // A drop of the connection is no reason to lose what the bus had not confirmed.
+  // A dropped connection must not lose messages that the bus had not yet confirmed.
   const told = numbers.filter((number) => !isCalled(number));
   expect(told.length).toBe((count * 4) / 5 + 1);
   expect((await a.node.stats()).reconnects).toBeGreaterThan(0);
 });
 
-test("G3: publish costs one bus message per node that has members at the very most, not one per member", async () => {
+test("G3: publish sends at most one bus message per node with members, not one per member", async () => {
   await using observer = await BusObserver.start(cluster.server.url);
   const [near, far, alone] = [
     await a.node.spawnMany(20, "record"),
@@ -128,7 +128,7 @@ interface Target {
   readonly ofC: Pid;
 }
 
-/** A process of node b that keeps what it gets, with a name, in a group that has members on all nodes. */
+/** Spawns a named process on node b that records its messages, in a group with members on all nodes. */
 async function makeTarget(name: string): Promise<Target> {
   const pid = await b.node.spawn("record", { mailbox: 100_000 });
   await b.node.register(name, pid);

@@ -17,7 +17,7 @@ import type { Worker } from "../../support/worker-client.ts";
 import { holderOf, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
 
 const SECRET = "a secret that only the nodes know";
-/** Larger than any frame of a sound node, and than what NATS servers take by default. */
+/** Larger than any frame of a healthy node, and than the default max_payload of NATS. */
 const HUGE_BYTES = 8 * 1024 * 1024 + 1;
 const CONFIG = `max_payload: ${2 * HUGE_BYTES}\nmax_pending: ${8 * HUGE_BYTES}`;
 
@@ -36,14 +36,14 @@ describe.each([
     cluster = await WorkerCluster.start(3, { node, config: CONFIG });
     [a, b, c] = cluster.workers;
     observer = await BusObserver.start(cluster.server.url);
-    // So that it sees how a node comes up.
+    // Restarts a node, so that the observer captures its startup frames.
     await cluster.stopNode(c);
     await cluster.startNode(c);
     await cluster.allUp();
     await expectServes([a, b, c]);
     await eventually(() => observer.messages.some(isToAll));
   });
-  // Whatever came in: the nodes serve, nobody is gone, and no rule was broken.
+  // After any input, the nodes must still work, none may be down, and no invariant may be violated.
   afterEach(async () => {
     await expectServes([a, b, c]);
     await cluster.allUp();
@@ -77,7 +77,7 @@ describe.each([
       for (const length of [10, 37, 38, data.length >> 1, data.length - 1])
         observer.publish(subject, data.subarray(0, length));
       const altered = Buffer.from(data);
-      // Behind the envelope, where the messages are.
+      // Alters a byte after the envelope, in the message payload.
       const at = 80 + ((data.length * 7) % Math.max(1, data.length - 80));
       if (at < data.length) altered[at] = (altered[at] ?? 0) ^ 0xff;
       observer.publish(subject, altered);
@@ -86,7 +86,7 @@ describe.each([
     await eventually(async () => totalOf(await droppedBy(cluster.running)) > before + 60);
   });
 
-  test("X1: what is huge, of another version or of another cluster is dropped, each counted by its cause", async () => {
+  test("X1: oversized frames and frames of another version or cluster are dropped, and counted by cause", async () => {
     const before = await droppedBy(cluster.running);
     const all = toAll();
     observer.publish(all.subject, Buffer.concat([all.data, Buffer.alloc(HUGE_BYTES)]));
@@ -101,7 +101,7 @@ describe.each([
     });
   });
 
-  test("X1: replayed frames revive nothing and are counted, also those of an earlier incarnation", async () => {
+  test("X1: replayed frames are counted and restore no entries, even those from before a restart", async () => {
     const pid = await c.node.spawn();
     const captured = observer.messages.length;
     await c.node.register("revenant", pid);
@@ -131,7 +131,7 @@ describe.each([
     }
   });
 
-  test("X1: a frame under another sender's subject is dropped", async () => {
+  test("X1: a frame published on another sender's subject is dropped", async () => {
     const before = await droppedBy(cluster.running);
     const { subject, data } = toAll();
     const sender = subject.slice(subject.lastIndexOf(".") + 1);
@@ -142,13 +142,13 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
   });
 
-  test("X1: a stranger that knows the format changes no table, whatever it says", async () => {
+  test("X1: well-formed frames from an unknown sender change no names or groups", async () => {
     const before = { names: await a.node.names(), groups: await a.node.groups() };
     const random = new SeededRandom("stranger");
     let said = 0;
     const greetings = new Set(observer.carrying(observer.serverId));
     expect(greetings.size).toBeGreaterThan(0);
-    // Without a secret, whoever answers a greeting in time is a node, and may do what nodes do.
+    // Without a secret, any client that answers a greeting in time is accepted as a node.
     const frames = observer.messages.filter((message) => secret !== undefined || !greetings.has(message));
     for (const { subject, data } of sample(frames, 200)) {
       for (let variant = 0; variant < 5; variant += 1) {
@@ -170,7 +170,7 @@ describe.each([
   });
 });
 
-/** The latest frame to all nodes. */
+/** The latest frame that was broadcast to all nodes. */
 function toAll(): BusMessage {
   const found = observer.messages.findLast(isToAll);
   if (found === undefined) throw new Error("nobody has said anything to all");

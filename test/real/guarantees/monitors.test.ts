@@ -9,7 +9,7 @@ let a: Worker;
 let b: Worker;
 let c: Worker;
 
-describe("with short times, each worker behind a proxy of its own", () => {
+describe("with short timeouts and a proxy for each worker", () => {
   beforeAll(async () => {
     cluster = await WorkerCluster.start(3, { node: { failureDetection: QUICK }, proxied: true });
     [a, b, c] = cluster.workers;
@@ -23,7 +23,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
   afterEach(() => cluster.checkBugs());
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("M1: a monitor tells of the end exactly once, with its reason, on every node that watches", async () => {
+  test("M1: a monitor reports a process's exit exactly once, with the reason, on every watching node", async () => {
     const pid = await c.node.spawn();
     const monitors = new Map<Worker, readonly number[]>();
     for (const worker of [a, b, c]) {
@@ -38,7 +38,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
         expect(await worker.node.cancelMonitor(monitor)).toBe(false);
       }
     }
-    // Nothing that happens to the node later makes them fire again.
+    // A later restart of the node must not fire the monitors again.
     await restart(c);
     for (const [worker, both] of monitors) {
       if (worker === c) continue;
@@ -47,7 +47,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     }
   });
 
-  test("M1: a monitor on what is dead already fires at once", async () => {
+  test("M1: a monitor on a process that is already dead fires immediately", async () => {
     const dead = await c.node.spawn();
     await c.node.exit(dead);
     const neverWas = `${cluster.id(c)}/zzzz` as Pid;
@@ -62,14 +62,14 @@ describe("with short times, each worker behind a proxy of its own", () => {
     await downOf(a, await a.node.monitor(gone));
   });
 
-  test("M1: a monitor never fires for a newer incarnation of its node, nor before a cause", async () => {
+  test("M1: a monitor never confuses a process with one on the restarted node, and never fires early", async () => {
     const old = await c.node.spawn();
     const [onPid, onNode] = [await a.node.monitor(old), await a.node.monitor({ node: cluster.id(c) })];
     const former = cluster.id(c);
     await restart(c);
     expect((await downOf(a, onPid)).down).toMatchObject({ pid: old, node: former });
     expect((await downOf(a, onNode)).down).toMatchObject({ node: former, reason: { kind: "nodeDown" } });
-    // The same node name, and the same serial, but another process.
+    // The new process has the same node name and serial number as the old one.
     const next = await c.node.spawn();
     expect(next.slice(next.lastIndexOf("/"))).toBe(`/1`);
     const [onNext, onNextNode] = [await a.node.monitor(next), await a.node.monitor({ node: cluster.id(c) })];
@@ -83,7 +83,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
   });
 
   test.each(["watcher", "watched"] as const)(
-    "M1: what dies while the %s is cut off from the bus is told, with its true reason, when it is back",
+    "M1: an exit while the %s node is disconnected is reported with its real reason after the reconnect",
     async (who) => {
       const cut = who === "watcher" ? a : c;
       const [dies, lives] = await c.node.spawnMany(2);
@@ -100,7 +100,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     },
   );
 
-  test("M1: nodeDown means unreachable: the process may live, and can be monitored again when its node is back", async () => {
+  test("M1: a process reported as nodeDown may be alive, and can be monitored again when its node returns", async () => {
     const pid = await c.node.spawn("echo");
     const first = await a.node.monitor(pid);
     await frozen(c, async () => {
@@ -120,7 +120,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     expect(a.seen("down", ({ monitor }) => monitor === first).length).toBe(1);
   });
 
-  test("M1: the own node's stop leaves its monitors pending", async () => {
+  test("M1: stopping a node does not fire its own monitors", async () => {
     const pid = await b.node.spawn();
     const [onOwn, onOther] = [await c.node.monitor(await c.node.spawn()), await c.node.monitor(pid)];
     await restart(c);
@@ -129,7 +129,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     expect(c.seen("down", ({ monitor }) => monitor === onOwn || monitor === onOther)).toStrictEqual([]);
   });
 
-  test("M2: a clean exit is known everywhere by its goodbye", async () => {
+  test("M2: all nodes learn of a clean node exit from its goodbye message", async () => {
     const id = cluster.id(c);
     await cluster.stopNode(c);
     for (const worker of [a, b]) {
@@ -140,7 +140,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     await cluster.allUp();
   });
 
-  test("M2: a killed node is known by its broken connection: its names and members are purged, and its monitors fire", async () => {
+  test("M2: a killed node is detected by its broken connection, its entries are purged, and monitors fire", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.register("of d", pid);
@@ -170,7 +170,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
   });
 
   test.each(["hung", "cut off"] as const)(
-    "M2: a node that is %s is suspected first, then down by its silence, and comes back whole",
+    "M2: a node that is %s is suspected, then declared down, and later rejoins with all its entries",
     async (how) => {
       const id = cluster.id(c);
       const pid = await c.node.spawn("echo");
@@ -207,7 +207,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     },
   );
 
-  test("M2: a suspect that answers is refuted, and nothing of it is purged", async () => {
+  test("M2: a suspected node that answers is cleared, and keeps its entries", async () => {
     const pid = await c.node.spawn();
     await c.node.register("suspected", pid);
     await c.node.settled();
@@ -226,7 +226,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
   });
 
   test.each(["is stopped", "blocks its event loop"] as const)(
-    "M2: silence counts only while the observer's own loop ran: who %s takes nobody for dead",
+    "M2: a node that %s for a while does not declare its peers dead afterwards",
     async (how) => {
       const pid = await c.node.spawn();
       await c.node.register("outlived", pid);
@@ -244,7 +244,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     },
   );
 
-  test("M4: a call to a process known dead rejects at once, not by timeout", async () => {
+  test("M4: a call to a process known to be dead rejects immediately", async () => {
     const [dead, ofGone] = [await c.node.spawn("echo"), await c.node.spawn("echo")];
     await c.node.exit(dead);
     await expect(a.node.call(dead, 1, { timeoutMs: 20_000 })).rejects.toMatchObject({
@@ -260,7 +260,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     await expect(a.node.call({ name: "no such" }, 1)).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
   });
 
-  test("M4: a call under way rejects when the process ends, and when its node does", async () => {
+  test("M4: a pending call rejects when the callee or its node exits", async () => {
     const d = await cluster.add("d");
     const [ends, killed] = [await d.node.spawn("hang"), await d.node.spawn("hang")];
     const [first, second] = [
@@ -275,7 +275,7 @@ describe("with short times, each worker behind a proxy of its own", () => {
     await expect(second).rejects.toMatchObject({ code: "NODE_DOWN", node: id });
   });
 
-  test("M4: a send to a process that is dead is counted", async () => {
+  test("M4: a send to a dead process is counted as undelivered", async () => {
     const [local, remote] = [await a.node.spawn(), await c.node.spawn()];
     await a.node.exit(local);
     await c.node.exit(remote);
@@ -288,11 +288,11 @@ describe("with short times, each worker behind a proxy of its own", () => {
   });
 });
 
-describe("a bus that is away for less than busGraceMs", () => {
-  // Long, so that no busy machine makes it longer.
+describe("a bus outage shorter than busGraceMs", () => {
+  // A long grace period, so that the outage stays within it on a busy machine.
   const node = { failureDetection: { disconnectGraceMs: 200, busGraceMs: 120_000 } };
 
-  test("M3: a restart of the bus is no mass death, and what changed meanwhile is repaired everywhere", async () => {
+  test("M3: a bus restart marks no node as down, and changes made meanwhile replicate afterwards", async () => {
     await using whole = await WorkerCluster.start(3, { node });
     [a, b, c] = whole.workers;
     const [stays, ends, leaves] = await c.node.spawnMany(3);
@@ -314,7 +314,7 @@ describe("a bus that is away for less than busGraceMs", () => {
     await c.node.leave("outage", leaves);
     await c.node.exit(ends, { kind: "killed" });
     await c.node.unregister("freed");
-    // Longer than the grace for one node's connection, twice.
+    // More than twice the grace period for a single node's disconnect.
     await pause(500);
     expect(await holderOf(a, "stays")).toBe(stays);
     await whole.server.run();
@@ -336,7 +336,7 @@ function downsOf(worker: Worker): readonly NodeId[] {
   return worker.seen("node").flatMap(({ event }) => (event.kind === "down" ? [event.node.id] : []));
 }
 
-/** A new incarnation under the same name. */
+/** Restarts the worker's node under the same name. */
 async function restart(worker: Worker): Promise<void> {
   await cluster.stopNode(worker);
   await cluster.startNode(worker);

@@ -18,20 +18,20 @@ describe("on three OS processes and a real nats-server", () => {
   afterEach(() => cluster.checkBugs());
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  test("A1: of the nodes that race for a name one succeeds, every other gets NameTakenError with its holder, and nobody is killed", async () => {
+  test("A1: one of the nodes racing for a name wins, and the others get NameTakenError and stay alive", async () => {
     const racers = await makeRacers([a, b, c]);
     for (let round = 0; round < 4; round += 1) await race(racers, "raced-", 100);
     await expectNoClash([a, b, c]);
   });
 
-  test("A1: it holds while nodes join and leave gracefully", async () => {
+  test("A1: a race for a name has one winner while nodes join and leave gracefully", async () => {
     const racers = await makeRacers([a, b, c]);
     const visitor = cluster.addWorker("visitor");
     let isVisited = true;
     const visits = (async () => {
       for (let visit = 0; visit < 4; visit += 1) {
         await cluster.startNode(visitor);
-        // It takes part: some of the names are for it to grant.
+        // The visiting node takes part as the arbiter of some of the names.
         await visitor.node.register(`visit-${visit}`, await visitor.node.spawn());
         await (visit % 2 === 0 ? cluster.drainNode(visitor) : cluster.stopNode(visitor));
       }
@@ -45,7 +45,7 @@ describe("on three OS processes and a real nats-server", () => {
     await expectNoClash([a, b, c]);
   });
 
-  test("A2: a register that resolved is visible to the caller at once, also for another node's process", async () => {
+  test("A2: a completed registration is immediately visible to the caller, even for a remote process", async () => {
     for (let round = 0; round < 10; round += 1) {
       const [caller, owner, third] = round % 2 === 0 ? [a, b, c] : [c, a, b];
       const [pid, other] = await owner.node.spawnMany(2);
@@ -68,19 +68,19 @@ describe("on three OS processes and a real nats-server", () => {
     }
   });
 
-  test("A2: every connected node sees it soon after", async () => {
+  test("A2: a registration soon becomes visible on every connected node", async () => {
     const pid = await a.node.spawn();
     await a.node.register("soon", pid);
     await agree([a, b, c], (worker) => holderOf(worker, "soon"), pid);
   });
 
-  test("A2: settled() resolves when every write called here is applied on every up node", async () => {
+  test("A2: settled() resolves when all of this node's writes are applied on every live node", async () => {
     const [pid, foreign] = [await a.node.spawn(), await b.node.spawn()];
     await a.node.registerMany("settled-", 300, pid, 1);
     await a.node.register("settled foreign", foreign, { meta: 1 });
     await a.node.settled();
     for (const worker of [b, c]) expect((await worker.node.namesOf(pid)).length).toBe(300);
-    // Of what follows nothing has to be asked of the node that stands still: only `settled` waits for it.
+    // The following writes need no reply from the blocked node. Only `settled` waits for it.
     const blocked = c.node.block(1_000);
     await a.node.update("settled-0", { set: 2 });
     await a.node.update("settled foreign", { set: 2 });
@@ -95,7 +95,7 @@ describe("on three OS processes and a real nats-server", () => {
     await a.node.exit(pid);
   });
 
-  test("A5: an entry goes with its process: from its own node in the same turn, from the others by the next hop", async () => {
+  test("A5: a process's name is removed synchronously on its node when it exits, and soon after on the others", async () => {
     const names = ["exits-1", "exits-2"];
     const groups = ["exits-1", "exits-2"];
     const pid = await c.node.spawn();
@@ -120,7 +120,7 @@ describe("on three OS processes and a real nats-server", () => {
     await a.node.unwatch(watch);
   });
 
-  test("A5: when a node is killed every other purges its entries on its own, and its next incarnation brings none of them back", async () => {
+  test("A5: every node purges a killed node's names, and its restart restores none of them", async () => {
     const d = await cluster.add("d");
     const pid = await d.node.spawn();
     await d.node.registerMany("killed-", 50, pid);
@@ -156,8 +156,8 @@ describe("with nodes that hang", () => {
   afterEach(() => cluster.checkBugs());
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  // How long a hung node, or none, is waited for is told in virtual time: `test/unit/cluster/arbiters.test.ts`.
-  test("A4: registrations go on while a node hangs, also those that it is to grant", async () => {
+  // `test/unit/cluster/arbiters.test.ts` checks in virtual time how long a hung or missing node is waited for.
+  test("A4: registrations continue while a node hangs, even for names that it arbitrates", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     await Promise.all(Array.from({ length: 40 }, (_, index) => a.node.register(`hung-${index}`, pid)));
@@ -165,7 +165,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], async (worker) => (await worker.node.namesOf(pid)).length, 40);
   });
 
-  test("A4: a registration that waits for the hung node of its process holds up no other", async () => {
+  test("A4: a registration waiting for its process's hung node blocks no other registration", async () => {
     const [mine, theirs] = [await a.node.spawn(), await c.node.spawn()];
     await a.node.watchNodes();
     c.signal("SIGSTOP");
@@ -176,14 +176,14 @@ describe("with nodes that hang", () => {
     await expect(waiting).rejects.toMatchObject({ code: "TIMEOUT" });
     await meanwhile;
     c.signal("SIGCONT");
-    // What was given up is withdrawn: it does not turn up later.
+    // The timed-out registration is withdrawn, and must not appear later.
     await cluster.allUp();
     await c.node.settled();
     await a.node.settled();
     await agree([a, b, c], (worker) => holderOf(worker, "waits"), undefined);
   });
 
-  test("A2: settled() waits for a suspect until it is down, and its TimeoutError lists the nodes that lag", async () => {
+  test("A2: settled() waits for a suspected node until it is down, and its TimeoutError lists the lagging nodes", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     try {
@@ -201,7 +201,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "lags"), pid);
   });
 
-  test("A4: a node without a bus decides alone, and what it decided is known when it is back", async () => {
+  test("A4: a disconnected node registers names locally, and replicates them after reconnecting", async () => {
     const pid = await a.node.spawn();
     cluster.proxy(a).cut();
     await a.node.registerMany("alone-", 20, pid);
@@ -220,7 +220,7 @@ function makeRacers(workers: readonly Worker[]): Promise<readonly Racer[]> {
   return Promise.all(workers.map(async (worker) => ({ worker, pid: await worker.node.spawn() })));
 }
 
-/** All try for the same names at once; then the winners give them back. */
+/** All racers register the same names concurrently, and then the winners release them. */
 async function race(racers: readonly Racer[], prefix: string, names: number): Promise<void> {
   const outcomes = await Promise.all(
     racers.map(async ({ worker, pid }) => ({

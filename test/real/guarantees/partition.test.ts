@@ -5,7 +5,7 @@ import type { ResolverName } from "../../support/worker/resolvers.ts";
 import type { Worker } from "../../support/worker-client.ts";
 import { agree, holderOf, pidsIn, QUICK, WorkerCluster } from "../../support/worker-cluster.ts";
 
-/** Scope → its resolver, on every node. */
+/** The resolver of each scope, which is the same on every node. */
 const SCOPES = {
   default: "keepOldest",
   newest: "keepNewest",
@@ -21,7 +21,7 @@ type ScopeName = keyof typeof SCOPES;
 const SCOPE_NAMES = Object.keys(SCOPES) as readonly ScopeName[];
 
 const RESOLVER_MS = 1_000;
-/** Names of the default scope that clash besides. */
+/** The number of additional conflicting names in the default scope. */
 const MANY = 20;
 
 let cluster: WorkerCluster<3>;
@@ -42,12 +42,12 @@ afterEach(() => cluster.checkBugs());
 afterAll(() => cluster[Symbol.asyncDispose]());
 
 describe("a partition into two nodes and one, and its heal", () => {
-  /** Scope → who registered the name "n" there, on either side. The first registered first. */
+  /** For each scope, the processes that registered the name "n" on the two sides, in order of registration. */
   const pids = new Map<ScopeName, { readonly first: Pid; readonly second: Pid }>();
   const before: { kept?: Pid; ofA?: Readonly<Record<string, Pid>>; ofC?: Readonly<Record<string, Pid>> } = {};
   let left: Pid;
   let right: Pid;
-  /** Who is in the group "union" when all is said and done. */
+  /** The expected final members of the group "union". */
   let members: readonly Pid[];
 
   const contenders = (scope: ScopeName): { readonly first: Pid; readonly second: Pid } => {
@@ -99,7 +99,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     for (const scope of SCOPE_NAMES) await allSettled(scope, contenders(scope).first);
   });
 
-  test("A3: in a partition each side goes on registering", () => {
+  test("A3: both sides of a partition can still register names", () => {
     const { first, second } = contenders("default");
     expect(before.ofA).toMatchObject({ n: first, left, kept: before.kept });
     expect(before.ofC).toMatchObject({ n: second });
@@ -107,7 +107,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     expect(before.ofC).not.toHaveProperty("kept");
   });
 
-  test("A3: after the heal all nodes agree, and what did not clash is on all of them", async () => {
+  test("A3: after a partition heals, all nodes agree and have every non-conflicting name", async () => {
     for (const scope of SCOPE_NAMES) {
       await agree([a, b, c], async (worker) => await worker.in(scope).names(), await b.in(scope).names());
     }
@@ -115,7 +115,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     expect(await c.node.count()).toBe(MANY + 4);
   });
 
-  test("A3: the resolver ran once per clash in the whole cluster, and saw both contenders, the oldest first", () => {
+  test("A3: the resolver runs once per name conflict in the cluster, with both contenders, oldest first", () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     for (const scope of SCOPE_NAMES) {
       const { first, second } = contenders(scope);
@@ -131,19 +131,19 @@ describe("a partition into two nodes and one, and its heal", () => {
     }
   });
 
-  test("G1: both sides join and leave; after the heal all know the exact union of the truth", async () => {
+  test("G1: after a partition heals, all nodes have the joins and leaves of both sides", async () => {
     expect(members.length).toBe(3);
     await agree([a, b, c], (worker) => pidsIn(worker, "union"), members);
   });
 
-  test("A3: a name that the heal brings together with itself is no clash", async () => {
+  test("A3: a name with the same holder on both sides of a partition is not a conflict", async () => {
     const runs = [a, b, c].flatMap((worker) => worker.seen("resolving"));
     expect(runs.filter(({ clash }) => clash.name === "kept")).toStrictEqual([]);
     expect(before.kept).toBeDefined();
     await agree([a, b, c], (worker) => holderOf(worker, "kept"), before.kept);
   });
 
-  test("A3: with losers that exit, each ends with reason nameClash and the winner; no winner ends", async () => {
+  test("A3: losers of a name conflict exit with reason nameClash and the winner's pid, and winners survive", async () => {
     for (const scope of ["default", "newest", "most"] as const) {
       const { first, second } = contenders(scope);
       const [winner, loser] = scope === "default" ? [first, second] : [second, first];
@@ -153,14 +153,14 @@ describe("a partition into two nodes and one, and its heal", () => {
       expect(await winnersNode.node.isAlive(winner)).toBe(true);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), winner);
     }
-    // One process that lost many names ends once.
+    // A process that lost many names exits only once.
     expect(c.seen("exited", ({ pid }) => pid === right).length).toBe(1);
     expect([a, b, c].flatMap((worker) => worker.seen("notice", ({ pid }) => pid === right))).toStrictEqual(
       [],
     );
   });
 
-  test("A3: with losers that are notified, they live on and are told who won; the winner is told nothing", async () => {
+  test("A3: in notify mode, losers of a name conflict survive and learn the winner, which gets no notice", async () => {
     for (const scope of ["told", "merged"] as const) {
       const { first, second } = contenders(scope);
       const winner = await holderOf(b, "n", scope);
@@ -175,7 +175,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     }
   });
 
-  test("A3: a verdict that keeps nobody frees the name; all contenders live on and are told", async () => {
+  test("A3: a resolver that picks no winner frees the name, and all contenders survive and are notified", async () => {
     const { first, second } = contenders("freed");
     await agree([a, b, c], (worker) => holderOf(worker, "n", "freed"), undefined);
     for (const [worker, own] of [
@@ -190,7 +190,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     await b.in("freed").register("n", await b.node.spawn());
   });
 
-  test("A3: the metadata that a verdict gives is the winner's on all nodes", async () => {
+  test("A3: metadata returned by a conflict resolver becomes the winner's metadata on all nodes", async () => {
     const { second } = contenders("merged");
     await agree(
       [a, b, c],
@@ -203,7 +203,7 @@ describe("a partition into two nodes and one, and its heal", () => {
   });
 
   test.each(["throws", "junk", "never"] as const)(
-    "A3: a resolver that %s leads to the default verdict and a logged, counted error",
+    "A3: a faulty conflict resolver (%s) falls back to the default winner, and is logged and counted",
     async (scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);
@@ -219,7 +219,7 @@ describe("a partition into two nodes and one, and its heal", () => {
 });
 
 describe("a partition into three single nodes", () => {
-  test("A3: all agree on one holder; whoever met the clash after its verdict is a new clash with the winner", async () => {
+  test("A3: after a three-way partition all nodes agree on one holder, and each loser loses once", async () => {
     cluster.forget();
     const held = await splitInThree("three", undefined);
     cluster.heal();
@@ -235,7 +235,7 @@ describe("a partition into three single nodes", () => {
     expect(losers, "each loser lost in one clash").toBe(2);
   });
 
-  test("A3: when the node that runs the resolver dies meanwhile, the others decide among themselves", async () => {
+  test("A3: if the node running a conflict resolver dies, the other nodes resolve the conflict", async () => {
     cluster.forget();
     const held = await splitInThree("orphaned", "never");
     cluster.heal();
@@ -271,13 +271,13 @@ describe("a partition into three single nodes", () => {
   }
 });
 
-/** Between the sides of a partition registrations are in the order of their wall clocks, which tell milliseconds. */
+/** Registrations on different sides of a partition are ordered by wall clock, which has millisecond resolution. */
 function laterMillisecond(): Promise<void> {
   const nowMs = Date.now();
   return eventually(() => Date.now() > nowMs + 1);
 }
 
-/** Waits until there is a verdict on the scope's clash, and all see the same holder, or none. */
+/** Waits until the scope's conflict is resolved, and all nodes see the same holder or none. */
 async function allSettled(scope: ScopeName, first: Pid): Promise<void> {
   const isVerdict = (event: NameEvent): boolean =>
     event.kind === "clash" && event.contenders.some(({ pid }) => pid === first);

@@ -79,7 +79,7 @@ function isAcknowledged({ result }: Attempt): boolean {
   return typeof result === "number";
 }
 
-/** What the stored entries of a key contradict. */
+/** Returns the guarantees that the stored entries of a key violate. */
 function violationsIn(entries: readonly string[], attempts: readonly Attempt[]): readonly string[] {
   return attempts.flatMap(({ entry, result }) => {
     const index = entries.indexOf(entry);
@@ -90,7 +90,7 @@ function violationsIn(entries: readonly string[], attempts: readonly Attempt[]):
 }
 
 test.concurrent.for(["plain", "strict"])(
-  "O1, O2, O3: %s objects lose and repeat no acknowledged change across a split",
+  "O1, O2, O3: %s objects lose and repeat no acknowledged change across a partition",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
     const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "O4: after a split, reads show what the other side's owner changed, also if it %s",
+  "O4: after a partition, reads show the changes of the other side's owner, even if it %s",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -162,7 +162,7 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
 );
 
 test.concurrent.for(["plain", "strict"])(
-  "O5: alarms of %s objects ring although the side that set them has gone",
+  "O5: alarms of %s objects fire even if the partition side that set them is gone",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`alarms-${kind}`, redis);
     const [a, b] = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
@@ -207,7 +207,7 @@ function runSingleton(nodes: readonly ClusterNode[], strict: boolean) {
   return { runs, running, overlaps };
 }
 
-test.concurrent("S1: a plain singleton runs on both sides of a split, and on one after it", async ({
+test.concurrent("S1: a non-strict singleton runs on both sides of a partition, and on one after the heal", async ({
   expect,
 }) => {
   await using cluster = await SplitCluster.start("plain-singleton", redis);
@@ -226,7 +226,7 @@ test.concurrent("S1: a plain singleton runs on both sides of a split, and on one
   });
 });
 
-test.concurrent("S2: a strict singleton never runs twice during a split", async ({ expect }) => {
+test.concurrent("S2: a strict singleton never runs twice during a partition", async ({ expect }) => {
   await using cluster = await SplitCluster.start("strict-singleton", redis);
   const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
   const { overlaps, running, runs } = runSingleton(nodes, true);

@@ -2,19 +2,19 @@ import { expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
 import { StrictCluster } from "../../support/strict-cluster.ts";
 
-/** Long enough for a busy machine: servers that owe answers for a sixth of it are not asked for more. */
+/** Long enough for a busy machine: a server whose replies are a sixth of the TTL late gets no further requests. */
 const TTL_MS = 6_000;
 const MANY = 10_000;
 
-// What renewals cost, and how soon names can be had again, is told in virtual time (`test/unit/lease/quorum.test.ts`,
-// `contention.test.ts`), and what a renewal costs a Redis server by `test/real/drivers/redis/leases-cost.test.ts`.
-test("C4: 10,000 names are held by one session, and all are taken by another node when theirs is killed", async () => {
+// `test/unit/lease/quorum.test.ts` and `contention.test.ts` check renewal cost and takeover time in virtual time.
+// `test/real/drivers/redis/leases-cost.test.ts` checks what a renewal costs Redis.
+test("C4: one session holds 10,000 strict names, and another node takes them all after a kill", async () => {
   await using strict = await StrictCluster.start(2, TTL_MS);
   const { cluster } = strict;
   const [doomed, heir] = cluster.workers;
   await doomed.node.strictRegisterMany("n", MANY);
   expect((await doomed.node.stats()).leases).toMatchObject({ held: MANY + 1, lost: 0 });
-  // Stands by, in line for what is held by the same session as all the others.
+  // Queues for one name. All the other names belong to the same session, so they expire with it.
   const standingBy = heir.node.strictRegister("n0", undefined, { wait: true, timeoutMs: 60_000 });
   await eventually(async () => (await strict.inLine("n0")).every((waiters) => waiters === 1));
   await cluster.kill(doomed);

@@ -4,13 +4,12 @@ import { StrictCluster } from "../../support/strict-cluster.ts";
 import type { Holding } from "../../support/worker/strict-commands.ts";
 import type { Worker } from "../../support/worker-client.ts";
 
-/** A waiter that is killed as its turn comes may have the name for so long. */
+/** A waiter that is killed as its turn comes may block the name for this long. */
 const TTL_MS = 5_000;
 const HOLD_MS = 20;
 const WAIT_MS = 60_000;
 
-// How long anybody waits, and that nobody overtakes others again and again, is told in virtual time, on three and on five servers:
-// `test/unit/lease/contention.test.ts`.
+// `test/unit/lease/contention.test.ts` checks waiting times and starvation in virtual time, on three and five servers.
 let strict: StrictCluster<4>;
 
 beforeAll(async () => {
@@ -18,7 +17,7 @@ beforeAll(async () => {
 });
 afterAll(() => strict[Symbol.asyncDispose]());
 
-/** On every server so many stand in line: whoever comes now is behind them everywhere. */
+/** Waits until every server has this many waiters queued, so that later waiters are behind them on all servers. */
 async function standInLine(name: string, count: number): Promise<void> {
   let last: readonly number[] = [];
   const areThere = async (): Promise<boolean> => {
@@ -32,7 +31,7 @@ function contend(worker: Worker, name: string): Promise<Holding> {
   return worker.node.strictContend(name, HOLD_MS, WAIT_MS);
 }
 
-/** @returns their places in `holdings`, in the order of their tokens */
+/** @returns the indexes in `holdings`, sorted by token */
 function servedOneAtATime(holdings: readonly Holding[]): readonly number[] {
   const inOrder = [...holdings.entries()].sort(([, left], [, right]) => (left.token < right.token ? -1 : 1));
   for (const [index, [, next]] of inOrder.entries()) {
@@ -44,11 +43,11 @@ function servedOneAtATime(holdings: readonly Holding[]): readonly number[] {
   return inOrder.map(([place]) => place);
 }
 
-test("C1, C5: 16 contenders in 4 processes are all served, one at a time, and whoever stands in line before those who come later", async () => {
+test("C1, C5: 16 contenders for a strict name in 4 processes are served one at a time, in queue order", async () => {
   const { workers } = strict.cluster;
   const first = await workers[0].node.strictRegister("x", undefined);
   const contending: Promise<Holding>[] = [];
-  // Four at once, one of each process, in whatever order; and the next four when these stand in line.
+  // Starts four contenders at once, one per process, and the next four once these are queued.
   for (let burst = 0; burst < 4; burst += 1) {
     for (const worker of workers) contending.push(contend(worker, "x"));
     await standInLine("x", contending.length);
@@ -61,10 +60,10 @@ test("C1, C5: 16 contenders in 4 processes are all served, one at a time, and wh
   await strict.cluster.checkBugs();
 });
 
-test("C5: a waiter that is killed as its turn comes is passed over, and the others keep their order", async () => {
+test("C5: a waiter that is killed as its turn comes is skipped, and the others keep their order", async () => {
   const [holder, next, last, doomed] = strict.cluster.workers;
   await holder.node.strictRegister("y", undefined);
-  // It holds the name for as long as it lives, should it get it.
+  // If this waiter gets the name, it holds it until it is killed.
   void doomed.node.strictContend("y", WAIT_MS, WAIT_MS).catch(() => {});
   await standInLine("y", 1);
   const waiting = contend(next, "y");

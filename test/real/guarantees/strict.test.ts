@@ -9,14 +9,14 @@ import { Witness } from "../../support/witness.ts";
 import type { Written } from "../../support/worker/strict-commands.ts";
 
 const TTL_MS = 3_000;
-/** For those that a test does not wait to see fail. */
+/** A timeout for calls that are expected to succeed. */
 const LONG_MS = 40_000;
 
 const own = ownedPerTest();
 
-describe.concurrent("C1, C2: a holder whose event loop stood still knows before its next message, and its late write is refused", () => {
+describe.concurrent("a stalled holder of a strict name", () => {
   test.each([1, 3])(
-    "C1, C2: a holder whose event loop stood still knows before its next message, and its late write is refused (servers: %i)",
+    "C1, C2: a stalled holder learns of its lost lease before its next message, and its late write is refused (servers: %i)",
     async (servers) => {
       const witness = own(await Witness.start());
       const strict = own(await StrictCluster.start(2, TTL_MS, {}, servers));
@@ -35,7 +35,7 @@ describe.concurrent("C1, C2: a holder whose event loop stood still knows before 
         before: { aborted: false, isHeld: true },
         isTaken: true,
       });
-      // It looks, and finds that it holds the name; and before it writes, it stands still until somebody else has written.
+      // The holder checks that it has the name, and then stalls before writing until another holder has written.
       const writing = call(late, wake);
       await holder.saw("blocking");
       const next = await heir.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
@@ -43,7 +43,7 @@ describe.concurrent("C1, C2: a holder whose event loop stood still knows before 
       expect(await call(await heir.node.strictWriter("x", witness.port), undefined)).toMatchObject({
         isTaken: true,
       });
-      // On its way while the loop stands still: it is in the socket when that wakes, together with whatever else came.
+      // This call is sent during the stall, so it is already in the socket when the event loop resumes.
       const asked = call(onlooker, undefined);
       await heir.node.flushed();
       await writeFile(wake, "");
@@ -56,8 +56,8 @@ describe.concurrent("C1, C2: a holder whose event loop stood still knows before 
   );
 });
 
-// Within a ttl and a second, as virtual time tells: `test/unit/lease/contention.test.ts`.
-test.concurrent("C1, C2: the name of a holder that is killed is taken, with a higher token", async () => {
+// `test/unit/lease/contention.test.ts` checks in virtual time that this takes at most one TTL plus a second.
+test.concurrent("C1, C2: a killed holder's strict name goes to another node, with a higher token", async () => {
   const strict = own(await StrictCluster.start(2, TTL_MS));
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);

@@ -9,7 +9,7 @@ import { freePort } from "../../support/free-port.ts";
 import { RealClock } from "../../support/real-clock.ts";
 import { TcpProxy } from "../../support/tcp-proxy.ts";
 
-/** As for JetStream: short, and long enough for a busy machine. */
+/** The same TTL as in the JetStream tests: short, but long enough for a busy machine. */
 const SETTINGS = { ttlMs: 2_000, clockRateBound: 0, serverStepMs: 0 };
 
 let bus: EmbeddedBus;
@@ -19,14 +19,14 @@ beforeAll(async () => {
   const served = withLeases(embeddedBus({ port: await freePort() }), "host", new RealClock(), SETTINGS);
   bus = served.bus;
   host = await BusPeer.connect(bus, "host");
-  // Who has not been there for so long cannot know that nobody counts on a host before it.
+  // A new host grants nothing for one TTL, because leases from a previous host could still be valid.
   await pause(SETTINGS.ttlMs);
 });
 afterAll(() => host.connection.close());
 
 let clusters = 0;
 
-/** A cluster that nobody has used. All connections go through one proxy. */
+/** Creates a fresh cluster. All connections go through one proxy. */
 async function harness(): Promise<LeaseHarness> {
   const proxy = await TcpProxy.start(bus.port);
   clusters += 1;

@@ -4,7 +4,7 @@ import { expect, onTestFinished, test } from "vitest";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
 import { RedisServer } from "../../support/redis-server.ts";
 
-test("the Redis script that the documentation gives refuses lower tokens, and writes nothing then", async () => {
+test("the documented Redis fencing script rejects lower tokens without writing", async () => {
   const doc = readFileSync(new URL("../../../docs/guarantees.md", import.meta.url), "utf8");
   const script = /```lua\n([\s\S]*?)```/.exec(doc)?.[1] ?? "";
   const server = await RedisServer.start();

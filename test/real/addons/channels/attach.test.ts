@@ -14,7 +14,7 @@ import { RawPoller } from "../../../support/raw-poller.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
 import { connectByName } from "../../../support/rooms.ts";
 
-/** Required, because it has no types. */
+/** Loaded with `require`, because it has no type declarations. */
 const express = createRequire(import.meta.url)("express");
 
 const HOST = "127.0.0.1";
@@ -56,7 +56,7 @@ const SERVERS: Record<string, (attach: (server: Server) => Server) => Server | P
 };
 
 test.each(Object.entries(SERVERS))(
-  "attach works with %s, beside another WebSocket server",
+  "channels attach to an HTTP server with %s, beside another WebSocket server",
   async (_name, start) => {
     await using app = createChannels(node, { connect: connectByName });
     const server = await start((server) => app.attach(server).attach(server) && server);

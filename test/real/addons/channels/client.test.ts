@@ -9,7 +9,7 @@ import {
 } from "../../../support/phoenix-client.ts";
 
 const options = {
-  // So that who polls no more is soon known to be gone.
+  // A short poll timeout, so that a client that stops polling is soon detected.
   limits: { pollMs: 1_500 },
 };
 
@@ -29,8 +29,8 @@ afterEach(async () => {
 
 const TRANSPORTS: readonly PhoenixTransport[] = ["websocket", "longpoll"];
 
-describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => {
-  test(`by ${transport} the npm client joins, pushes and is answered, hears broadcasts of the other node, leaves`, async () => {
+describe.each(TRANSPORTS)("the phoenix client over %s, on two nodes", (transport) => {
+  test(`over ${transport}, the phoenix client joins, pushes, receives another node's broadcasts, and leaves`, async () => {
     using here = new PhoenixClient(first.url, transport);
     using there = new PhoenixClient(second.url, transport);
     const ann = await here.join("room:1");
@@ -45,7 +45,8 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     });
     await ann.push("shout", { n: 1 });
     const shouted = { event: "shouted", payload: { n: 1 } };
-    // The sender before its answer; the other soon, though it was let in only just now.
+    // The sender gets the broadcast before its reply. The other client gets it soon after, although it has only just
+    // joined.
     expect(ann.events).toEqual([shouted]);
     await eventually(() => bob.events.length === 1);
     await bob.push("echo");
@@ -57,13 +58,13 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     expect(ann.events).toHaveLength(1);
   });
 
-  test(`by ${transport} the npm client is told why it is refused`, async () => {
+  test(`over ${transport}, the phoenix client receives the reason for a refused join`, async () => {
     using client = new PhoenixClient(first.url, transport);
     await expect(client.join("hall:1")).rejects.toThrow('{"reason":"unmatched topic"}');
     await expect(client.join("room:1", { refused: "full" })).rejects.toThrow('{"reason":"refused"}');
   });
 
-  test(`by ${transport} a handler that throws fails only its event`, async () => {
+  test(`over ${transport}, a channel handler that throws fails only its own event`, async () => {
     using client = new PhoenixClient(first.url, transport);
     const ann = await client.join("room:1");
     expect(await ann.push("crash")).toEqual({ status: "error", response: { outcome: "unknown" } });
@@ -72,7 +73,7 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     expect(first.complaints).toEqual(["A handler threw an error.: crashed on purpose"]);
   });
 
-  test(`by ${transport} the npm client may join a topic by a second channel: the first is closed`, async () => {
+  test(`over ${transport}, joining a topic a second time closes the first channel`, async () => {
     using client = new PhoenixClient(first.url, transport);
     const one = await client.join("room:1");
     const two = await client.join("room:1");
@@ -81,7 +82,7 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     expect(first.app.stats().channels).toBe(1);
   });
 
-  test(`by ${transport} the npm client sees who is there: those who came before, who come, change and go`, async () => {
+  test(`over ${transport}, the phoenix client sees initial presence, joins, updates and leaves`, async () => {
     using here = new PhoenixClient(first.url, transport);
     using there = new PhoenixClient(second.url, transport, { params: { user: "bob" } });
     const ann = here.socket.channel("lobby", { as: "on" });
@@ -97,7 +98,7 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     bob.push("become", { as: "away" });
     await eventually(() => annSees.shown["bob"]?.[0] === "away");
     expect(annSees.shown).toEqual({ ann: ["on"], bob: ["away"] });
-    // By another tab.
+    // The same user connects from another tab.
     using tab = new PhoenixClient(first.url, transport, { params: { user: "bob" } });
     tab.socket.channel("lobby", { as: "tab" }).join();
     await eventually(() => annSees.shown["bob"]?.length === 2);
@@ -119,7 +120,7 @@ describe.each(TRANSPORTS)("the npm client, by %s, on two nodes", (transport) => 
     expect(bobSees.log.slice(0, 2).sort()).toEqual(["ann came", "bob came"]);
   });
 
-  test(`by ${transport} the npm client sees who is there, be it thousands`, async () => {
+  test(`over ${transport}, the phoenix client receives presence lists with thousands of entries`, async () => {
     for (let at = 0; at < 2_000; at += 1) {
       const meta = { as: at, name: `visitor ${at}`, text: "x".repeat(100) };
       first.presence.track(first.node.spawn(), "lobby", `key ${at}`, meta);

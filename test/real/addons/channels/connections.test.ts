@@ -26,7 +26,7 @@ async function joined(url: string, topic = "room:1"): Promise<RawSocket> {
 }
 
 describe("a WebSocket", () => {
-  test("a WebSocket is refused with 403 for another version, or none", async () => {
+  test("a channel WebSocket with a wrong or missing protocol version is refused with 403", async () => {
     const { app, url } = await stage.start();
     for (const query of ["", "?vsn=1.0.0", "?vsn=3.0.0", "?vsn=2", "?vsn=2.0.0&vsn=1.0.0"])
       await expect(RawSocket.openUrl(`${url}/websocket${query}`)).rejects.toThrow("HTTP 403");
@@ -34,7 +34,7 @@ describe("a WebSocket", () => {
     expect(app.stats().refused).toMatchObject({ origin: 0, version: 5, connect: 0, full: 0 });
   });
 
-  test("a WebSocket is refused with 403 for a page of another host, and taken from its own", async () => {
+  test("a channel WebSocket is refused with 403 from another origin, and accepted from its own", async () => {
     const { port, url } = await stage.start();
     const from = (origin: string) => RawSocket.open(url, { headers: { origin } });
     await expect(from("https://evil.example")).rejects.toThrow("HTTP 403");
@@ -42,7 +42,7 @@ describe("a WebSocket", () => {
     await (await from(`http://127.0.0.1:${port}`))[Symbol.asyncDispose]();
   });
 
-  test("a WebSocket that is refused is hung up on, also when its client does not hang up", async () => {
+  test("the server closes a refused WebSocket even if the client keeps it open", async () => {
     const { port, server } = await stage.start({ limits: { closeMs: 60_000 } });
     const tcp = connectTcp({ port, host: "127.0.0.1", allowHalfOpen: true });
     tcp.write(
@@ -54,7 +54,7 @@ describe("a WebSocket", () => {
     tcp.destroy();
   });
 
-  test("a WebSocket is refused with 403 when connect refuses, throws, or takes too long", async () => {
+  test("a channel WebSocket is refused with 403 when connect() refuses, throws or times out", async () => {
     const { complaints, app, url } = await stage.start({
       limits: { connectMs: 20 },
       connect({ params }) {
@@ -73,7 +73,7 @@ describe("a WebSocket", () => {
     ]);
   });
 
-  test("connect gets the token, and channels get the user that it returns", async () => {
+  test("the connect() callback gets the token, and channels get the user that it returns", async () => {
     let seen: ConnectRequest | undefined;
     const { app, url } = await stage.start({
       connect(request) {
@@ -97,7 +97,7 @@ describe("a WebSocket", () => {
     expect(visits).toEqual([{ key: "a:b", params: { n: 1 }, user: { id: "ann" } }]);
   });
 
-  test("a WebSocket is refused with 503 when there are as many as there may be, also while connect decides", async () => {
+  test("a channel WebSocket over the socket limit is refused with 503, counting pending connects", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await stage.start({
       limits: { sockets: 2 },
@@ -116,7 +116,7 @@ describe("a WebSocket", () => {
     for (const each of [second, third]) await (await each)[Symbol.asyncDispose]();
   });
 
-  test("a WebSocket of a client that hung up while connect decided leaves nothing behind", async () => {
+  test("a client that disconnects while connect() is pending leaks nothing", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { port, app, url } = await stage.start({
       limits: { sockets: 1 },
@@ -144,7 +144,7 @@ describe("a WebSocket", () => {
       "is of another version of WebSocket",
       "sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-version: 1\r\n\r\n",
     ],
-  ])("a WebSocket that %s takes nobody's place", async (_what, headers) => {
+  ])("an upgrade request that %s does not count toward the socket limit", async (_what, headers) => {
     const { port, url } = await stage.start({ limits: { sockets: 1 } });
     const tcp = connectTcp(port, "127.0.0.1");
     tcp.write(
@@ -160,7 +160,7 @@ describe("a WebSocket", () => {
     });
   });
 
-  test("a WebSocket for which connect decides while its node drains is refused with 503", async () => {
+  test("a WebSocket whose connect() finishes during a node drain is refused with 503", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { app, url } = await stage.start({
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
@@ -172,7 +172,7 @@ describe("a WebSocket", () => {
     await expect(opening).rejects.toThrow("HTTP 503");
   });
 
-  test("a WebSocket that is silent is closed; heartbeats keep it", async () => {
+  test("an idle channel WebSocket is closed unless it sends heartbeats", async () => {
     const { app, url } = await stage.start({ limits: { idleMs: 1_000 } });
     await using lively = await joined(url);
     await using quiet = await joined(url);
@@ -207,7 +207,7 @@ describe("a WebSocket", () => {
     ["bytes that end within the lengths", Uint8Array.of(0, 1, 1)],
     ["bytes that end within the header", Uint8Array.of(0, 1, 1, 9, 9, 65)],
     ["a header that is no UTF-8", Uint8Array.of(0, 0, 0, 1, 0, 255)],
-  ])("a WebSocket that sends what is no frame is closed: %s", async (_what, frame) => {
+  ])("a channel WebSocket is closed on an invalid frame: %s", async (_what, frame) => {
     const { complaints, app, url } = await stage.start();
     await using client = await joined(url);
     client.socket.send(frame);
@@ -217,7 +217,7 @@ describe("a WebSocket", () => {
     await (await joined(url))[Symbol.asyncDispose]();
   });
 
-  test("a WebSocket that sends too long a frame is closed with 1009", async () => {
+  test("a channel WebSocket is closed with 1009 on an oversized frame", async () => {
     const { app, url } = await stage.start({ limits: { frameBytes: 1_000 } });
     await using client = await joined(url);
     client.send("1", "2", "room:1", "echo", { text: "x".repeat(1_000) });
@@ -225,7 +225,7 @@ describe("a WebSocket", () => {
     expect(app.stats()).toMatchObject({ channels: 0, closed: { tooLarge: 1 } });
   });
 
-  test("a WebSocket of a client that does not read is closed, before much is kept for it", async () => {
+  test("a channel WebSocket whose client does not read is closed before its buffer grows large", async () => {
     const { complaints, app, url } = await stage.start({
       limits: { outboundBytes: 100_000, closeMs: 100 },
     });
@@ -241,12 +241,12 @@ describe("a WebSocket", () => {
     expect(complaints).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
   });
 
-  test("a WebSocket whose channels have too much to do is not read until they have done half of it", async () => {
+  test("reading from a WebSocket pauses when its channels are overloaded, until the backlog halves", async () => {
     const doing: (() => void)[] = [];
     const { app, url } = await stage.start({ limits: { inboundMessages: 4 } });
     addSlow(app, doing);
     await using client = await joined(url, "slow");
-    // So that what is read at once is not all of them.
+    // Large frames, so that a single read cannot take in all of them.
     const long = { text: "x".repeat(60_000) };
     for (let at = 1; at <= 40; at += 1) client.send("1", `${at + 1}`, "slow", "do", long);
     client.send(null, "beat", "phoenix", "heartbeat", {});
@@ -259,11 +259,11 @@ describe("a WebSocket", () => {
     expect(answered.filter((ref) => ref !== "beat")).toEqual(
       Array.from({ length: 40 }, (_, at) => `${at + 2}`),
     );
-    // Read only when there was room again.
+    // The heartbeat was read only after the backlog had shrunk.
     expect(answered.indexOf("beat")).toBeGreaterThan(30);
   });
 
-  test("a WebSocket ends with its node by 1012, so that the client goes elsewhere, and no channel is closed for good", async () => {
+  test("a stopping node closes WebSockets with 1012, so that clients rejoin their channels elsewhere", async () => {
     const { node, url } = await stage.start();
     await using client = await joined(url);
     await node.stop();
@@ -274,7 +274,7 @@ describe("a WebSocket", () => {
 });
 
 describe("sockets", () => {
-  test("sockets of one id are disconnected on all nodes, others are not", async () => {
+  test("disconnect(id) closes that user's sockets on all nodes, and no others", async () => {
     const first = await stage.start();
     const second = await stage.start();
     const open = (url: string, user: string) => RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&user=${user}`);
@@ -290,7 +290,7 @@ describe("sockets", () => {
     expect(second.app.stats().closed.disconnected).toBe(1);
   });
 
-  test("sockets are drained in batches, and no new ones are accepted", async () => {
+  test("draining closes channel sockets in batches, and refuses new ones", async () => {
     const { app, http, url } = await stage.start();
     const clients = [await joined(url), await joined(url), await joined(url)];
     const draining = app.drain();
@@ -303,7 +303,7 @@ describe("sockets", () => {
     expect(await answer.json()).toEqual({ status: 500 });
   });
 
-  test("sockets are disconnected by nothing but an id, whatever else is said to all nodes", async () => {
+  test("malformed control broadcasts disconnect no channel socket", async () => {
     const { complaints, node, app, url } = await stage.start();
     const control = createPubSub(node, { name: "channels" });
     await using client = await joined(url);
@@ -314,7 +314,7 @@ describe("sockets", () => {
     expect((await client.whenClosed()).code).toBe(1001);
   });
 
-  test("on one server outlast first lines of any kind", async () => {
+  test("the channel server survives malformed request targets", async () => {
     const { port, url } = await stage.start();
     for (const target of [
       "/\\a:99999/",
@@ -334,7 +334,7 @@ describe("sockets", () => {
     await (await joined(url))[Symbol.asyncDispose]();
   });
 
-  test("on one server leave other paths to others", async () => {
+  test("channels leave other paths of the HTTP server to other handlers", async () => {
     const { port, server, app, url } = await stage.start();
     expect(await (await fetch(`http://127.0.0.1:${port}/page`)).text()).toBe("not here");
     await expect(RawSocket.openUrl(`ws://127.0.0.1:${port}/other?vsn=2.0.0`)).rejects.toThrow(
@@ -348,7 +348,7 @@ describe("sockets", () => {
     expect(await answer.text()).toBe("not here");
   });
 
-  test("sockets that share a server hang up on what is for none of them, as long as nobody else may want it", async () => {
+  test("an upgrade for an unknown path is closed, unless another listener may handle it", async () => {
     const { node, port, server, app, url } = await stage.start();
     const other = addRooms(createChannels(node, { path: "/other", connect: connectByName }));
     other.attach(server);

@@ -51,7 +51,7 @@ async function expectToWaitForHandlers(...calls: readonly Promise<void>[]): Prom
 }
 
 test.each(["drain", "close"] as const)(
-  "%s waits for the handlers of a client that has left",
+  "%s() on channels waits for the running handlers of a disconnected client",
   async (call) => {
     await (await busyClient())[Symbol.asyncDispose]();
     await expectToWaitForHandlers(staged.app[call]());
@@ -62,7 +62,7 @@ test.each([
   ["drain", "close"],
   ["close", "drain"],
   ["drain", "drain"],
-] as const)("%s and then %s both wait for handlers", async (first, second) => {
+] as const)("%s() followed by %s() both wait for running channel handlers", async (first, second) => {
   await busyClient();
   await busyClient();
   await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
@@ -75,7 +75,7 @@ test("node.drain() sends a running call's reply, and then closes with 1012", asy
   expect(client.frames).toEqual([REPLY]);
 });
 
-test("draining keeps a reply for the next poll", async () => {
+test("draining channels keeps a pending reply for the client's next long poll", async () => {
   const client = await RawPoller.open(staged.http);
   await client.post(["1", "1", "slow", "phx_join", {}], ["1", "2", "slow", "do", {}]);
   await client.take();

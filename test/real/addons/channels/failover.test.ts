@@ -18,7 +18,7 @@ afterEach(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-/** What a page has: texts by keys. */
+/** An in-memory replacement for the browser's Web Storage. */
 function memoryStorage(): { readonly kept: Map<string, string>; getItem(key: string): string | null } {
   const kept = new Map<string, string>();
   return Object.assign(
@@ -27,8 +27,8 @@ function memoryStorage(): { readonly kept: Map<string, string>; getItem(key: str
   );
 }
 
-describe("the npm client", () => {
-  test("the npm client keeps a connection by its heartbeats, for longer than a quiet one may last", async () => {
+describe("the phoenix client", () => {
+  test("the phoenix client's heartbeats keep its connection open beyond the idle timeout", async () => {
     const { url } = await stage.start({ limits: { idleMs: 1_000 } });
     using client = new PhoenixClient(url, "websocket", { heartbeatIntervalMs: 100 });
     let beats = 0;
@@ -40,7 +40,7 @@ describe("the npm client", () => {
     expect([client.opened, client.closed]).toEqual([1, []]);
   });
 
-  test("the npm client connects and joins again when heartbeats are not answered", async () => {
+  test("the phoenix client reconnects and rejoins when heartbeats are not answered", async () => {
     const { port, app } = await stage.start();
     await using proxy = await TcpProxy.start(port);
     using client = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, "websocket", {
@@ -57,7 +57,7 @@ describe("the npm client", () => {
     await eventually(() => app.stats().channels === 1);
   });
 
-  test("the npm client falls back to long polling where WebSockets do not get through, and remembers it", async () => {
+  test("the phoenix client falls back to long polling if WebSockets are blocked, and remembers that", async () => {
     const { server, app, url } = await stage.start();
     server.removeAllListeners("upgrade");
     const sessionStorage = memoryStorage();
@@ -72,7 +72,7 @@ describe("the npm client", () => {
     expect(next.socket["transport" as keyof typeof next.socket]).toBe(LongPoll);
   });
 
-  test("the npm client falls back when a WebSocket does not open in time", async () => {
+  test("the phoenix client falls back to long polling when a WebSocket opens too slowly", async () => {
     const { server, app, url } = await stage.start();
     const unanswered: Duplex[] = [];
     server.removeAllListeners("upgrade").on("upgrade", (_request, tcp: Duplex) => {
@@ -88,7 +88,7 @@ describe("the npm client", () => {
     for (const tcp of unanswered) tcp.destroy();
   });
 
-  test("the npm client sends its token, by either transport", async () => {
+  test("the phoenix client sends its token over both transports", async () => {
     const seen: unknown[] = [];
     const { url } = await stage.start({
       connect({ params, token }) {
@@ -105,7 +105,7 @@ describe("the npm client", () => {
     expect(seen).toEqual([expected, expected]);
   });
 
-  test("the npm client joins again after a join that took too long, and is in it once", async () => {
+  test("the phoenix client retries a timed-out join, and ends up joined once", async () => {
     const joining: (() => void)[] = [];
     const { app, url } = await stage.start();
     app.channel("slow", {
@@ -125,8 +125,8 @@ describe("the npm client", () => {
   });
 });
 
-describe.each<PhoenixTransport>(["websocket", "longpoll"])("the npm client, by %s", (transport) => {
-  test(`by ${transport} the npm client joins again on another node when its own is drained`, async () => {
+describe.each<PhoenixTransport>(["websocket", "longpoll"])("the phoenix client over %s", (transport) => {
+  test(`over ${transport}, the phoenix client rejoins on another node when its node drains`, async () => {
     const leaving = await stage.start();
     const staying = await stage.start();
     const proxy = await TcpProxy.start(leaving.port);
@@ -143,7 +143,7 @@ describe.each<PhoenixTransport>(["websocket", "longpoll"])("the npm client, by %
     expect(ann.closes).toBe(0);
   });
 
-  test(`by ${transport} the npm client joins again on another node when its own is killed, and all see the same who is there`, async () => {
+  test(`over ${transport}, the phoenix client rejoins after its node is killed, and presence converges`, async () => {
     const staying = await stage.start({ limits: { pollMs: 1_500 } });
     const script = new URL("../../../support/channels-server.ts", import.meta.url);
     await using doomed = new NodeProcess("doomed", script, [String(stage.busPort), "doomed"]);
@@ -176,7 +176,7 @@ describe.each<PhoenixTransport>(["websocket", "longpoll"])("the npm client, by %
   });
 });
 
-/** As a load balancer does it, once a server is gone: the same address, another server. */
+/** Points the same address at another server, as a load balancer does when a server is gone. */
 async function moved(proxy: TcpProxy, to: number): Promise<TcpProxy> {
   const { port } = proxy;
   await proxy[Symbol.asyncDispose]();

@@ -18,7 +18,10 @@ interface Server {
   readonly port: number;
 }
 
-/** A server, and a stock and an own client that reach it through a proxy, which stands in for a load balancer. */
+/**
+ * A server with a stock phoenix client and a Rollcall client. They connect through a proxy that acts as a load
+ * balancer.
+ */
 interface Site {
   server: Server;
   readonly proxy: TcpProxy;
@@ -87,7 +90,10 @@ async function progress(of: readonly RecordingClient[] = clients): Promise<void>
   });
 }
 
-/** Ends a server under load, and returns its site, whose clients go to another server. It chooses late, because objects move. */
+/**
+ * Stops a server under load, and returns its site, whose clients move to another server. The server is chosen at the
+ * last moment, because objects move.
+ */
 async function end(choose: () => Promise<Site>, signal: "SIGKILL" | "SIGTERM"): Promise<Site> {
   return underLoad(async () => {
     const site = await choose();
@@ -188,7 +194,7 @@ async function expectInvariants(): Promise<void> {
   }
 }
 
-test("clients that were offline catch up", () =>
+test("channel clients catch up on messages after being offline", () =>
   underLoad(async () => {
     const [{ proxy, clients: offline } = expect.unreachable()] = sites;
     proxy.cut();
@@ -197,7 +203,7 @@ test("clients that were offline catch up", () =>
     proxy.heal();
   }));
 
-test("clients survive SIGKILL of their server", async () => {
+test("channel clients survive SIGKILL of their server", async () => {
   const choose = async (): Promise<Site> => {
     const [owner, ledgerOwner] = [await siteThat("ownsHistory"), await siteThat("ownsLedger")];
     // The live object's owner is preferred. If it also owns the history, it is the next test's victim.
@@ -206,15 +212,15 @@ test("clients survive SIGKILL of their server", async () => {
   await replace(await end(choose, "SIGKILL"));
 });
 
-test("clients survive SIGKILL of the history's owner", async () => {
+test("channel clients survive SIGKILL of the node that owns the message history", async () => {
   await replace(await end(() => siteThat("ownsHistory"), "SIGKILL"));
 });
 
-test("clients survive a drain of the history's owner", async () => {
+test("channel clients survive a drain of the node that owns the message history", async () => {
   await end(() => siteThat("ownsHistory"), "SIGTERM");
 });
 
-test("clients survive a restart of NATS", () =>
+test("channel clients survive a restart of NATS", () =>
   underLoad(async () => {
     await nats.kill();
     await nats.run();

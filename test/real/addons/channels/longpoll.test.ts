@@ -21,7 +21,7 @@ afterEach(async () => {
 });
 
 describe("long polling", () => {
-  test("long polling joins, pushes, hears broadcasts, leaves", async () => {
+  test("a long-polling client can join, push, receive broadcasts and leave", async () => {
     const { http, app } = await stage.start();
     const client = new RawPoller(http);
     expect(await client.begin()).toEqual({
@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("a repeated poll ends a session that has joined a history", async () => {
+  test("a repeated poll ends a long-polling session that has joined a channel with history", async () => {
     const { app, http } = await stage.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
@@ -58,7 +58,7 @@ describe("long polling", () => {
     expect(await poll(token)).toMatchObject({ status: 410 });
   });
 
-  test("long polling answers 204 when nothing happens for as long as a poll waits", async () => {
+  test("a long poll returns 204 when it times out without events", async () => {
     const { http } = await stage.start({ limits: { pollMs: 300 } });
     const client = await RawPoller.open(http);
     expect(await client.poll()).toEqual({ status: 204, token: client.token, messages: [] });
@@ -71,7 +71,7 @@ describe("long polling", () => {
     expect(await client.take()).toEqual([["1", "1", "room:1", "phx_reply", ERROR("refused")]]);
   });
 
-  test("long polling takes 100 lines of a batch of 101", async () => {
+  test("long polling processes only the first 100 frames of a batch", async () => {
     const { http } = await stage.start({ limits: { eventsPerSecond: 1_000 } });
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
@@ -93,7 +93,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("long polling takes one frame as JSON, as older clients send it", async () => {
+  test("long polling accepts a single JSON frame, as older clients send it", async () => {
     const { http } = await stage.start();
     const client = await RawPoller.open(http);
     const body = JSON.stringify(["1", "1", "room:1", "phx_join", {}]);
@@ -101,7 +101,7 @@ describe("long polling", () => {
     expect(await client.take()).toHaveLength(1);
   });
 
-  test("long polling ends a session that was left, and its channels: 410", async () => {
+  test("an abandoned long-polling session ends with its channels, and then returns 410", async () => {
     const { app, ended, http } = await stage.start({
       limits: { pollMs: 300 },
     });
@@ -114,7 +114,7 @@ describe("long polling", () => {
     expect(app.stats()).toMatchObject({ channels: 0, longPolls: 0 });
   });
 
-  test("long polling knows no session of another node, nor one that never was", async () => {
+  test("long polling rejects unknown sessions and sessions of other nodes", async () => {
     const first = await stage.start();
     const second = await stage.start();
     const client = await RawPoller.open(first.http);
@@ -125,7 +125,7 @@ describe("long polling", () => {
     expect(second.app.stats().longPolls).toBe(0);
   });
 
-  test("long polling takes a token of the program's own for a parameter; its own may also come in a header", async () => {
+  test("long polling passes an application token to connect(), and accepts its session token in a header", async () => {
     const seen: unknown[] = [];
     const { http } = await stage.start({
       connect({ params }) {
@@ -150,7 +150,7 @@ describe("long polling", () => {
     expect(await byHeader.poll({ headers })).toMatchObject({ status: 200 });
   });
 
-  test("long polling is refused with 403: by connect, for another version, for a page of another host", async () => {
+  test("long polling returns 403 if connect() refuses, or the version or origin is wrong", async () => {
     const requests: ConnectRequest[] = [];
     const { http, app } = await stage.start({
       connect(given) {
@@ -168,7 +168,7 @@ describe("long polling", () => {
     expect(app.stats().refused).toMatchObject({ origin: 1, version: 1, connect: 1, full: 0 });
   });
 
-  test("long polling lets pages of allowed origins ask from elsewhere", async () => {
+  test("long polling allows cross-origin requests from allowed origins", async () => {
     const { http } = await stage.start({ origins: ["https://shop.example"] });
     const options = (origin: string) =>
       fetch(`${http}/longpoll?vsn=2.0.0`, { method: "OPTIONS", headers: { origin } });
@@ -185,7 +185,7 @@ describe("long polling", () => {
     expect(other.status).toBe(405);
   });
 
-  test("long polling answers 408 to a batch that finds no room in time, and goes on when there is room", async () => {
+  test("long polling returns 408 for a batch while the queue is full, and then recovers", async () => {
     const doing: (() => void)[] = [];
     const { app, http, server } = await stage.start({
       limits: { inboundMessages: 2, pollMs: 500, closeMs: 50 },
@@ -200,7 +200,7 @@ describe("long polling", () => {
     const arrived = nextResponse(server);
     const batch = client.post(event("5"));
     await arrived;
-    // One at a time.
+    // Only one batch may wait at a time.
     expect(await client.post(event("6"))).toEqual({ status: 408 });
     doing.shift()?.();
     expect(await batch).toEqual({ status: 200 });
@@ -211,7 +211,7 @@ describe("long polling", () => {
     ["bytes of another kind", Buffer.of(9, 9).toString("base64"), 400],
     ["a line that is too long", `["1","1","room:1","phx_join",{"a":"${"x".repeat(20_000)}"}]`, 413],
     ["a batch that is too long", "x\n".repeat(20_000), 413],
-  ])("long polling ends a session that sends what is no frame: %s", async (_what, body, status) => {
+  ])("a long-polling session ends on an invalid frame: %s", async (_what, body, status) => {
     const { http, app } = await stage.start({
       limits: { frameBytes: 10_000, batchBytes: 30_000 },
     });
@@ -226,7 +226,7 @@ describe("long polling", () => {
     expect(await client.poll()).toMatchObject({ status: 410 });
   });
 
-  test("long polling ends a session for which too much waits", async () => {
+  test("a long-polling session ends when its outgoing queue overflows", async () => {
     const { http, app } = await stage.start({ limits: { outboundBytes: 10_000 } });
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
@@ -236,7 +236,7 @@ describe("long polling", () => {
     expect(app.stats()).toMatchObject({ longPolls: 0, channels: 0, closed: { slow: 1 } });
   });
 
-  test("long polling keeps what was not told because a poll was given up", async () => {
+  test("long polling keeps the messages that an aborted poll did not deliver", async () => {
     const { http, server, app } = await stage.start();
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
@@ -247,12 +247,12 @@ describe("long polling", () => {
     pending.destroy();
     await once(response, "close");
     void app.to("room:1").broadcast("said", { n: 1 });
-    // Whoever waited would have been told by now.
+    // After this turn, any waiting poll would have been answered.
     await new Promise((resolve) => setImmediate(resolve));
     expect(await client.take()).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("long polling is disconnected by id, and ends with its node, by 410", async () => {
+  test("a long-polling session returns 410 after disconnect(id), or when its node stops", async () => {
     const first = await stage.start();
     const second = await stage.start();
     await second.node.settled();

@@ -6,7 +6,7 @@ import { ChannelsStage, connectionsOf, nextResponse } from "../../../support/cha
 import { eventually } from "../../../support/eventually.ts";
 import { RawPoller } from "../../../support/raw-poller.ts";
 
-/** So long that whatever waits for it fails. */
+/** So long that a test which waits for this timeout fails. */
 const NEVER_MS = 600_000;
 
 let stage: ChannelsStage;
@@ -22,7 +22,7 @@ afterEach(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-/** Begins a request, with a body that does not end. */
+/** Starts a POST request whose body never ends. */
 async function beginPost(
   { port, server }: { readonly port: number; readonly server: Server },
   { token }: RawPoller,
@@ -47,8 +47,8 @@ async function beginPost(
 
 const heartbeat = (ref: string, text = "") => [null, ref, "phoenix", "heartbeat", { text }];
 
-describe("a long poll's body that does not end", () => {
-  test("a long poll's body that does not end is not waited for when its session is over: 410", async () => {
+describe("an unfinished long-polling POST", () => {
+  test("an unfinished long-polling POST gets 410 as soon as its session ends", async () => {
     const staged = await stage.start({
       limits: { transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
@@ -60,7 +60,7 @@ describe("a long poll's body that does not end", () => {
     expect(told).toContain(`{"status":410}`);
   });
 
-  test("a long poll's body that does not end ends its session at once when it is too long: 413", async () => {
+  test("an unfinished long-polling POST gets 413 and ends its session once it is too large", async () => {
     const staged = await stage.start({
       limits: { batchBytes: 1_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
@@ -72,7 +72,7 @@ describe("a long poll's body that does not end", () => {
     expect(staged.app.stats()).toMatchObject({ longPolls: 0, closed: { tooLarge: 1 } });
   });
 
-  test("a long poll's body that does not end is hung up on in time, and its session can go on", async () => {
+  test("an unfinished long-polling POST times out, and its session stays usable", async () => {
     const staged = await stage.start({ limits: { transferMs: 500, pollMs: NEVER_MS } });
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "[");
@@ -81,7 +81,7 @@ describe("a long poll's body that does not end", () => {
     expect(await client.take()).toHaveLength(1);
   });
 
-  test("a long poll's body that does not end counts for all: who finds no room is answered 408, until it is gone", async () => {
+  test("an unfinished long-polling POST uses up the shared buffer, so other clients get 408 until it ends", async () => {
     const staged = await stage.start({
       limits: { batchesBytes: 50_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
@@ -96,7 +96,7 @@ describe("a long poll's body that does not end", () => {
   });
 });
 
-test("an answer to a poll that nobody reads is hung up on in time", async () => {
+test("a poll response that the client does not read times out and is closed", async () => {
   const text = "x".repeat(32 * 1024 * 1024);
   const { app, http, port, server } = await stage.start({
     limits: { outboundBytes: 2 * text.length, transferMs: 500, pollMs: NEVER_MS },

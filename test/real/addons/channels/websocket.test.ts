@@ -46,7 +46,7 @@ describe("a channel, by WebSocket", () => {
     expect(await client.take()).toEqual([[joinRef, joinRef, topic, "phx_reply", OK()]]);
   }
 
-  test("a channel is joined, answers what is pushed, and is left: ok, then close", async () => {
+  test("a client can join a channel, get replies to pushes, and leave", async () => {
     await join("room:1", "5");
     client.send("5", "6", "room:1", "echo", { text: "hi" });
     client.send("5", "8", "room:1", "refuse", {});
@@ -68,7 +68,7 @@ describe("a channel, by WebSocket", () => {
     expect(ended).toEqual(["room:1"]);
   });
 
-  test("a channel takes no event after a leave: unmatched topic; another leave is ok", async () => {
+  test("after a leave, channel events get an unmatched topic error, and a second leave succeeds", async () => {
     await join("room:1", "1");
     client.send("1", "2", "room:1", "phx_leave", {});
     client.send("1", "3", "room:1", "echo", {});
@@ -80,14 +80,14 @@ describe("a channel, by WebSocket", () => {
     ]);
   });
 
-  test("a channel ends with its socket, which aborts its signal", async () => {
+  test("closing a socket ends its channels and aborts their signals", async () => {
     await join("room:1", "1");
     client.socket.terminate();
     await eventually(() => ended.length === 1);
     expect(server.app.stats()).toMatchObject({ channels: 0, topics: 0 });
   });
 
-  test("a channel that is joined anew is closed by its old reference, before the new one is let in", async () => {
+  test("rejoining a channel closes the old join before the new one is accepted", async () => {
     await join("room:1", "1");
     client.send("2", "2", "room:1", "phx_join", {});
     expect(await client.take(2)).toEqual([
@@ -98,7 +98,7 @@ describe("a channel, by WebSocket", () => {
     expect(server.app.stats().channels).toBe(1);
   });
 
-  test("a channel drops what is meant for an earlier join, and takes what names none", async () => {
+  test("a channel drops events with a stale join reference, and accepts those without one", async () => {
     await join("room:1", "2");
     client.send("1", "3", "room:1", "echo", {});
     client.send("1", "4", "room:1", "phx_leave", {});
@@ -106,7 +106,7 @@ describe("a channel, by WebSocket", () => {
     expect(await client.quiet()).toEqual([["2", "5", "room:1", "phx_reply", OK({ value: { null: true } })]]);
   });
 
-  test("a channel refuses: topics without a channel, joins that the channel refuses, joins that crash", async () => {
+  test("a join fails if no channel matches, or if the join handler refuses or throws", async () => {
     client.send("1", "1", "hall:1", "phx_join", {});
     client.send(null, "2", "hall:1", "phx_join", {});
     client.send("3", "3", "phoenix", "phx_join", {});
@@ -130,17 +130,17 @@ describe("a channel, by WebSocket", () => {
     ["one that is too long", `room:${"x".repeat(251)}`],
     ["one with half a character", "room:\ud800"],
     ["an empty one", ""],
-  ])("a channel has no hostile topic: %s", async (_what, topic) => {
+  ])("a join with a malicious topic is refused: %s", async (_what, topic) => {
     client.send("1", "1", topic, "phx_join", {});
     expect(await client.take()).toEqual([["1", "1", topic, "phx_reply", ERROR("unmatched topic")]]);
   });
 
-  test("a channel may be called by any name that its pattern allows", async () => {
+  test("a channel accepts any topic that matches its pattern", async () => {
     for (const topic of ["room:__proto__", "room:", "room:a.b>*", `room:${"x".repeat(250)}`])
       await join(topic, topic.slice(0, 20));
   });
 
-  test("there are 100 of at most, of one socket", async () => {
+  test("a socket can join at most 100 channels", async () => {
     for (let at = 1; at <= 101; at += 1) client.send(`${at}`, `${at}`, `room:${at}`, "phx_join", {});
     const frames = await client.take(101);
     const refused = frames.filter((frame) => JSON.stringify(frame).includes("error"));
@@ -163,7 +163,7 @@ describe("a channel, by WebSocket", () => {
     ]);
   });
 
-  test("broadcasts to all of its topic, the sender before its answer", async () => {
+  test("a channel broadcast reaches all clients of the topic, and the sender before its reply", async () => {
     await using other = await RawSocket.open(server.url);
     await join("room:1", "1");
     other.send("9", "9", "room:1", "phx_join", {});
@@ -177,7 +177,7 @@ describe("a channel, by WebSocket", () => {
     expect([await client.quiet(), await other.quiet()]).toEqual([[], []]);
   });
 
-  test("a foreign message on the channels' pub-sub is dropped and logged", async () => {
+  test("an unrelated message on the channels' pub-sub topic is dropped and logged", async () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);

@@ -11,7 +11,7 @@ import { freePort } from "../../../support/free-port.ts";
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../../../", import.meta.url));
 
-/** Says what of the service would be read from files, and the status of a request with an invalid escape. */
+/** Prints the parts of the service that could depend on files, and the status of a request with an invalid escape. */
 const PROGRAM = `
 import { embeddedBus, startNode } from ${JSON.stringify(`${ROOT}dist/index.js`)};
 import { startService } from ${JSON.stringify(`${ROOT}dist/http.js`)};
@@ -35,7 +35,7 @@ let folder: string;
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), "rollcall-bundle-"));
   await writeFile(join(folder, "program.js"), PROGRAM);
-  // That of the program around it, whose version is not meant.
+  // The manifest of the enclosing program, whose version the service must not report.
   await writeFile(join(folder, "package.json"), JSON.stringify({ name: "around", version: "99.0.0" }));
 });
 
@@ -47,7 +47,7 @@ test.each([
   { format: "es", file: "bundled.mjs" },
   { format: "cjs", file: "bundled.cjs" },
 ] as const)(
-  "a program bundled into one file has the service, its page, version and checks ($format)",
+  "the HTTP service, its page, version and validation work in a single-file bundle ($format)",
   async ({ file, format }) => {
     await build({
       configFile: false,

@@ -13,7 +13,7 @@ import { ServiceProcess } from "../../../support/service-process.ts";
 const PAGE = readFileSync("docs/http.md", "utf8");
 const run = promisify(execFile);
 
-test("what docs/http.md does with curl works, on the embedded bus; killed, the first server's name is gone on the second", async () => {
+test("the curl examples in docs/http.md work, and a killed server's name disappears", async () => {
   const found = /```sh\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
   const env = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_CLUSTER: "readme-http" };
   await using first = await ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: "first" } });
@@ -22,7 +22,7 @@ test("what docs/http.md does with curl works, on the embedded bus; killed, the f
     .replace("http://127.0.0.1:4780", first.url)
     .replace("http://127.0.0.1:4781", second.url);
   const { stdout } = await run("bash", ["-euc", script]);
-  // Registered on the first, found on the second.
+  // The name is registered on the first server and found on the second.
   expect(stdout.match(/"name":"printer","pid":"first@/g)).toHaveLength(2);
   expect(stdout).toContain('{"members":1}');
   expect(stdout).toMatch(/event: message\ndata: .*"message":"hello"/);
@@ -31,7 +31,7 @@ test("what docs/http.md does with curl works, on the embedded bus; killed, the f
   await eventually(async () => (await there.get("/v1/names/printer")).body["code"] === "NO_SUCH_NAME");
 });
 
-test("its program puts a service in front of a node of its own, and ends when interrupted", async () => {
+test("the program in docs/http.md starts a service on its own node, and exits on SIGINT", async () => {
   const programs = new Programs("http");
   try {
     const code = /```js\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
@@ -46,7 +46,7 @@ test("its program puts a service in front of a node of its own, and ends when in
   }
 });
 
-test("it has the defaults of all limits", () => {
+test("docs/http.md lists the default of every limit", () => {
   const [, section = ""] = /\n## Limits\n([\s\S]*?)\n## /.exec(PAGE) ?? [];
   const rows = [...section.matchAll(/`(\w+)` \(([^)]+)\)/g)].map(
     ([, name, value]) => `| \`${name}\` | ${value} |`,

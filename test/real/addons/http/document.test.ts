@@ -26,7 +26,7 @@ interface Document {
   readonly components: { readonly schemas: Readonly<Record<string, Schema>> };
 }
 
-test("/openapi.json is a valid document that tells every route, with what it may go wrong with, and examples", async () => {
+test("/openapi.json is valid, and documents every route with its errors and examples", async () => {
   await using stage = await ServiceStage.start();
   const { client } = await stage.serve();
   const document = (await client.get("/openapi.json")).body as unknown as Document;

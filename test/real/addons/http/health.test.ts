@@ -19,7 +19,7 @@ async function says(client: HttpClient, status: number, failing: readonly string
 }
 
 describe("readiness", () => {
-  test("readiness is lost with the bus, and comes back with it, while the process stays alive", async () => {
+  test("readiness fails during a bus outage and then recovers, while liveness stays OK", async () => {
     await using stage = await ServiceStage.start();
     const { client } = await stage.serve();
     await says(client, 200, []);
@@ -30,7 +30,7 @@ describe("readiness", () => {
     await says(client, 200, []);
   });
 
-  test("readiness is lost with the majority of the lease servers, and comes back with it", async () => {
+  test("readiness fails while a majority of the lease servers is down, and then recovers", async () => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => RedisServer.start()));
     try {
       await using stage = await ServiceStage.start();
@@ -51,7 +51,7 @@ describe("readiness", () => {
 });
 
 describe("metrics", () => {
-  test("count what the cluster has, and what happened, in the form that Prometheus reads", async () => {
+  test("/metrics reports cluster gauges and counters in the Prometheus format", async () => {
     await using stage = await ServiceStage.start();
     const here = await stage.serve();
     const there = await stage.serve();

@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { ServiceStage } from "../../../support/service-stage.ts";
 
-test("a session is filled exactly to its limit, without a list of all that it holds for each request", async () => {
+test("an HTTP session's limit on names and groups is exact, without listing them for each request", async () => {
   const holdings = 100;
   await using stage = await ServiceStage.start();
   const { client, node } = await stage.serve({ limits: { holdings } });
@@ -17,7 +17,7 @@ test("a session is filled exactly to its limit, without a list of all that it ho
   expect([await put("/groups/more"), await put("/groups/most")]).toEqual([201, 429]);
 });
 
-test("a full session can join a group again that it is a member of", async () => {
+test("an HTTP session at its limit can rejoin a group that it is already in", async () => {
   await using stage = await ServiceStage.start();
   const { client, node } = await stage.serve({ limits: { holdings: 1 } });
   const session = await client.openSession();

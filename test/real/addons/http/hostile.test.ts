@@ -5,12 +5,12 @@ import { eventually } from "../../../support/eventually.ts";
 import { type Served, ServiceStage } from "../../../support/service-stage.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
-/** `FUZZ_REQUESTS` for more. */
+/** Set the variable `FUZZ_REQUESTS` for a longer run. */
 const REQUESTS = Number(process.env["FUZZ_REQUESTS"] ?? 1_200);
 const CONNECTIONS = 8;
-/** Faster than defaults, to be seen. */
+/** A short timeout and a small body limit, so that tests reach them, and practically no rate limit. */
 const LIMITS = { requestsPerSecond: 1_000_000, requestBurst: 1_000_000, requestMs: 2_000, bodyBytes: 10_000 };
-/** Names that nobody but the test writes: what strangers do must not touch them. */
+/** Names that only the test registers. Fuzzed requests must not change them. */
 const KEPT = ["kept/1", "kept/2"];
 
 let stage: ServiceStage;
@@ -119,7 +119,7 @@ const method = fc.oneof(
     arbitrary: fc.constantFrom("HEAD", "OPTIONS", "PATCH", "TRACE", "CONNECT", "get", "BREW", ""),
   },
 );
-/** Most of what Node itself refuses would keep us from seeing what the service does. */
+/** Mostly avoids headers that Node.js itself rejects, because those never reach the service. */
 const header = fc.oneof(
   {
     weight: 20,
@@ -167,7 +167,7 @@ function written({ body: text, headers, method, path: target }: Hostile): string
   );
 }
 
-/** Sends it on a connection of its own, and hangs up when it is answered, or after a while. */
+/** Sends the data on a new connection, and closes it after the response or a timeout. */
 function sendRaw(port: number, data: string | Buffer): Promise<string> {
   return new Promise((resolve) => {
     const socket = connect(port, "127.0.0.1");
@@ -190,9 +190,9 @@ function sendRaw(port: number, data: string | Buffer): Promise<string> {
   });
 }
 
-describe("input that nobody meant", () => {
+describe("fuzzed input", () => {
   test(
-    `${REQUESTS} requests: no crash, no 5xx of ours, no leak, and the tables as they were`,
+    `${REQUESTS} fuzzed HTTP requests cause no crash, internal error, leak or registry change`,
     async () => {
       const { node, service } = served;
       const statuses = new Map<string, number>();
@@ -207,7 +207,7 @@ describe("input that nobody meant", () => {
         }
       };
       await Promise.all(Array.from({ length: CONNECTIONS }, run));
-      // It was let in, and it was refused: else nothing was tried.
+      // Some requests must be accepted and some refused, or the fuzzing was ineffective.
       for (const status of ["200", "400", "403", "404"]) expect(statuses.get(status)).toBeGreaterThan(0);
       await expectUnharmed(served);
       expect(node.stats().bugs).toBe(0);
@@ -215,13 +215,13 @@ describe("input that nobody meant", () => {
     REQUESTS * 20 + 600_000,
   );
 
-  test("bytes that are no HTTP", async () => {
+  test("the HTTP service survives random bytes that are not HTTP", async () => {
     const some = fc.sample(fc.uint8Array({ maxLength: 200 }), 200);
     await Promise.all(some.map((bytes) => sendRaw(served.service.port, Buffer.from(bytes))));
     await expectUnharmed(served);
   });
 
-  test("WebSocket messages that nobody meant", async () => {
+  test("the HTTP service survives fuzzed WebSocket messages", async () => {
     using client = await SocketClient.connect(served.service.url);
     const word = fc.oneof(
       fc.constantFrom("op", "id", "name", "group", "to", "message", "scope", "target", "call"),
@@ -256,8 +256,8 @@ describe("input that nobody meant", () => {
   });
 });
 
-describe("clients that are too slow or too much", () => {
-  test("one that never ends its headers, its body, or its handshake is hung up on", async () => {
+describe("slow or excessive clients", () => {
+  test("an HTTP client that never finishes its headers, body or handshake is disconnected", async () => {
     const { port } = served.service;
     const starts = [
       "GET / HTTP/1.1\r\nhost: localhost\r\n",
@@ -268,7 +268,7 @@ describe("clients that are too slow or too much", () => {
     await expectUnharmed(served);
   });
 
-  test("a body over the limit is refused, told in advance or not", async () => {
+  test("an oversized HTTP body is refused, with or without Content-Length", async () => {
     const large = JSON.stringify({ message: "x".repeat(20_000) });
     const head = "POST /v1/send HTTP/1.1\r\nhost: localhost\r\ncontent-type: application/json\r\n";
     const { port } = served.service;
@@ -281,7 +281,7 @@ describe("clients that are too slow or too much", () => {
     );
   });
 
-  test("one that asks more often than it may is told to wait", async () => {
+  test("an HTTP client over the rate limit is asked to retry later", async () => {
     const { client } = await stage.serve({ limits: { requestsPerSecond: 1, requestBurst: 5 } });
     const answers = await Promise.all(Array.from({ length: 10 }, () => client.get("/livez")));
     const refused = answers.filter(({ status }) => status === 429);
@@ -293,7 +293,7 @@ describe("clients that are too slow or too much", () => {
   test.each([
     ["sessions", { sessions: 2 }],
     ["holdings", { holdings: 3 }],
-  ])("over the limit of %s is refused by its name", async (limit, limits) => {
+  ])("an HTTP request over the %s limit is refused, and the error names the limit", async (limit, limits) => {
     const { client } = await stage.serve({ limits });
     const first = await client.openSession();
     const answers = [
@@ -310,7 +310,7 @@ describe("clients that are too slow or too much", () => {
     await first.ask("DELETE", "");
   });
 
-  test("a session whose client does not read loses messages, which are counted, and calls to it fail", async () => {
+  test("an HTTP session whose client does not read drops and counts messages, and fails calls", async () => {
     const { client, node } = await stage.serve({ limits: { inboxEvents: 10 } });
     const session = await client.openSession();
     for (let message = 0; message < 100; message += 1) {
@@ -327,7 +327,7 @@ describe("clients that are too slow or too much", () => {
     });
   });
 
-  test("a watcher that does not read is hung up on", async () => {
+  test("an HTTP watch client that does not read is disconnected", async () => {
     const { node, service } = await stage.serve({ limits: { stallMs: 500 } });
     const process = node.spawn();
     const meta = "x".repeat(8_000);

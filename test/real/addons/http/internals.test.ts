@@ -50,7 +50,7 @@ afterAll(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-test("clients cannot send to Rollcall's own processes, on any node", async () => {
+test("HTTP clients cannot send to internal processes on any node", async () => {
   // The relay, the host, the singleton's candidate, the Socket.IO server and the listener of channels.
   const own = [1, 2, 3, 4, 6].map((serial) => `${there.node.id}/100000000${serial}`);
   const groups = here.node.groups.list().filter((group) => /^(objects|singleton|socket\.io):/.test(group));
@@ -72,7 +72,7 @@ test("clients cannot send to Rollcall's own processes, on any node", async () =>
   expect(await post("/v1/call", load)).toMatchObject({ status: 400 });
 });
 
-test("processes of earlier versions are recognized by their groups and names", async () => {
+test("internal processes of older versions are recognized by their groups and names", async () => {
   const services = await there.node.scope("rollcall.service");
   const marks = [
     ...Object.entries({
@@ -108,7 +108,7 @@ test.each([
   "presence:talk:room",
   "pubsub:talk:phoenix",
   "pubsub:talk:room:1",
-])("clients cannot join or publish to %s", async (group) => {
+])("HTTP clients cannot join or publish to the internal group %s", async (group) => {
   const session = await here.client.openSession();
   expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject(FORBIDDEN);
   expect(await publish(group)).toMatchObject(FORBIDDEN);
@@ -124,7 +124,7 @@ test.each([
   "presence:room:1",
   "presence:default:room",
   "pubsub:default:room",
-])("a program's own group %s and its members stay reachable", async (group) => {
+])("HTTP clients can reach the application group %s and its members", async (group) => {
   const member = there.node.spawn(() => "reached");
   there.node.groups.join(group, member, { meta: { runs: 3 } });
   await there.node.settled();
@@ -142,14 +142,14 @@ test.each([
   ["singleton:later", { hands: true }],
   ["singleton:later", CANDIDATE],
   ["socket.io:later", { isServer: 1 }],
-])("a session cannot pose as a member of %s with %j", async (group, meta) => {
+])("an HTTP session cannot pose as an internal member of %s with %j", async (group, meta) => {
   const session = await here.client.openSession();
   expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
   expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
   expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
 });
 
-test("hosts and candidates ignore other members of their groups", async () => {
+test("object hosts and singleton candidates ignore unrelated members of their groups", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -185,7 +185,7 @@ test("Socket.IO servers send nothing to other members of their group, until one 
   await io.of("/").adapter.close();
 });
 
-test("a session is removed from the groups that Socket.IO or channels begin to use", async () => {
+test("an HTTP session is removed from a group that Socket.IO or channels begin to use", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -198,7 +198,7 @@ test("a session is removed from the groups that Socket.IO or channels begin to u
     expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
   const io = new Server({ adapter: createAdapter(there.node, { key: "next" }) });
   const app = createChannels(there.node, { name: "next", connect: () => ({ id: "ann" }) });
-  // These two stand for servers of 0.2.0.
+  // These two processes simulate servers of version 0.2.0.
   const former = there.node.spawn();
   there.node.groups.join("socket.io:former", former, { meta: { isServer: true } });
   createPubSub(there.node, { name: "channels" }).subscribe("phoenix", former);
@@ -210,7 +210,7 @@ test("a session is removed from the groups that Socket.IO or channels begin to u
 });
 
 test.each(["here", "there"])(
-  "a session misses even the first broadcasts of channels that start %s",
+  "an HTTP session receives no internal broadcasts of channels, even right after they start %s",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();
@@ -236,7 +236,7 @@ describe.each([
   ["there", "stays"],
   ["there", "exits at once"],
 ])("a server of 0.2.0 that starts %s and %s", (place, fate) => {
-  /** Returns what a session receives that has joined the group before `start` runs. */
+  /** Joins a session to the group, runs `start`, and returns what the session receives. */
   async function receivedIn(
     group: string,
     start: (node: ClusterNode, server: Process, session: Pid) => void,
@@ -256,7 +256,7 @@ describe.each([
     return (body["events"] as { message: unknown }[]).map(({ message }) => message);
   }
 
-  test("sends no Socket.IO frame to a session", async () => {
+  test("a 0.2.0 server sends no Socket.IO frame to an HTTP session", async () => {
     const received = await receivedIn("socket.io:first", (node, server, session) => {
       node.groups.join("socket.io:first", server, { meta: { isServer: true } });
       node.send(session, "frame", { from: server });
@@ -264,14 +264,14 @@ describe.each([
     expect(received).toEqual(["last"]);
   });
 
-  test("sends no Socket.IO frame to a session although its join is not known yet", async () => {
+  test("a 0.2.0 server sends no Socket.IO frame to an HTTP session, even before a join has replicated", async () => {
     const received = await receivedIn("socket.io:unknown", (node, server, session) =>
       node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
     );
     expect(received).toEqual(["last"]);
   });
 
-  test("sends no broadcast of a channel to a session", async () => {
+  test("a 0.2.0 server sends no channel broadcast to an HTTP session", async () => {
     const received = await receivedIn("pubsub:channels-0123456789ab:room", (node, server) => {
       const pubsub = createPubSub(node, { name: "channels-0123456789ab" });
       pubsub.subscribe("phoenix", server);
@@ -281,7 +281,7 @@ describe.each([
   });
 });
 
-test("a session receives what programs send in groups with Rollcall's names", async () => {
+test("an HTTP session receives application messages in groups whose names look internal", async () => {
   const session = await here.client.openSession();
   const groups = ["socket.io:mine", "pubsub:channels-ba9876543210:room", "pubsub:mine:phoenix"];
   for (const group of groups) await session.ask("PUT", `/groups/${group}`);
@@ -305,7 +305,7 @@ test("a session receives what programs send in groups with Rollcall's names", as
 });
 
 test.each(["rollcall:objects", "rollcall.service"])(
-  "clients cannot use names or groups in the scope %s",
+  "HTTP clients cannot use names or groups in the internal scope %s",
   async (scope) => {
     using socket = await SocketClient.connect(here.service.url);
     for (const [operation, fields] of [
@@ -320,7 +320,7 @@ test.each(["rollcall:objects", "rollcall.service"])(
   },
 );
 
-test("clients cannot call the history of a channel", async () => {
+test("HTTP clients cannot call a channel's history object", async () => {
   const to = { object: "rollcall.history.talk", key: "room:1" };
   expect(await post("/v1/call", { to, message: { call: "head" } })).toMatchObject(FORBIDDEN);
 });
@@ -336,7 +336,7 @@ test("a forged session id is not forwarded to the process that it names", async 
   expect(received).toEqual([]);
 });
 
-test("objects, their pids, singletons and topics stay reachable", async () => {
+test("HTTP clients can reach objects, their pids, singletons and topics", async () => {
   const called = await post("/v1/call", { to: { object: "counter", key: "a" }, message: { call: "pid" } });
   expect(await post("/v1/send", { to: { pid: called.body["result"] }, message: 1 })).toMatchObject({
     status: 202,

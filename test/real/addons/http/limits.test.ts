@@ -18,7 +18,7 @@ beforeAll(async () => {
 
 afterAll(() => stage[Symbol.asyncDispose]());
 
-/** A text of this many bytes, which takes three times as many in a URL. */
+/** Returns a string of this many bytes, which is three times as long when URL-encoded. */
 const text = (bytes: number): string => "é".repeat(bytes >> 1) + "x".repeat(bytes & 1);
 const call = (to: object, message: unknown) => served.client.ask("POST", "/v1/call", { to, message });
 const touch = (key: unknown, id?: string) => call({ object: "box", key }, { call: "touch", id });
@@ -48,12 +48,12 @@ test.each<[string, number, (size: number) => Promise<Answer>]>([
   ["a key", 512, (size) => touch(text(size))],
   ["a key as a list", 512, (size) => touch(["a", text(size - 1)])],
   ["a call's id", 512, (size) => touch("x", text(size))],
-  // The encoding of such a text has a header of 3 or 5 bytes.
+  // An encoded string of this size has a header of 3 or 5 bytes.
   ["metadata", 8_192, (size) => put("names", `meta ${size}`, { meta: text(size - 3) })],
   ["a message", 524_288, (size) => call({ name: "sink" }, text(size - 5))],
   ["a body", 1_048_576, postPadded],
   ["a session's ttlMs", 3_600_000, (ttlMs) => served.client.ask("POST", "/v1/sessions", { ttlMs })],
-])("%s over HTTP: %d is accepted, and one more is refused with that number", async (_what, limit, ask) => {
+])("the HTTP limit for %s is exactly %d, and the error names it", async (_what, limit, ask) => {
   expect((await ask(limit)).status).toBeLessThan(300);
   const { body, status } = await ask(limit + 1);
   expect([400, 413]).toContain(status);

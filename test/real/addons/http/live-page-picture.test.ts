@@ -7,10 +7,10 @@ import { says, type Visit, visit } from "../../../support/page-visit.ts";
 import { ServiceStage } from "../../../support/service-stage.ts";
 
 const WIDTHS = [420, 800, 1_400];
-/** As wide as names can be. */
+/** Node names of the maximum display width. */
 const NAMES = ["WWWWWWWWWWWWW-1", "WWWWWWWWWWWWW-2", "WWWWWWWWWWWWW-3"] as const;
 
-/** What of the picture stands out of it, as text. */
+/** A browser script that returns the text of the elements that overflow the diagram. */
 const CUT_OFF = `(() => {
   const { left, right, top, bottom } = document.querySelector("#picture").getBoundingClientRect();
   const isOut = (box) => box.width > 0 && (box.left < left || box.right > right || box.top < top || box.bottom > bottom);
@@ -32,7 +32,7 @@ afterAll(async () => {
   await stage?.[Symbol.asyncDispose]();
 });
 
-test("the picture shows all of each node, and one that said goodbye on this side of what is parted", async () => {
+test("the cluster diagram clips no node, and does not show a stopped node as partitioned", async () => {
   const [first] = await Promise.all(NAMES.map((name) => stage.serve({}, { name })));
   const last = await stage.serve({}, { name: "leaving" });
   const visits: Visit[] = [];
@@ -57,7 +57,7 @@ test("the picture shows all of each node, and one that said goodbye on this side
   }
 });
 
-test("a node that has no names shows how many objects run on it", async () => {
+test("the cluster diagram shows the object count of a node without names", async () => {
   const { node, service } = await stage.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);

@@ -40,7 +40,7 @@ afterAll(async () => {
 const call = (to: object, message: unknown, timeoutMs = 5_000) =>
   here.client.ask("POST", "/v1/call", { to, message, timeoutMs });
 
-test("objects are called and sent to over HTTP, by any server", async () => {
+test("any HTTP server can call and send to objects", async () => {
   expect(await call(HOME, { call: "add", args: ["milk"] })).toMatchObject({
     status: 200,
     body: { result: 1 },
@@ -54,7 +54,7 @@ test("objects are called and sent to over HTTP, by any server", async () => {
   expect((await call({ object: "list", key: ["home"] }, { call: "todos" })).body).toEqual({ result: [] });
 });
 
-test("errors tell what became of the call", async () => {
+test("HTTP errors for object calls include the call's outcome", async () => {
   expect(await call(HOME, { call: "add", args: [5] })).toMatchObject({
     status: 502,
     body: { code: "CALL_FAILED", outcome: "unsaved" },
@@ -71,7 +71,7 @@ test("errors tell what became of the call", async () => {
     status: 504,
     body: { code: "TIMEOUT", outcome: "none" },
   });
-  // Those of other calls are as they were.
+  // Errors of calls to names have no outcome field.
   expect((await call({ name: "nobody" }, 1)).body).not.toHaveProperty("outcome");
   for (const [to, message] of [
     [{ object: "list" }, { call: "todos" }],
@@ -82,7 +82,7 @@ test("errors tell what became of the call", async () => {
     expect((await call(to, message)).status).toBe(400);
 });
 
-test("a session that monitors an object is told when it ends, and does not start it", async () => {
+test("an HTTP session's monitor reports when an object stops, and does not start the object", async () => {
   using client = await SocketClient.connect(here.service.url);
   const quiet = { object: "list", key: "quiet" };
   const { ok: first } = await client.ask("monitor", { target: quiet });
@@ -99,7 +99,7 @@ test("a session that monitors an object is told when it ends, and does not start
   expect(client.events[1]).toMatchObject({ reason: { kind: "normal" }, node: there.node.id });
 });
 
-test("metrics count objects", async () => {
+test("HTTP service metrics include object counts", async () => {
   const metrics = await (await fetch(`${there.service.url}/metrics`)).text();
   expect(metrics).toContain("\nrollcall_object_types 1\n");
   expect(metrics).toMatch(/\nrollcall_object_shards [1-9]/);
@@ -109,7 +109,7 @@ test("metrics count objects", async () => {
   expect(metrics).toContain('\nrollcall_object_saves_total{outcome="failed"} 0\n');
 });
 
-test("the service lists types with their hosts, and singletons with who runs them", async () => {
+test("the HTTP service lists object types and singletons with their nodes", async () => {
   const broken = () => {
     throw new Error("no printer");
   };
@@ -127,7 +127,7 @@ test("the service lists types with their hosts, and singletons with who runs the
     },
   ]);
   const types = async () => (await here.client.get("/v1/objects")).body["items"] as readonly object[];
-  // It was called in vain, which is told a little later.
+  // A call to a type without a host failed, and that type is listed a little later.
   await eventually(async () => (await types()).length === 2);
   const [list, lost] = await types();
   const { active, shards } = there.node.stats().objects;
@@ -138,7 +138,7 @@ test("the service lists types with their hosts, and singletons with who runs the
   expect(lost).toMatchObject({ type: "lost", hosts: [], missedBy: [here.node.id] });
 });
 
-test("any service reports a node's load and a type's calls", async () => {
+test("any HTTP service reports the load of a node and the calls of an object type", async () => {
   for (const target of [there.node.name, there.node.id, here.node.id]) {
     const { body } = await here.client.get(`/v1/nodes/${encodeURIComponent(target)}/load`);
     expect(body).toMatchObject({

@@ -7,7 +7,7 @@ import { HttpClient } from "../../../support/http-client.ts";
 import { type Served, ServiceStage } from "../../../support/service-stage.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
-/** Of a session that must not run out between two requests, on a busy machine too. */
+/** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;
 
 let stage: ServiceStage;
@@ -22,7 +22,7 @@ afterAll(async () => {
   await stage?.[Symbol.asyncDispose]();
 });
 
-/** Everything that the server says until it hangs up. */
+/** Sends the text, and returns everything that the server sends until it closes the connection. */
 async function say(port: number, text: string): Promise<string> {
   const socket = connect(port, "127.0.0.1");
   let said = "";
@@ -41,7 +41,7 @@ async function gauge({ service }: Served, name: string): Promise<number> {
 }
 
 describe("requests of unusual clients", () => {
-  test("a body that comes in chunks is a body, however small they are", async () => {
+  test("the HTTP service reads a chunked body, however small the chunks are", async () => {
     const { client, service } = served;
     const session = await client.openSession();
     const body = '{"meta":"é"}';
@@ -57,7 +57,7 @@ describe("requests of unusual clients", () => {
     await session.ask("DELETE", "");
   });
 
-  test("a body that is said to be JSON and is none at all is no body; a word that nobody knows is refused", async () => {
+  test("the HTTP service accepts an empty JSON body, and rejects unknown fields", async () => {
     const { client } = served;
     const session = await client.openSession();
     const headers = { "content-type": "application/json" };
@@ -72,7 +72,7 @@ describe("requests of unusual clients", () => {
     await session.ask("DELETE", "");
   });
 
-  test("another protocol that is offered is left alone, and the request answered", async () => {
+  test("the HTTP service ignores an unknown Upgrade header, and answers the request", async () => {
     const offer =
       "connection: Upgrade, HTTP2-Settings\r\nupgrade: h2c\r\nhttp2-settings: AAMAAABkAARAAAAAAAIAAAAA";
     const said = await say(served.service.port, `GET /livez HTTP/1.1\r\nhost: localhost\r\n${offer}\r\n\r\n`);
@@ -81,7 +81,7 @@ describe("requests of unusual clients", () => {
     expect(await say(served.service.port, body)).toMatch(/^HTTP\/1.1 400 [\s\S]*without an Upgrade/);
   });
 
-  test("a client that does not hang up when the server does holds up no close, whatever it has offered", async () => {
+  test("a client that keeps its socket half open does not delay the service's shutdown", async () => {
     const { service } = await stage.serve();
     const socket = connect({ port: service.port, host: "127.0.0.1", allowHalfOpen: true });
     let said = "";
@@ -96,19 +96,19 @@ describe("requests of unusual clients", () => {
   });
 
   test.each(["GET /livez HTTP/1.0\r\n\r\n", "GET /livez HTTP/1.1\r\nhost:\r\nconnection: close\r\n\r\n"])(
-    "a probe need not name a host: %j",
+    "a health probe needs no Host header: %j",
     async (request) => {
       expect(await say(served.service.port, request)).toMatch(/^HTTP\/1\.\d 200 /);
     },
   );
 
-  test("what is no probe needs one, but for HTTP/1.0", async () => {
+  test("API requests need a Host header, except in HTTP/1.0", async () => {
     const nameless = "GET /v1/nodes HTTP/1.1\r\nhost:\r\nconnection: close\r\n\r\n";
     expect(await say(served.service.port, nameless)).toMatch(/^HTTP\/1\.\d 403 /);
     expect(await say(served.service.port, "GET /v1/nodes HTTP/1.0\r\n\r\n")).toMatch(/^HTTP\/1\.\d 200 /);
   });
 
-  test("a handshake that fails leaves no session", async () => {
+  test("a failed WebSocket handshake leaks no session", async () => {
     const before = await gauge(served, "http_sessions");
     const words =
       "host: localhost\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: short";
@@ -118,12 +118,12 @@ describe("requests of unusual clients", () => {
     expect(await gauge(served, "http_sessions")).toBe(before);
   });
 
-  test("readers of events that read nothing are hung up on, also when another took their place", async () => {
+  test("event stream clients that do not read are disconnected, even after being replaced", async () => {
     const { client, node, service } = await stage.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
     const session = await client.openSession();
-    // More than all buffers on the way hold.
+    // Sends more data than all buffers along the path can hold.
     for (let count = 0; count < 60; count += 1) node.send(session.pid as never, "x".repeat(500_000));
     await eventually(async () => (await session.ask("GET", "")).body["waiting"] === 60);
     const path = `/v1/sessions/${session.id}/events`;
@@ -135,7 +135,7 @@ describe("requests of unusual clients", () => {
       );
       return new Promise((resolve) => {
         socket.on("error", resolve).on("close", resolve);
-        // Only what the server does shows here: nothing is read.
+        // The client reads nothing, so only a write can reveal that the server has disconnected.
         const look = setInterval(() => socket.write("\r\n"), 50);
         socket.on("close", () => clearInterval(look));
       });
@@ -145,7 +145,7 @@ describe("requests of unusual clients", () => {
 });
 
 describe("the end of a session", () => {
-  test("the end of a session comes after the grace of its connection, although it was opened for longer", async () => {
+  test("a session ends after its connection's grace period, even if its TTL is longer", async () => {
     const { client, node, service } = served;
     const session = await client.openSession({ ttlMs: 3_600_000 });
     await session.ask("PUT", "/names/grace");
@@ -154,7 +154,7 @@ describe("the end of a session", () => {
     await eventually(() => node.names.whereis("grace") === undefined);
   });
 
-  test("the end of a session is not that of a connection that another one replaced", async () => {
+  test("closing a replaced WebSocket connection does not end the session", async () => {
     const { service } = served;
     using one = await SocketClient.connect(service.url);
     using two = await SocketClient.connect(service.url, `/v1/sessions/${one.session}/socket`);
@@ -164,7 +164,7 @@ describe("the end of a session", () => {
     two.close();
   });
 
-  test("the end of a session is put off by messages that it says", async () => {
+  test("sending messages keeps an HTTP session alive", async () => {
     const { client } = served;
     const session = await client.openSession({ ttlMs: TTL_MS });
     const endsAtMs = performance.now() + 1.5 * TTL_MS;
@@ -180,7 +180,7 @@ describe("the end of a session", () => {
     await session.ask("DELETE", "");
   });
 
-  test("the end of a session comes when its client reads nothing of what it lost", async () => {
+  test("an HTTP session ends when unread monitor events overflow its inbox", async () => {
     const { client } = await stage.serve({ limits: { holdings: 10, inboxEvents: 10 } });
     const gone = await client.openSession();
     await gone.ask("DELETE", "");
@@ -191,7 +191,7 @@ describe("the end of a session", () => {
     });
   });
 
-  test("a session is not told of names that it frees, but of those that others do", async () => {
+  test("an HTTP session is notified when another client frees its name, but not when it does so itself", async () => {
     const admin = "admin-token-0123456789";
     const { client } = await stage.serve({ tokens: [{ scope: "admin", token: admin }] });
     const owner = new HttpClient(client.url, { authorization: `Bearer ${admin}` });
@@ -207,7 +207,7 @@ describe("the end of a session", () => {
     expect(events.events.map(({ event }) => event)).toEqual(["nameFreed", "ended"]);
   });
 
-  test("the end of a session is near for one that is opened on a server which leaves, and it is told so", async () => {
+  test("a session opened on a draining server receives a draining event", async () => {
     const { client, service } = await stage.serve();
     service.leave({ deadlineMs: 1_234 });
     const session = await client.openSession();
@@ -216,7 +216,7 @@ describe("the end of a session", () => {
   });
 });
 
-test("a service that cannot begin leaves nothing behind", async () => {
+test("an HTTP service that fails to start leaks nothing", async () => {
   const bus = natsBus({ servers: stage.nats.url });
   await using node = await startNode({ bus, cluster: "full", limits: { namesPerNode: 0 } });
   await expect(startService(node, { port: 0 })).rejects.toThrow("namesPerNode");
@@ -224,14 +224,14 @@ test("a service that cannot begin leaves nothing behind", async () => {
 });
 
 describe("two services on one node", () => {
-  test("each is ready by itself, whatever becomes of the other", async () => {
+  test("two HTTP services on one node report readiness independently", async () => {
     const { client, node, service } = await stage.serve();
     const other = await startService(node, { port: 0 });
     expect((await client.get("/readyz")).status).toBe(200);
     await other.close();
     expect(other.url).toMatch(/^http:\/\/127\.0\.0\.1:\d+$/);
     await expect(startService(node, { port: service.port })).rejects.toThrow("EADDRINUSE");
-    // What was seen last is told for a while.
+    // Readiness is cached for a while, so it is checked several times.
     for (let looks = 0; looks < 3; looks += 1) {
       await eventually(async () => (await client.get("/readyz")).status === 200);
       await new Promise((resolve) => setTimeout(resolve, 300));
@@ -239,7 +239,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("what a session holds in other scopes counts", async () => {
+  test("names and groups in all scopes count toward a session's limit", async () => {
     const { client } = await stage.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import type { Pid } from "../../../../src/index.ts";
 import { ServiceStage } from "../../../support/service-stage.ts";
 
-test("a call over pendingReplies is refused with that limit", async () => {
+test("an HTTP call over the pendingReplies limit is refused, and the error names the limit", async () => {
   await using stage = await ServiceStage.start();
   const { client, node } = await stage.serve({ limits: { pendingReplies: 1 } });
   const session = await client.openSession();

@@ -43,7 +43,7 @@ async function expectOnlyProbes(url: string): Promise<void> {
 }
 
 describe("startProbes", () => {
-  test("serves probes and metrics, and no API", async () => {
+  test("the probe server serves health checks and metrics, but not the API", async () => {
     await using node = await newNode();
     await using probes = await startProbes(node, { port: 0 });
     await expectOnlyProbes(probes.url);
@@ -57,7 +57,7 @@ describe("startProbes", () => {
     ]);
   });
 
-  test("is not ready during a drain, and closes after it", async () => {
+  test("the probe server reports not ready during a drain, and closes after it", async () => {
     await using node = await newNode();
     const probes = await startProbes(node, { port: 0 });
     const service = await startService(node, { port: 0, probes: { port: 0 } });
@@ -80,7 +80,7 @@ describe("startProbes", () => {
       await expect(statusOf(`${url}/livez`)).rejects.toMatchObject({ code: "ECONNREFUSED" });
   });
 
-  test("leaves nothing behind if its port is taken", async () => {
+  test("startProbes leaks nothing if its port is in use", async () => {
     await using node = await newNode();
     await using first = await startProbes(node, { port: 0 });
     const { processes, watches } = node.stats();
@@ -92,7 +92,7 @@ describe("startProbes", () => {
     expect(node.stats()).toMatchObject({ processes, watches });
   });
 
-  test("names an invalid option", async () => {
+  test("startProbes names an invalid option in its error", async () => {
     await using node = await newNode();
     await expect(startProbes(node, { port: 70_000 })).rejects.toThrow(/port.*0 to 65535/);
     await expect(startProbes(node, { tokens: [] } as ProbeOptions)).rejects.toThrow(
@@ -106,7 +106,7 @@ describe("startProbes", () => {
 });
 
 describe("the probe port of rollcall serve", () => {
-  test("needs no token, and is not ready after SIGTERM", async () => {
+  test("the probe port of `rollcall serve` needs no token, and reports not ready after SIGTERM", async () => {
     const port = await freePort();
     const url = `http://127.0.0.1:${port}`;
     await using server = await ServiceProcess.start({
@@ -121,7 +121,7 @@ describe("the probe port of rollcall serve", () => {
     expect(await server.ended()).toBe(0);
   });
 
-  test("errors name the flag", async () => {
+  test("errors about the probe port of `rollcall serve` name the flag", async () => {
     await using node = await newNode();
     await using taken = await startProbes(node, { port: 0 });
     const variables = { NATS_URL: nats.url, ROLLCALL_PROBE_PORT: "0" };

@@ -44,7 +44,7 @@ function holder({ node }: Served, name: string): unknown {
   return node.names.whereis(name)?.meta;
 }
 
-test("a Python program registers, joins, hears a broadcast, answers a call, and loses its name when it is killed", async () => {
+test("the Python client registers, joins, receives a broadcast, answers a call, and loses its name when killed", async () => {
   await using stage = await ServiceStage.start();
   const here = await stage.serve();
   const there = await stage.serve();
@@ -61,7 +61,7 @@ test("a Python program registers, joins, hears a broadcast, answers a call, and 
   await eventually(() => there.node.groups.count("pythons") === 0);
 });
 
-test("ended with Ctrl-C it gives its name back at once; taken, it is told so", async () => {
+test("the Python client releases its name on Ctrl-C, and reports a name that is taken", async () => {
   await using stage = await ServiceStage.start();
   const here = await stage.serve();
   const python = new Python(here.service.url, "--ttl", "3600", "py/2", "pythons");
@@ -74,12 +74,12 @@ test("ended with Ctrl-C it gives its name back at once; taken, it is told so", a
   await eventually(() => python.exitCode === 0);
 });
 
-test("a Python program is told when the session is ended by the server", async () => {
+test("the Python client is notified when the server ends its session", async () => {
   await using stage = await ServiceStage.start();
   const here = await stage.serve();
   const python = new Python(here.service.url, "py/3", "pythons");
   await python.says("ready");
-  // It reads its events after it has said so.
+  // The program starts reading events only after it has printed that line.
   here.node.send({ name: "py/3" }, "are you there");
   await python.says("message are you there");
   await here.service.close({ deadlineMs: 5_000 });
@@ -87,7 +87,7 @@ test("a Python program is told when the session is ended by the server", async (
   await eventually(() => python.exitCode === 0);
 });
 
-test("a Python program whose server is gone for good stops waiting for it when its session has run out", async () => {
+test("the Python client stops reconnecting when its session has expired", async () => {
   await using stage = await ServiceStage.start();
   const here = await stage.serve();
   await using proxy = await TcpProxy.start(here.service.port);

@@ -4,16 +4,16 @@ import { HttpClient } from "../../../support/http-client.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { ServiceProcess } from "../../../support/service-process.ts";
 
-/** `RESTARTS` for more. */
+/** Set the variable `RESTARTS` for a longer run. */
 const RESTARTS = Number(process.env["RESTARTS"] ?? 3);
 const CLIENTS = 4;
-/** Between two visits of a client: about a hundred requests a second come of it, and servers that linger for long cost little. */
+/** The pause between a client's visits. It gives about 100 requests a second, so long linger times cost little. */
 const PAUSE_MS = 250;
 const LOOK_EVERY_MS = 100;
-/** Many times what the balancer needs to see it, and a client to end its visit, on a busy machine too. */
+/** Many times longer than the balancer needs to notice a shutdown and a client needs to finish, even on a busy machine. */
 const LINGER_MS = "8000";
 
-/** What stands in front of the servers: sends requests to those that said last that they are ready. */
+/** A load balancer that sends requests to the servers whose latest readiness check passed. */
 class Balancer {
   readonly #ready = new Map<string, HttpClient>();
   readonly #watched = new Set<string>();
@@ -54,7 +54,7 @@ class Balancer {
 }
 
 test(
-  `${RESTARTS} restarts of three servers, one after the other, under load: no request fails`,
+  `no HTTP request fails during ${RESTARTS} rolling restarts of three servers under load`,
   async () => {
     await using nats = await NatsServer.start();
     const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "restarts" };
@@ -101,7 +101,7 @@ test(
   RESTARTS * 60_000 + 600_000,
 );
 
-/** What a client of the service does. @returns how many requests it took */
+/** Runs one typical client session. @returns the number of requests that it made */
 async function visit(client: HttpClient, name: string): Promise<number> {
   const session = await client.openSession();
   const answers = [

@@ -5,7 +5,7 @@ import { NatsServer } from "../../../support/nats-server.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
 import { ServiceProcess } from "../../../support/service-process.ts";
 
-/** Of a session that must not run out between two requests, on a busy machine too. */
+/** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;
 
 const CLUSTER = "http-sessions";
@@ -50,7 +50,7 @@ async function knows(client: HttpClient, name: string, pid: string | undefined):
 }
 
 describe("a session", () => {
-  test("a session holds names that every node knows, and loses them when it is closed", async () => {
+  test("an HTTP session's names are visible on all nodes, and are released when it closes", async () => {
     const session = await here.openSession();
     const name = "a/b c?%#é";
     const put = await session.ask("PUT", `/names/${encodeURIComponent(name)}`, { meta: { of: "test" } });
@@ -66,7 +66,7 @@ describe("a session", () => {
     await other.ask("DELETE", "");
   });
 
-  test("a session takes a name over, and whoever held it is told", async () => {
+  test("an HTTP session can take over a name, and the previous holder is notified", async () => {
     const loser = await here.openSession();
     const winner = await there.openSession();
     await loser.ask("PUT", "/names/coveted");
@@ -80,7 +80,7 @@ describe("a session", () => {
     await winner.ask("DELETE", "");
   });
 
-  test("a session ends when nothing was heard of it for its time, and everything it held is purged", async () => {
+  test("an idle HTTP session expires after its TTL, and its names and memberships are removed", async () => {
     const session = await here.openSession({ ttlMs: 1_000 });
     const watcher = await there.openSession();
     await session.ask("PUT", "/names/short-lived");
@@ -99,7 +99,7 @@ describe("a session", () => {
     await watcher.ask("DELETE", "");
   });
 
-  test("a session lives for as long as something is heard of it, or somebody reads its events", async () => {
+  test("requests or an open event stream keep an HTTP session alive", async () => {
     const asking = await here.openSession({ ttlMs: TTL_MS });
     const reading = await here.openSession({ ttlMs: TTL_MS });
     using events = reading.events();
@@ -111,13 +111,13 @@ describe("a session", () => {
     expect(events.hasEnded).toBe(false);
     expect((await reading.ask("GET", "")).body).toMatchObject({ expiresInMs: null });
     events[Symbol.dispose]();
-    // From then on its time runs.
+    // The TTL starts counting once the event stream is closed.
     await eventually(async () => (await here.get(`/v1/sessions/${reading.id}`)).body["expiresInMs"] !== null);
     await asking.ask("DELETE", "");
     await reading.ask("DELETE", "");
   });
 
-  test("a session holds strict names with a token, and the next holder's is higher", async () => {
+  test("an HTTP session gets a fencing token with a strict name, and the next holder gets a higher one", async () => {
     const one = await here.openSession();
     const other = await there.openSession();
     const held = await one.ask("PUT", "/strict-names/leader", { meta: "one", timeoutMs: 20_000 });
@@ -144,7 +144,7 @@ describe("a session", () => {
 });
 
 describe("messages", () => {
-  test("to a group, a name and a pid reach sessions anywhere, in order", async () => {
+  test("messages to a group, name or pid reach HTTP sessions on any server, in order", async () => {
     const session = await here.openSession();
     await session.ask("PUT", "/groups/room", { meta: { seat: 1 } });
     await session.ask("PUT", "/names/listener");
@@ -168,7 +168,7 @@ describe("messages", () => {
     await speaker.ask("DELETE", "");
   });
 
-  test("a call waits for the session's answer, be it a result or a failure", async () => {
+  test("a call to an HTTP session waits for its result or error", async () => {
     const session = await here.openSession();
     await session.ask("PUT", "/names/answerer");
     await knows(there, "answerer", session.pid);
@@ -192,7 +192,7 @@ describe("messages", () => {
     expect(await lost).toMatchObject({ status: 404, body: { code: "NO_SUCH_PROCESS" } });
   });
 
-  test("a call whose caller has given up is not told any more", async () => {
+  test("a timed-out call is not delivered to an HTTP session", async () => {
     const session = await here.openSession();
     const call = (message: string, timeoutMs: number) =>
       there.ask("POST", "/v1/call", { to: { pid: session.pid }, message, timeoutMs });
@@ -203,14 +203,14 @@ describe("messages", () => {
     expect(body).toEqual({ events: [{ id: 2, kind: "call", call: "c2", message: "wanted" }], next: 2 });
     await session.ask("POST", "/replies", { call: "c2", result: "done" });
     expect((await wanted).body).toEqual({ result: "done" });
-    // What is over leaves nothing to be asked for again and again.
+    // An expired call must leave no event that makes every later poll return at once.
     expect((await call("over, too", 100)).status).toBe(504);
-    // By way of the caller's node, whose messages keep their order: the news that it has given up is there by then.
+    // Polls through the caller's node, whose messages stay in order, so the cancellation has arrived by then.
     const events = await there.get(`/v1/sessions/${session.id}/events?after=2&waitMs=20000`);
     expect(events.body).toEqual({ events: [], next: 3 });
   });
 
-  test("messages are told again to one that comes back with the last id it has, by stream or by poll", async () => {
+  test("an HTTP session replays events after the client's last event id, by stream or by poll", async () => {
     const session = await here.openSession();
     const say = (message: unknown) => here.ask("POST", "/v1/send", { to: { pid: session.pid }, message });
     for (const message of ["a", "b", "c"]) await say(message);
@@ -229,14 +229,14 @@ describe("messages", () => {
     await session.ask("DELETE", "");
   });
 
-  test("a second reader takes the place of the first", async () => {
+  test("a second event stream of a session replaces the first", async () => {
     const session = await here.openSession();
     using one = session.events();
     await eventually(async () => (await session.ask("GET", "")).body["expiresInMs"] === null);
     using two = session.events();
     await one.saw(({ event }) => event === "replaced");
     await eventually(() => one.hasEnded);
-    // As browsers do after each end: they stay away for good after this status, whichever server they ask.
+    // Browsers reconnect whenever a stream ends. This status stops them permanently, on any server.
     for (const { url } of [here, there]) {
       const headers = { accept: "text/event-stream", "last-event-id": one.lastId ?? "" };
       expect((await fetch(`${url}/v1/sessions/${session.id}/events`, { headers })).status).toBe(204);
@@ -247,7 +247,7 @@ describe("messages", () => {
     await two.saw(({ event }) => event === "ended");
   });
 
-  test("polls that wait at the same time are all answered, and none ends another", async () => {
+  test("concurrent polls of one session are all answered, and do not cancel each other", async () => {
     const session = await here.openSession();
     const isAnswered = [false, false];
     const polls = isAnswered.map(async (_, index) => {
@@ -268,8 +268,8 @@ describe("messages", () => {
   });
 });
 
-describe("the end of a server", () => {
-  test("killed, what its sessions held is gone everywhere", async () => {
+describe("server shutdown", () => {
+  test("killing an HTTP server removes its sessions' registrations on all nodes", async () => {
     const third = await start("third");
     const session = await new HttpClient(third.url).openSession();
     await session.ask("PUT", "/names/doomed");
@@ -286,7 +286,7 @@ describe("the end of a server", () => {
     expect(await asked).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("asked to end, it says that it is not ready, tells its sessions, serves on, and exits with 0", async () => {
+  test("on SIGTERM an HTTP server reports not ready, notifies its sessions, keeps serving, and exits with 0", async () => {
     await using third = await start("third", "--linger-ms", "1500");
     const client = new HttpClient(third.url);
     const session = await client.openSession();
@@ -303,7 +303,7 @@ describe("the end of a server", () => {
     await knows(here, "leaving", undefined);
   });
 
-  test("asked twice, it ends at once", async () => {
+  test("a second termination signal makes an HTTP server exit immediately", async () => {
     await using third = await start("third", "--linger-ms", "20000");
     const session = await new HttpClient(third.url).openSession();
     using events = session.events();

@@ -6,7 +6,7 @@ import { HttpClient, HttpSession } from "../../../support/http-client.ts";
 import { type Served, ServiceStage } from "../../../support/service-stage.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
-/* As behind a balancer that sends each request wherever it likes, and in workers of `node:cluster`, which share a port. */
+/* These tests send a session's requests to any server, as a load balancer or the workers of `node:cluster` would. */
 
 const WRITE = "write-token-0123456789";
 
@@ -24,14 +24,14 @@ afterAll(async () => {
   await stage?.[Symbol.asyncDispose]();
 });
 
-/** A session of one server, and how it is asked at another. */
+/** Opens a session on one server, and returns a client that reaches it through another. */
 async function openedAt(served: Served, asked = other): Promise<{ at: HttpSession; away: HttpSession }> {
   const at = await served.client.openSession();
   return { at, away: new HttpSession(asked.client, at.id, at.pid) };
 }
 
-describe("a session that another server has", () => {
-  test("a session that another server has does all that it does at its own", async () => {
+describe("a session owned by another server", () => {
+  test("all session operations work through a server that does not own the session", async () => {
     const { away } = await openedAt(home);
     expect(await away.ask("GET", "")).toMatchObject({
       status: 200,
@@ -58,7 +58,7 @@ describe("a session that another server has", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("and what is made in it have addresses, which the answers tell", async () => {
+  test("Location headers of sessions and monitors work on any server", async () => {
     const { headers } = await home.client.ask("POST", "/v1/sessions");
     const session = String(headers.get("location"));
     expect(await other.client.get(session)).toMatchObject({ status: 200 });
@@ -69,7 +69,7 @@ describe("a session that another server has", () => {
     expect(await other.client.ask("DELETE", session)).toMatchObject({ status: 200 });
   });
 
-  test("a session that another server has speaks under its own address, wherever it says something", async () => {
+  test("messages that a session sends through any server carry its own pid", async () => {
     const { at } = await openedAt(home);
     const { at: listener } = await openedAt(other);
     await listener.ask("PUT", "/groups/ears");
@@ -84,7 +84,7 @@ describe("a session that another server has", () => {
     ]);
   });
 
-  test("streams its events, and goes on where the client was at whichever server it comes back to", async () => {
+  test("a session's event stream resumes at the right position on any server", async () => {
     const { at, away } = await openedAt(home);
     const say = (message: unknown) => home.node.send(at.pid as Pid, message);
     using stream = away.events();
@@ -94,7 +94,7 @@ describe("a session that another server has", () => {
     await stream.saw(({ id }) => id === "2");
     expect(stream.events[0]?.data["message"]).toBe(large);
     stream[Symbol.dispose]();
-    // Its server hears that the client has hung up.
+    // Waits until the owning server learns that the client has disconnected.
     await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] !== null);
     say("c");
     using atHome = at.events("1");
@@ -107,7 +107,7 @@ describe("a session that another server has", () => {
     await eventually(() => back.hasEnded);
   });
 
-  test("a session that another server has is taken over by a WebSocket, and lives for its grace when that drops", async () => {
+  test("a WebSocket on another server can take over a session, which survives a drop for its grace period", async () => {
     const { at } = await openedAt(home);
     const address = `/v1/sessions/${at.id}/socket`;
     using socket = await SocketClient.connect(other.service.url, address);
@@ -124,10 +124,10 @@ describe("a session that another server has", () => {
     await expect(SocketClient.connect(other.service.url, address)).rejects.toThrow("404");
   });
 
-  test("a session of another server has its WebSocket cut off when its server does that, whatever the client does", async () => {
+  test("a forwarded WebSocket is closed when the session's server closes, even if the client is unresponsive", async () => {
     const third = await stage.serve();
     const { at } = await openedAt(third);
-    // Answers neither pings nor goodbyes.
+    // This client answers neither pings nor close frames.
     const client = connect(other.service.port, "127.0.0.1");
     let said = "";
     client.on("data", (bytes) => {
@@ -141,7 +141,7 @@ describe("a session that another server has", () => {
     await eventually(() => client.closed);
   });
 
-  test("a session that another server has is gone with its server, and the answer says so", async () => {
+  test("a request for a session whose server is gone gets an error that says so", async () => {
     const third = await stage.serve();
     const { away } = await openedAt(third);
     await third.service.close();
@@ -152,15 +152,15 @@ describe("a session that another server has", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("a session of an earlier version cannot be found, and the answer names that cause", async () => {
+  test("the error for a session on an older server version names that cause", async () => {
     const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
     expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
     expect(body["detail"]).toContain("belongs to a server of an older version");
   });
 });
 
-describe("the server that is asked", () => {
-  test("the server that is asked checks tokens and bodies itself, by its own rules", async () => {
+describe("the forwarding server", () => {
+  test("a server that forwards session requests checks tokens and bodies by its own rules", async () => {
     const strict = await stage.serve({
       tokens: [{ scope: "write", token: WRITE }],
       limits: { bodyBytes: 1_000 },
@@ -175,28 +175,28 @@ describe("the server that is asked", () => {
     const mine = new HttpSession(known, at.id, at.pid);
     expect(await mine.ask("GET", "")).toMatchObject({ status: 200 });
     expect(await mine.ask("PUT", "/names/big", { meta: "x".repeat(2_000) })).toMatchObject({ status: 413 });
-    // And the other way round: who was let in there is let in here.
+    // Conversely, the owning server accepts what the forwarding server has accepted.
     const theirs = await known.openSession();
     const away = new HttpSession(home.client, theirs.id, theirs.pid);
     expect(await away.ask("PUT", "/names/big", { meta: "x".repeat(2_000) })).toMatchObject({ status: 201 });
   });
 
-  test("the server that is asked counts requests by client, also when all of them are for another", async () => {
+  test("per-client rate limits also count requests forwarded to another server", async () => {
     const limited = await stage.serve({ limits: { requestsPerSecond: 1, requestBurst: 3 } });
     const { away: back } = await openedAt(limited, home);
     const { away } = await openedAt(home, limited);
     const answers = await Promise.all(Array.from({ length: 4 }, () => away.ask("GET", "")));
     expect(answers.map(({ status }) => status).sort()).toEqual([200, 200, 429, 429]);
-    // Those that others have let in are not counted again.
+    // Requests that another server has already admitted are not counted again.
     const handed = await Promise.all(Array.from({ length: 5 }, () => back.ask("GET", "")));
     expect(handed.every(({ status }) => status === 200)).toBe(true);
   });
 
-  test("the server that is asked hands on as many requests as it takes from others, and says when either is too many", async () => {
+  test("forwarded requests are limited in both directions, and the excess gets an error", async () => {
     const full = await stage.serve({ limits: { connections: 2 } });
     const { away } = await openedAt(full);
     const { at } = await openedAt(home);
-    // Over one connection, without waiting for answers.
+    // Pipelines the requests on one connection.
     const client = connect(full.service.port, "127.0.0.1");
     let said = "";
     client.on("data", (bytes) => {
@@ -222,7 +222,7 @@ describe("the server that is asked", () => {
     ]);
   });
 
-  test("the server that is asked sends those who wait to another one when it leaves", async () => {
+  test("a forwarding server that shuts down sends waiting clients to another server", async () => {
     const leaving = await stage.serve();
     const { at, away } = await openedAt(home, leaving);
     const polled = away.ask("GET", "/events?waitMs=60000");

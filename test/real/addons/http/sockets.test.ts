@@ -26,7 +26,7 @@ function holder(name: string): unknown {
 }
 
 describe("a session over a WebSocket", () => {
-  test("a session over a WebSocket does all that a session can do", async () => {
+  test("a WebSocket session supports all session operations", async () => {
     using one = await SocketClient.connect(here.service.url);
     using other = await SocketClient.connect(there.service.url);
     expect(await one.ask("register", { name: "s", meta: 1 })).toMatchObject({
@@ -61,7 +61,7 @@ describe("a session over a WebSocket", () => {
     expect(down).toMatchObject({ monitor: ok?.["monitor"], reason: { kind: "normal" } });
   });
 
-  test("a session over a WebSocket ends with the connection when that is closed in good order", async () => {
+  test("a WebSocket session ends when its connection closes cleanly", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=60000");
     await client.ask("register", { name: "closing" });
     await eventually(() => holder("closing") === client.pid);
@@ -69,7 +69,7 @@ describe("a session over a WebSocket", () => {
     await eventually(() => holder("closing") === undefined);
   });
 
-  test("a session over a WebSocket outlives a dropped connection for its grace, and is found again with all that came meanwhile", async () => {
+  test("a WebSocket session resumes within its grace period, with all missed events", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=60000");
     const { pid, session } = client;
     await client.ask("register", { name: "dropped" });
@@ -83,7 +83,7 @@ describe("a session over a WebSocket", () => {
     back.close();
   });
 
-  test("a session over a WebSocket is gone after its grace", async () => {
+  test("a disconnected WebSocket session ends after its grace period", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=0");
     await client.ask("register", { name: "dropped for good" });
     await eventually(() => holder("dropped for good") === client.pid);
@@ -91,7 +91,7 @@ describe("a session over a WebSocket", () => {
     await eventually(() => holder("dropped for good") === undefined);
   });
 
-  test("a new connection takes the place of the last", async () => {
+  test("a new WebSocket connection to a session replaces the previous one", async () => {
     using one = await SocketClient.connect(here.service.url);
     using two = await SocketClient.connect(here.service.url, `/v1/sessions/${one.session}/socket`);
     expect((await one.closed)[0]).toBe(1_008);
@@ -114,7 +114,7 @@ describe("a session over a WebSocket", () => {
     '{"id":1,"op":"send","to":{"pid":"a","name":"b"},"message":1}',
     '{"id":1,"op":"register","name":"x","__proto__":{"y":1},"timeoutMs":-1}',
     Buffer.from([0, 255]),
-  ])("a message %j is answered with a problem, and the connection lives on", async (nonsense) => {
+  ])("invalid WebSocket message %j gets an error reply, and the connection stays open", async (nonsense) => {
     using client = await SocketClient.connect(here.service.url);
     client.send(nonsense);
     await eventually(() => client.received.some(({ error }) => error?.["status"] === 400));
@@ -122,7 +122,7 @@ describe("a session over a WebSocket", () => {
     client.close();
   });
 
-  test("a message over the limit closes the connection, and its session ends after the grace", async () => {
+  test("an oversized WebSocket message closes the connection, and the session ends after its grace period", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=0");
     await client.ask("register", { name: "too large" });
     client.send(JSON.stringify({ id: 1, op: "send", to: { name: "x" }, message: "x".repeat(1_100_000) }));
@@ -131,7 +131,7 @@ describe("a session over a WebSocket", () => {
   });
 });
 
-describe("who may connect", () => {
+describe("WebSocket authorization", () => {
   let guarded: Served;
 
   beforeAll(async () => {
@@ -143,7 +143,7 @@ describe("who may connect", () => {
     });
   });
 
-  test("a token may come as a subprotocol, as browsers can set no headers", async () => {
+  test("a token can be passed as a WebSocket subprotocol, since browsers cannot set headers", async () => {
     using client = await SocketClient.connect(guarded.service.url, "/v1/socket", [`rollcall.token.${ADMIN}`]);
     expect(await client.ask("join", { group: "g" })).toMatchObject({ ok: {} });
     client.close();
@@ -167,7 +167,7 @@ describe("who may connect", () => {
   });
 
   test.each(["GET //[ HTTP/1.1", "GET /v1/socket HTTP/1.1\r\nSec-WebSocket-Version: 99"])(
-    "a handshake that is none is refused and hung up on: %j",
+    "a malformed WebSocket handshake is refused and disconnected: %j",
     async (start) => {
       const socket = connect(here.service.port, "127.0.0.1");
       let said = "";
@@ -180,7 +180,7 @@ describe("who may connect", () => {
     },
   );
 
-  test("a page of another origin is refused, unless it is let in: then its browser is told so", async () => {
+  test("cross-origin requests are refused unless allowed, and allowed ones get CORS headers", async () => {
     const page = { headers: { origin: "https://pages.example" } };
     expect((await fetch(`${here.service.url}/v1/nodes`, page)).status).toBe(403);
     const { service } = await stage.serve({ origins: ["https://pages.example"] });
@@ -208,7 +208,7 @@ describe("who may connect", () => {
     expect([stranger.status, stranger.headers.get("access-control-allow-origin")]).toEqual([403, null]);
   });
 
-  test("a WebSocket that does not answer does not keep the service from closing", async () => {
+  test("an unresponsive WebSocket does not block the service from closing", async () => {
     const { service } = await stage.serve();
     const socket = connect(service.port, "127.0.0.1");
     const handshake = [

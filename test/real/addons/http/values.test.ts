@@ -48,7 +48,7 @@ async function ask(
   return { status: answer.status, text: await answer.text(), headers: answer.headers };
 }
 
-/** Everything that the server says until it hangs up. */
+/** Sends the text, and returns everything that the server sends until it closes the connection. */
 async function say(text: string): Promise<string> {
   const socket = connect(served.service.port, "127.0.0.1");
   let said = "";
@@ -67,13 +67,16 @@ describe("a value in a body", () => {
     ['{"a":[1e400]}', "message.a[0] is a number that does not fit"],
     ['{"a":1,"a":2}', "message.a appears twice"],
     ['"\\ud800"', "lone surrogate"],
-  ])("a value in a body that would arrive changed is refused by its place: %s", async (message, why) => {
-    const body = `{"to":{"name":"echo"},"message":${message}}`;
-    const { status, text } = await ask("POST", "/v1/call", body);
-    expect([status, JSON.parse(text).detail]).toEqual([400, expect.stringContaining(why)]);
-  });
+  ])(
+    "a JSON body that cannot be parsed losslessly is rejected with the value's path: %s",
+    async (message, why) => {
+      const body = `{"to":{"name":"echo"},"message":${message}}`;
+      const { status, text } = await ask("POST", "/v1/call", body);
+      expect([status, JSON.parse(text).detail]).toEqual([400, expect.stringContaining(why)]);
+    },
+  );
 
-  test("in metadata is looked at as well, and one that JavaScript has a word for arrives", async () => {
+  test("HTTP metadata is rejected if a number would lose digits, and is otherwise preserved", async () => {
     const { body } = await served.client.get("/livez");
     expect(body).toEqual({ ok: true });
     const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
@@ -101,7 +104,7 @@ describe("a body", () => {
     ["packed by deflate", deflateSync(CALL), { "content-encoding": "deflate" }],
     ["packed by deflate without a header", deflateRawSync(CALL), { "content-encoding": "deflate" }],
     ["packed by brotli", brotliCompressSync(CALL), { "content-encoding": "br" }],
-  ])("a body %s is read as what it is", async (_what, body, headers) => {
+  ])("an HTTP body %s is decoded correctly", async (_what, body, headers) => {
     expect(await ask("POST", "/v1/call", body, headers)).toMatchObject({
       status: 200,
       text: '{"result":"café"}\n',
@@ -152,7 +155,7 @@ describe("a body", () => {
       400,
       /^Unrecognized key: "timeout"$/,
     ],
-  ])("a body %s is refused in words", async (_what, body, headers, status, why) => {
+  ])("an HTTP body %s is rejected with an explanation", async (_what, body, headers, status, why) => {
     const answer = await ask("POST", "/v1/call", body, headers);
     expect([answer.status, JSON.parse(answer.text).detail]).toEqual([status, expect.stringMatching(why)]);
     const takes = headers["content-encoding"] === "compress" ? "gzip, deflate, br" : null;
@@ -160,17 +163,17 @@ describe("a body", () => {
     expect(answer.text).toMatch(/\}\n$/);
   });
 
-  test("a body that is not there may be said to be anything", async () => {
+  test("a request without a body may have any Content-Type", async () => {
     const type = { "content-type": "application/x-www-form-urlencoded" };
     const { status, text } = await ask("POST", "/v1/sessions", undefined, type);
     expect(status).toBe(201);
-    // As the shell likes it.
+    // The response ends with a newline, for use in a shell.
     expect(text).toMatch(/\}\n$/);
     await ask("DELETE", `/v1/sessions/${JSON.parse(text).session}`);
   });
 });
 
-test("a name in an address is UTF-8, or refused; a percent sign may stand for itself", async () => {
+test("a name in a URL must be valid UTF-8, and may contain a bare percent sign", async () => {
   const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
   const put = async (name: string) => {
     const { status, text } = await ask("PUT", `/v1/sessions/${session}/names/${name}`);
@@ -185,10 +188,10 @@ test("a name in an address is UTF-8, or refused; a percent sign may stand for it
   await ask("DELETE", `/v1/sessions/${session}`);
 });
 
-describe("a request of a WebSocket", () => {
+describe("WebSocket requests", () => {
   const bearer = `base64url.bearer.rollcall.${Buffer.from(ADMIN).toString("base64url")}`;
 
-  test("a request of a WebSocket is answered under the id that it has, however large, and refused for what would arrive changed", async () => {
+  test("a WebSocket reply preserves a huge request id, and lossy message values are rejected", async () => {
     using client = await SocketClient.connect(served.service.url, "/v1/socket", [bearer]);
     const texts: string[] = [];
     client.onText((text) => texts.push(text));
@@ -212,24 +215,24 @@ describe("behind a proxy", () => {
     ["/metrics", "[fd00::7]:4780", "200"],
     ["/v1/nodes", "rollcall.example", "200"],
     ["/v1/nodes", "evil.example", "403"],
-  ])("behind a proxy %s at %s is answered %s", async (path, host, status) => {
+  ])("behind a proxy, a request for %s with host %s gets status %s", async (path, host, status) => {
     const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
     expect((await say(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
   });
 
-  test("idle connections are kept longer than load balancers keep theirs, or as long as it is told", async () => {
+  test("the HTTP keep-alive timeout is configurable, and by default exceeds that of load balancers", async () => {
     expect((await ask("GET", "/livez")).headers.get("keep-alive")).toBe("timeout=75");
     const { service } = await stage.serve({ limits: { keepAliveMs: 5_000 } });
     expect((await fetch(`${service.url}/livez`)).headers.get("keep-alive")).toBe("timeout=5");
   });
 
-  test("a service on another address of the machine takes its own URL", async () => {
+  test("an HTTP service on another local address accepts requests for its own URL", async () => {
     const { service } = await stage.serve({ host: "127.0.0.2" });
     expect((await fetch(`${service.url}/v1/nodes`)).status).toBe(200);
   });
 });
 
-describe("what HTTP demands beside a status", () => {
+describe("required response headers", () => {
   const CLOSE = "host: localhost\r\nconnection: close";
   const UPGRADE = "host: localhost\r\nconnection: upgrade\r\nupgrade: websocket";
   const KNOWN = `authorization: Bearer ${ADMIN}`;
@@ -246,13 +249,13 @@ describe("what HTTP demands beside a status", () => {
     ["no WebSocket", `GET /v1/socket HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 426, "upgrade: websocket"],
     ["no token", `GET /v1/nodes HTTP/1.1\r\n${CLOSE}`, 401, 'www-authenticate: Bearer realm="rollcall"'],
     ["a WebSocket without one", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
-  ])("%s is answered with the header that HTTP demands", async (_what, request, status, header) => {
+  ])("the response to %s has the header that HTTP requires", async (_what, request, status, header) => {
     const said = await say(request);
     expect(said.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
     expect(said).toContain(`\r\n${header}`);
   });
 
-  test("an address that is not there is not there for any method", async () => {
+  test("an unknown HTTP path returns 404 for every method", async () => {
     for (const method of ["GET", "DELETE", "PATCH"])
       expect((await ask(method, "/v1/nowhere")).status).toBe(404);
   });

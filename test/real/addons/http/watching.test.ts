@@ -8,13 +8,13 @@ import { ServiceStage } from "../../../support/service-stage.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const SESSIONS = 200;
-/** Each reads every change: what they cost together grows with their number, and nothing else does. */
+/** Every watcher reads every change, so the total cost grows only with their number. */
 const WATCHERS = 400;
-/** For how long things change, at least: `WATCH_SECONDS` for longer. */
+/** The minimum time for which changes are made. Set `WATCH_SECONDS` for a longer run. */
 const SECONDS = Number(process.env["WATCH_SECONDS"] ?? 0);
 const LEAST_ROUNDS = 21;
 
-/** One watcher, which comes back where it was when its stream ends, as browsers do. */
+/** A watch client that resumes from its last position when its stream ends, as browsers do. */
 class Watcher {
   readonly table = new Map<string, unknown>();
   resyncs = 0;
@@ -32,7 +32,7 @@ class Watcher {
     this.#request?.destroy();
   }
 
-  /** As when the way to the server breaks. */
+  /** Drops the connection, as a network failure would. */
   drop(): void {
     this.#request?.destroy();
   }
@@ -82,7 +82,7 @@ class Watcher {
 
 describe("many sessions and watchers", () => {
   test(
-    `${SESSIONS} sessions and ${WATCHERS} watchers, some of whose connections break, while nodes are killed: every watcher ends with the table, and nothing is left`,
+    `${WATCHERS} watchers of ${SESSIONS} sessions converge without leaks, despite dropped connections and killed nodes`,
     async () => {
       await using nats = await NatsServer.start();
       const env = { NATS_URL: nats.url, ROLLCALL_CLUSTER: "watching" };
@@ -128,9 +128,9 @@ describe("many sessions and watchers", () => {
       const after = await metricsOf(client);
       for (const name of ["http_websockets", "http_session_events", "http_waits", "bugs_total"])
         expect([name, after.get(name)]).toEqual([name, 0]);
-      // The one process is that by which the service calls itself.
+      // The remaining process is the one that the service uses to call itself.
       expect(after.get("processes")).toBe(1);
-      // Sockets of ours that Node has not closed yet are among its handles, and what was read is in its memory, until it tidies up.
+      // Node.js closes sockets and frees read buffers lazily, so the handle count and memory take a while to fall.
       await eventually(async () => {
         const now = await metricsOf(client);
         const more = (name: string) => (now.get(name) ?? 0) - (before.get(name) ?? 0);
@@ -142,7 +142,7 @@ describe("many sessions and watchers", () => {
   );
 });
 
-/** A node that holds names, and is killed when the server knows of them. */
+/** Starts a node that registers names, and kills it once the server has seen them. */
 async function killNodeWithNames(
   env: Readonly<Record<string, string>>,
   round: number,
@@ -155,7 +155,7 @@ async function killNodeWithNames(
   await eventually(async () => (await client.get(`/v1/names/r${round}`)).status === 200);
 }
 
-/** By name without its prefix, and what has no labels. */
+/** Returns the unlabelled metrics, by name without the prefix. */
 async function metricsOf({ url }: HttpClient): Promise<ReadonlyMap<string, number>> {
   const text = await (await fetch(`${url}/metrics`)).text();
   return new Map(
@@ -168,7 +168,7 @@ function same(one: ReadonlyMap<string, unknown>, other: ReadonlyMap<string, unkn
 }
 
 describe("a watch", () => {
-  test("a watch of groups, nodes and the timeline tells what happens to them", async () => {
+  test("HTTP watches stream changes of groups, nodes and the timeline", async () => {
     await using stage = await ServiceStage.start();
     const { client, node } = await stage.serve();
     using groups = client.stream("/v1/watch/groups?prefix=a");
@@ -205,13 +205,13 @@ describe("a watch", () => {
   test.each([
     ["/v1/watch/nothing", 400],
     ["/v1/watch/names?scope=unknown", 404],
-  ])("a watch at %s is refused with %d", async (path, status) => {
+  ])("an HTTP watch at %s is refused with status %d", async (path, status) => {
     await using stage = await ServiceStage.start();
     const { client } = await stage.serve();
     expect((await client.get(path)).status).toBe(status);
   });
 
-  test("asked for its head alone, is not opened", async () => {
+  test("a HEAD request does not open an HTTP watch", async () => {
     await using stage = await ServiceStage.start();
     const { service } = await stage.serve();
     const response = await fetch(`${service.url}/v1/watch/names`, { method: "HEAD" });
@@ -220,7 +220,7 @@ describe("a watch", () => {
     expect(metrics).toMatch(/^rollcall_http_watchers 0$/m);
   });
 
-  test("over the limit of watchers is refused, and room is made when one goes", async () => {
+  test("an HTTP watch over the limit is refused until another watcher disconnects", async () => {
     await using stage = await ServiceStage.start();
     const { client } = await stage.serve({ limits: { watchers: 1 } });
     using one = client.stream("/v1/watch/names");

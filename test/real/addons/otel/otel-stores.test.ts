@@ -42,7 +42,7 @@ async function start(before: (method: string) => unknown = () => undefined) {
   return { spans, shells, node, cart: node.object(Cart, "ann") };
 }
 
-test("claims, saves, deletes and their retries run in the span of their load or save", async () => {
+test("store requests and their retries run in the span of their load or save", async () => {
   const failed = new Set<string>();
   const transaction = new AsyncLocalStorage<string>();
   const transactions = new Set<string | undefined>();
@@ -57,13 +57,13 @@ test("claims, saves, deletes and their retries run in the span of their load or 
   expect([...transactions]).toEqual([undefined]);
 });
 
-test("the queries of an unsampled call are not exported", async () => {
+test("store queries of an unsampled call are not exported as spans", async () => {
   const { cart, shells, spans } = await start();
   await shells.until(spans.unsampled(() => cart.add()));
   expect(spans.all).toEqual([]);
 });
 
-test("a shared save runs in the first sampled trace, and is linked with the others", async () => {
+test("a save shared by several calls runs in the first sampled trace, and links to the others", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);
@@ -84,7 +84,7 @@ test("a shared save runs in the first sampled trace, and is linked with the othe
   expect(spans.links).toEqual(["one: save cart -> two: save cart", "two: save cart -> one: save cart"]);
 });
 
-test("the save that a read causes belongs to the read, not to the running call", async () => {
+test("a save caused by a read is traced under the read, not under the running call", async () => {
   const { cart, shells, spans } = await start();
   spans.within("call", () => cart.hang()).catch(() => undefined);
   await shells.run(10);
@@ -105,7 +105,7 @@ async function answered<T>(shells: Shells, calls: Promise<T>): Promise<void> {
   await done;
 }
 
-test("a PostgreSQL batch runs in the trace of one of its own saves, and the cleanup in none", async () => {
+test("a PostgreSQL batch is traced under one of its own saves, and cleanup is not traced", async () => {
   const server = await PostgresServer.start();
   const pool = new pg.Pool({ connectionString: server.url });
   onTestFinished(async () => {

@@ -103,7 +103,7 @@ async function start(
   return { shells, a, b, c, buy: () => shells.until(a.call({ name: "shop" }, 1)) };
 }
 
-test("a failure three hops deep is one trace, and metrics count it", async () => {
+test("a failure three calls deep produces one trace, and is counted in metrics", async () => {
   const { a, buy } = await start();
   await buy();
   exporter.reset();
@@ -149,7 +149,7 @@ test("a failure three hops deep is one trace, and metrics count it", async () =>
   expect(await pointsOf("rollcall.object.mailbox")).toMatchObject([{ value: 0 }]);
 });
 
-test("load, onStart, save and effects are children of the object's call", async () => {
+test("spans for load, onStart, save and effects are children of the object call's span", async () => {
   const { shells, b } = await start();
   await shells.until(b.object(Stock, "pear").take());
   await shells.until(b.object(Stock, "pear").left());
@@ -160,7 +160,7 @@ test("load, onStart, save and effects are children of the object's call", async 
   expect(paths()).toContain("stock/left@b > stock/left@a");
 });
 
-test("sends, publishes and broadcasts reach their handlers in the trace", async () => {
+test("trace context reaches the handlers of sends, publishes and broadcasts", async () => {
   const { shells, a, b } = await start();
   for (const node of [a, b]) {
     node.groups.join(
@@ -220,7 +220,7 @@ test("a span does not leak into the next message", async () => {
   );
 });
 
-test("a trace that is not sampled stays so on other nodes", async () => {
+test("an unsampled trace stays unsampled on other nodes", async () => {
   const { shells } = await start();
   const tracerProvider = new NodeTracerProvider({ sampler: new AlwaysOffSampler() });
   const client = await shells.start("client", { telemetry: openTelemetry({ tracerProvider }) });
@@ -241,7 +241,7 @@ test.each<[string, Telemetry]>([
     { attach: () => ({ ...hook, startSpan: () => ({ context: "x", enter: broken, end: broken }) }) },
   ],
   ["there is no SDK", openTelemetry()],
-])("calls work if %s", async (what, telemetry) => {
+])("calls still work with OpenTelemetry if %s", async (what, telemetry) => {
   for (const api of [trace, context, metrics]) api.disable();
   const { shells, a, buy } = await start(telemetry);
   await buy();

@@ -8,7 +8,7 @@ import { heardBy, next, range, roundTrip, stagePerTest } from "./stage.ts";
 const stage = stagePerTest();
 
 describe.concurrent("emits", () => {
-  test("rooms and except select each socket once", async () => {
+  test("Socket.IO room and except filters select each socket once", async () => {
     const [a, b] = await stage().pair();
     const near = await stage().guest(a, ["x"]);
     const both = await stage().guest(b, ["x", "y"]);
@@ -27,7 +27,7 @@ describe.concurrent("emits", () => {
     ]);
   });
 
-  test("flags and onAnyOutgoing work on other servers", async () => {
+  test("Socket.IO emit flags and onAnyOutgoing work across servers", async () => {
     const [a, b] = await stage().pair();
     const guest = await stage().guest(b);
     const [outgoing, compressed] = [[] as unknown[], [] as unknown[]];
@@ -44,7 +44,7 @@ describe.concurrent("emits", () => {
     expect(await heardBy(a, guest)).toEqual([["writable", "plain"]]);
   });
 
-  test("remote clients get what local clients get", async () => {
+  test("remote Socket.IO clients receive the same values as local clients", async () => {
     class Point {
       x = 1;
       method = (): number => 2;
@@ -64,7 +64,7 @@ describe.concurrent("emits", () => {
     expect(far.heard).toStrictEqual(near.heard);
   });
 
-  test("messages of several megabytes arrive in order", async () => {
+  test("Socket.IO messages of several megabytes arrive in order", async () => {
     const nats = stage().own(await NatsServer.start({ config: `max_payload: ${128 * 1024}` }));
     const [a, b] = await stage().pair({ busPort: nats.port });
     const guest = await stage().guest(b);
@@ -75,7 +75,7 @@ describe.concurrent("emits", () => {
     expect([first === text, second, bytes.equals(third as Buffer), fourth]).toEqual([true, 1, true, 2]);
   });
 
-  test("numeric, empty and long rooms stay distinct", async () => {
+  test("numeric, empty and long Socket.IO room names stay distinct", async () => {
     const [a, b] = await stage().pair();
     const rooms = [7, "", "r".repeat(100_000), "__proto__", "a.*>\n\0", "null"];
     const [odd, text] = [await stage().guest(b, rooms), await stage().guest(b, ["7"])];
@@ -83,7 +83,7 @@ describe.concurrent("emits", () => {
     expect(await heardBy(a, odd, text)).toEqual([range(rooms.length), [rooms.length]]);
   });
 
-  test("values that cannot be encoded reach onError", async () => {
+  test("the Socket.IO adapter reports values that cannot be encoded to onError", async () => {
     const [a, b] = await stage().pair();
     const [near, far] = [await stage().guest(a), await stage().guest(b)];
     const cyclic: Record<string, unknown> = {};
@@ -99,20 +99,23 @@ describe.concurrent("emits", () => {
     expect(a.errors).toHaveLength(8);
   });
 
-  test.for(["drain", "stop"] as const)("a server works locally after node.%s()", async (ending) => {
-    const [a] = await stage().pair();
-    const guest = await stage().guest(a);
-    const ended = a.node[ending]();
-    a.io.emit("say", "during");
-    await ended;
-    await guest.socket.join("x");
-    a.io.socketsJoin("y");
-    a.io.serverSideEmit("ignored");
-    a.io.of("/new").emit("say", "nobody");
-    a.io.to("y").emit("say", "after");
-    expect(await a.io.timeout(60_000).emitWithAck("ask")).toEqual([guest.socket.id]);
-    expect(guest.heard).toEqual(["during", "after"]);
-  });
+  test.for(["drain", "stop"] as const)(
+    "a Socket.IO server still works locally after node.%s()",
+    async (ending) => {
+      const [a] = await stage().pair();
+      const guest = await stage().guest(a);
+      const ended = a.node[ending]();
+      a.io.emit("say", "during");
+      await ended;
+      await guest.socket.join("x");
+      a.io.socketsJoin("y");
+      a.io.serverSideEmit("ignored");
+      a.io.of("/new").emit("say", "nobody");
+      a.io.to("y").emit("say", "after");
+      expect(await a.io.timeout(60_000).emitWithAck("ask")).toEqual([guest.socket.id]);
+      expect(guest.heard).toEqual(["during", "after"]);
+    },
+  );
 
   test("io.close() waits for async disconnect listeners, and reports later emits", async () => {
     const [a, b] = await stage().pair();
@@ -124,10 +127,10 @@ describe.concurrent("emits", () => {
     expect(String(a.errors)).toContain("did not reach other servers");
   });
 
-  test("io.close() delivers the last emits first", async () => {
+  test("io.close() delivers pending emits before it closes", async () => {
     const [a, b] = await stage().pair();
     const guest = await stage().guest(b);
-    // More than a link sends without an acknowledgement.
+    // This is more than a server sends to a peer without waiting for an acknowledgement.
     a.io.emit("ballast", "x".repeat(5_000_000));
     a.io.emit("say", "last");
     await a.io.close();
@@ -136,7 +139,7 @@ describe.concurrent("emits", () => {
     expect(await heardBy(b, guest)).toEqual([["last"]]);
   });
 
-  test("parent namespaces reach children on other servers", async () => {
+  test("emits to a Socket.IO parent namespace reach its children on other servers", async () => {
     const [a, b] = await stage().pair({ server: { cleanupEmptyChildNamespaces: true } });
     const [parent] = [a.io.of(/^\/team-/), b.io.of(/^\/team-/)];
     for (const name of ["/team-1", "/team-2"]) await stage().guest(a, [], name);
@@ -153,7 +156,7 @@ describe.concurrent("emits", () => {
     ]);
   });
 
-  test("commands keep their order with emits", async () => {
+  test("Socket.IO commands and emits stay in order across servers", async () => {
     const [a, b] = await stage().pair();
     const guests = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
     const bystander = await stage().guest(b);
@@ -175,7 +178,7 @@ describe.concurrent("emits", () => {
     expect(await heardBy(a, bystander)).toEqual([[]]);
   });
 
-  test("applications with different keys stay apart", async () => {
+  test("Socket.IO applications with different adapter keys are isolated", async () => {
     const [a, b] = await stage().pair();
     const other = await stage().site({ adapter: { key: "other" } });
     const guests = [await stage().guest(b), await stage().guest(other)];
@@ -184,7 +187,7 @@ describe.concurrent("emits", () => {
     expect(await heardBy(a, ...guests)).toEqual([[1], []]);
   });
 
-  test("bad options are refused by name", async () => {
+  test("the Socket.IO adapter rejects invalid options and names them", async () => {
     const node = await stage().node();
     const bad = { key: "", bufferBytes: 0, peerTimeoutMs: "1", recoveryBytes: Number.NaN, announce: true };
     for (const [name, value] of Object.entries({ ...bad, onError: 1, requestsTimeout: 1 }))

@@ -7,7 +7,7 @@ import { heardBy, next, roundTrip, stagePerTest } from "./stage.ts";
 const stage = stagePerTest();
 
 describe.concurrent("requests", () => {
-  test("acknowledgements come from all selected clients", async () => {
+  test("a Socket.IO broadcast collects acknowledgements from all selected clients", async () => {
     const [a, b, c] = await stage().trio();
     const guests = [await stage().guest(a), await stage().guest(b, ["x"]), await stage().guest(c, ["x"])];
     const ids = guests.map(({ socket }) => socket.id);
@@ -22,7 +22,7 @@ describe.concurrent("requests", () => {
     expect(echoes.sort()).toStrictEqual([Buffer.of(1), undefined]);
   });
 
-  test("a timeout leaves no callbacks behind", async () => {
+  test("a timed-out Socket.IO broadcast leaks no acknowledgement callbacks", async () => {
     const [a, b] = await stage().pair();
     const guests = [await stage().guest(a), await stage().guest(b)];
     const asked = guests.map(({ client }) => next(client, "ignored"));
@@ -49,7 +49,7 @@ describe.concurrent("requests", () => {
     expect(await a.io.except("x").fetchSockets()).toHaveLength(1);
   });
 
-  test("a remote socket answers, joins and disconnects", async () => {
+  test("a remote Socket.IO socket can acknowledge, join rooms and be disconnected", async () => {
     const [a, b] = await stage().pair();
     const guest = await stage().guest(b);
     const [remote = expect.unreachable()] = await a.io.fetchSockets();
@@ -85,7 +85,7 @@ describe.concurrent("requests", () => {
     expect(await a.io.of("/some").serverSideEmitWithAck("silent")).toEqual([undefined]);
   });
 
-  test("counts follow joins, leaves and disconnects", async () => {
+  test("Socket.IO socket counts follow joins, leaves and disconnects", async () => {
     const [a, b] = await stage().pair();
     const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x", "y"])];
     const adapter = adapterOf(a.io);
@@ -101,7 +101,7 @@ describe.concurrent("requests", () => {
     expect([adapter.socketCount(), adapter.roomCounts().size]).toEqual([1, 2]);
   });
 
-  test("the Admin UI manages sockets of other servers", async () => {
+  test("the Socket.IO Admin UI manages sockets of other servers", async () => {
     const [a, b] = await stage().pair();
     for (const { io } of [a, b]) instrument(io, { auth: false, mode: "development" });
     const guest = await stage().guest(b);

@@ -13,7 +13,7 @@ async function delayedPair() {
 }
 
 describe.concurrent("routing", () => {
-  test("a server without members receives no emits", async () => {
+  test("a Socket.IO server without members of a room receives none of its emits", async () => {
     const [a, b, c] = await stage().trio();
     const [member, former] = [await stage().guest(b, ["x"]), await stage().guest(c, ["x"])];
     former.socket.leave("x");
@@ -24,11 +24,11 @@ describe.concurrent("routing", () => {
     a.io.of("/elsewhere").emit("say", text);
     await heardBy(a, member);
     expect(member.heard).toHaveLength(2);
-    // Heartbeats go on.
+    // Heartbeats still cause some traffic.
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
   });
 
-  test("emits that outrun a join are forwarded", async () => {
+  test("Socket.IO emits sent before a room join has replicated are forwarded", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await stage().guest(b);
     a.io.to("x").emit("say", "before the join");
@@ -43,7 +43,7 @@ describe.concurrent("routing", () => {
     expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);
   });
 
-  test("emits reach a socket and namespace still unannounced", async () => {
+  test("Socket.IO emits reach a socket and namespace that other servers do not know yet", async () => {
     const { a, b, proxy } = await delayedPair();
     proxy.stall();
     b.io.of("/new");
@@ -59,7 +59,7 @@ describe.concurrent("routing", () => {
     expect(heard).toEqual(["namespace", "id"]);
   });
 
-  test("an emit precedes socketsLeave despite an unannounced join", async () => {
+  test("a Socket.IO emit stays ahead of socketsLeave, even before the join has replicated", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await stage().guest(b);
     proxy.stall();
@@ -70,12 +70,12 @@ describe.concurrent("routing", () => {
     expect(await heardBy(a, guest)).toEqual([["bye"]]);
   });
 
-  test("an awaited join waits for reachable servers only", async () => {
+  test("an awaited Socket.IO join waits only for reachable servers", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await stage().guest(a);
     const beganMs = performance.now();
     await guest.socket.join("x");
-    // On a slow machine the join may have given up.
+    // On a slow machine the join may have timed out.
     if (performance.now() - beganMs < 400) expect(adapterOf(b.io).socketCount("x")).toBe(1);
     proxy.stall();
     await guest.socket.join("y");
@@ -83,15 +83,18 @@ describe.concurrent("routing", () => {
     proxy.heal();
   });
 
-  test.for(["both servers", "the receiver"])("unannounced rooms work when set on %s", async (where) => {
-    const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
-    const [a, b] = await stage().pair(where === "both servers" ? partial : {}, partial);
-    const guest = await stage().guest(b, ["chat:1", "quiet"]);
-    const rooms = ["chat:1", "quiet", guest.socket.id];
-    for (const room of rooms) a.io.to(room).emit("say", room);
-    expect(await heardBy(a, guest)).toEqual([rooms]);
-    expect(await a.io.in("quiet").fetchSockets()).toHaveLength(1);
-    expect([...adapterOf(a.io).roomCounts()]).toEqual([["chat:1", 1]]);
-    expect([a, b].map(({ io }) => adapterOf(io).socketCount("quiet"))).toEqual([0, 1]);
-  });
+  test.for(["both servers", "the receiver"])(
+    "Socket.IO rooms excluded from replication work when configured on %s",
+    async (where) => {
+      const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
+      const [a, b] = await stage().pair(where === "both servers" ? partial : {}, partial);
+      const guest = await stage().guest(b, ["chat:1", "quiet"]);
+      const rooms = ["chat:1", "quiet", guest.socket.id];
+      for (const room of rooms) a.io.to(room).emit("say", room);
+      expect(await heardBy(a, guest)).toEqual([rooms]);
+      expect(await a.io.in("quiet").fetchSockets()).toHaveLength(1);
+      expect([...adapterOf(a.io).roomCounts()]).toEqual([["chat:1", 1]]);
+      expect([a, b].map(({ io }) => adapterOf(io).socketCount("quiet"))).toEqual([0, 1]);
+    },
+  );
 });

@@ -7,7 +7,7 @@ import { heardBy, next, range, stagePerTest } from "./stage.ts";
 const stage = stagePerTest();
 
 describe.concurrent("an emitter", () => {
-  test("selects sockets and keeps commands in order", async () => {
+  test("a Socket.IO emitter targets the selected sockets, and keeps commands in order", async () => {
     const [a, b] = await stage().pair();
     b.io.of("/orders");
     const [x, y] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x", "y"])];
@@ -27,7 +27,7 @@ describe.concurrent("an emitter", () => {
     expect(x.socket.connected).toBe(true);
   });
 
-  test("sends a burst before a drain, and reports one that a stop cuts off", async () => {
+  test("a Socket.IO emitter flushes a burst on drain, and reports one that stop() cuts off", async () => {
     const guest = await stage().guest(await stage().site());
     const burst = async (ending: "drain" | "stop") => {
       const { emitter, errors, node } = await stage().emitter();
@@ -40,7 +40,7 @@ describe.concurrent("an emitter", () => {
     expect(await burst("stop")).toContain("stopped before all emits were sent");
   });
 
-  test("gets answers without counting as a server", async () => {
+  test("a Socket.IO emitter receives acknowledgements without counting as a server", async () => {
     const site = await stage().site();
     const { id } = (await stage().guest(site, ["x"])).socket;
     site.io.on("double", (value, answer) => answer(2 * value));
@@ -58,7 +58,7 @@ describe.concurrent("an emitter", () => {
     expect(await site.io.serverSideEmitWithAck("anybody")).toEqual([]);
   });
 
-  test("delivers emits made just before node.stop()", async () => {
+  test("a Socket.IO emitter delivers emits made just before node.stop()", async () => {
     const guest = await stage().guest(await stage().site(), ["x"]);
     const { emitter, node } = await stage().emitter();
     for (const index of range(50)) emitter.to("x").emit("say", index);
@@ -67,7 +67,7 @@ describe.concurrent("an emitter", () => {
     expect(guest.heard).toEqual(range(50));
   });
 
-  test("reports bad values, missing servers and use after close", async () => {
+  test("a Socket.IO emitter reports invalid values, missing servers and use after close", async () => {
     const { emitter, errors } = await stage().emitter();
     expect(() => emitter.emit("disconnect")).toThrow(InvalidArgumentError);
     expect(() => emitter.emit("say", () => undefined)).toThrow("emitWithAck");

@@ -16,7 +16,7 @@ const GRACE = {
 
 const isAlone = ({ io }: Site): boolean => adapterOf(io).stats().servers === 0;
 
-/** A sender, and a guest whose server has lost the bus until `heal()`. */
+/** Starts a sender, and a client whose server is cut off from the bus until `heal()`. */
 async function cutOff(adapter: NonNullable<SiteOptions["adapter"]>) {
   const proxy = await stage().proxy();
   const failureDetection = GRACE.longer;
@@ -32,7 +32,7 @@ async function cutOff(adapter: NonNullable<SiteOptions["adapter"]>) {
 }
 
 describe.concurrent("faults", () => {
-  test("requests end when a server is killed", async () => {
+  test("pending Socket.IO requests settle when a server is killed", async () => {
     const [a, b] = await stage().pair({ failureDetection: { disconnectGraceMs: 750 } }, {});
     const survivor = await stage().guest(b);
     b.io.on("ask", (answer) => answer("b"));
@@ -54,33 +54,36 @@ describe.concurrent("faults", () => {
     await single;
   });
 
-  test.for(["shorter", "longer"] as const)("outages %s than busGraceMs lose nothing", async (length) => {
-    const nats = stage().own(await NatsServer.start());
-    const [a, b] = await stage().pair({ busPort: nats.port, failureDetection: GRACE[length] });
-    const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
-    const late = await stage().guest(b);
-    let sent = 0;
-    const emit = (): void => range(100).forEach(() => void a.io.to("x").emit("say", sent++));
-    emit();
-    await eventually(() => far.heard.length > 0);
-    // NATS accepts these and never passes them on.
-    nats.signal("SIGSTOP");
-    emit();
-    await eventually(() => near.heard.length === sent);
-    await nats.kill();
-    if (length === "longer") await eventually(() => isAlone(a) && isAlone(b));
-    emit();
-    late.socket.join("y");
-    a.io.to("y").emit("say", "joined meanwhile");
-    await eventually(() => near.heard.length === sent);
-    await nats.run();
-    emit();
-    await eventually(() => far.heard.length >= sent && late.heard.length > 0);
-    expect(await heardBy(a, far, late)).toEqual([range(sent), ["joined meanwhile"]]);
-    expect([...a.errors, ...b.errors]).toEqual([]);
-  });
+  test.for(["shorter", "longer"] as const)(
+    "bus outages %s than busGraceMs lose no Socket.IO emit",
+    async (length) => {
+      const nats = stage().own(await NatsServer.start());
+      const [a, b] = await stage().pair({ busPort: nats.port, failureDetection: GRACE[length] });
+      const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
+      const late = await stage().guest(b);
+      let sent = 0;
+      const emit = (): void => range(100).forEach(() => void a.io.to("x").emit("say", sent++));
+      emit();
+      await eventually(() => far.heard.length > 0);
+      // The paused NATS server receives these emits and never forwards them.
+      nats.signal("SIGSTOP");
+      emit();
+      await eventually(() => near.heard.length === sent);
+      await nats.kill();
+      if (length === "longer") await eventually(() => isAlone(a) && isAlone(b));
+      emit();
+      late.socket.join("y");
+      a.io.to("y").emit("say", "joined meanwhile");
+      await eventually(() => near.heard.length === sent);
+      await nats.run();
+      emit();
+      await eventually(() => far.heard.length >= sent && late.heard.length > 0);
+      expect(await heardBy(a, far, late)).toEqual([range(sent), ["joined meanwhile"]]);
+      expect([...a.errors, ...b.errors]).toEqual([]);
+    },
+  );
 
-  test("cut connections lose and repeat nothing", async () => {
+  test("dropped bus connections lose and repeat no Socket.IO emit", async () => {
     const [left, right] = [await stage().proxy(), await stage().proxy()];
     const [a, b] = await stage().pair({ busPort: left.port }, { busPort: right.port });
     const guest = await stage().guest(b);
@@ -98,7 +101,7 @@ describe.concurrent("faults", () => {
     expect(await heardBy(a, guest)).toEqual([range(sent)]);
   });
 
-  test("volatile emits are not buffered for absent servers", async () => {
+  test("volatile Socket.IO emits are not buffered for unreachable servers", async () => {
     const { a, guest, heal } = await cutOff({});
     a.io.volatile.emit("say", "volatile");
     a.io.emit("say", "kept");
@@ -106,21 +109,21 @@ describe.concurrent("faults", () => {
     expect(await heardBy(a, guest)).toEqual([["kept"]]);
   });
 
-  test("emitWithAck is buffered for an absent server", async () => {
+  test("emitWithAck is buffered for an unreachable Socket.IO server", async () => {
     const { a, guest, heal } = await cutOff({});
     expect(await a.io.timeout(PATIENCE_MS).emitWithAck("say", "asked")).toEqual([]);
     await heal();
     expect((await heardBy(a, guest)).flat()[0]).toBe("asked");
   });
 
-  test("closing reports a server that is unreachable", async () => {
+  test("closing a Socket.IO server reports a peer that is unreachable", async () => {
     const { a } = await cutOff({});
     a.io.emit("say", "lost");
     await a.io.close();
     expect(String(a.errors)).toContain("may have missed emits");
   });
 
-  test("an overflow is reported and delivery resumes", async () => {
+  test("the Socket.IO adapter reports a buffer overflow, and resumes delivery", async () => {
     const bufferBytes = 20_000;
     const { a, guest, heal } = await cutOff({ bufferBytes });
     for (const index of range(500)) a.io.emit("say", index);
@@ -134,7 +137,7 @@ describe.concurrent("faults", () => {
     expect(guest.heard).toEqual(range(501).slice(-guest.heard.length));
   });
 
-  test("a server returns after peerTimeoutMs has passed", async () => {
+  test("a Socket.IO server can rejoin after being unreachable for longer than peerTimeoutMs", async () => {
     const { a, guest, heal } = await cutOff({ peerTimeoutMs: 200 });
     a.io.emit("say", "may be lost");
     await eventually(() => adapterOf(a.io).stats().bufferedBytes === 0);

@@ -6,7 +6,7 @@ import { next, range, roundTrip, stagePerTest } from "./stage.ts";
 
 const stage = stagePerTest();
 
-test("namespaces and sockets that left leave nothing", async () => {
+test("the Socket.IO adapter leaks no memory for closed namespaces and sockets", async () => {
   const [a, b] = await stage().pair({ server: { cleanupEmptyChildNamespaces: true } });
   const remains: WeakRef<object>[] = [];
   b.io.of(/^\/team-/).on("connection", (socket) => {
@@ -27,6 +27,6 @@ test("namespaces and sockets that left leave nothing", async () => {
     expect([await adapter.serverCount(), adapter.roomCounts().size]).toEqual([1, 0]);
   for (const { io } of [a, b]) await eventually(() => adapterOf(io).stats().bufferedBytes === 0);
   collectGarbage();
-  // The engine may still hold the last few.
+  // The JavaScript engine may still hold the last few objects.
   expect(remains.filter((reference) => reference.deref()).length).toBeLessThan(10);
 });

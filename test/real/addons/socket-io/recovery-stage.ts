@@ -9,7 +9,7 @@ import { type ClusterNode, natsBus, startNode } from "../../../../src/index.ts";
 import { type AdapterOptions, adapterOf, createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
 
-/** No busy machine gets a node declared down. */
+/** Long timeouts, so that no node is declared down on a busy machine. */
 const PATIENT = { deadAfterMs: PATIENCE_MS, disconnectGraceMs: 60_000, busGraceMs: PATIENCE_MS };
 
 export interface Host {
@@ -32,7 +32,7 @@ export function welcome(socket: Socket): void {
   socket.emit("welcome");
 }
 
-/** A real client that reconnects only when it is told to, and to any port. */
+/** A real Socket.IO client that reconnects only on request, and to any port. */
 export class Client {
   readonly socket: ClientSocket;
   /** The numbers that arrived from each sender. */
@@ -58,7 +58,7 @@ export class Client {
     this.socket.connect();
   }
 
-  /** Resolves with `recovered`. */
+  /** Resolves with whether the session was recovered. */
   async connect(to: { port: number }): Promise<boolean> {
     this.dial(to);
     await eventually(() => this.socket.connected && (this.socket.recovered || this.#isWelcome));

@@ -22,8 +22,8 @@ function gate(...hosts: Host[]): ((error?: Error) => void)[] {
 
 const statsOf = ({ io }: Host) => adapterOf(io).stats();
 
-describe.concurrent("a client recovers", () => {
-  test("on the same and other servers, repeatedly", async () => {
+describe.concurrent("Socket.IO connection state recovery", () => {
+  test("a Socket.IO client recovers its session repeatedly, on the same and other servers", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);
@@ -41,7 +41,7 @@ describe.concurrent("a client recovers", () => {
     expect([a, b].map((host) => statsOf(host).sessions)).toEqual([0, 1]);
   });
 
-  test("while its old connection still seems open", async () => {
+  test("a Socket.IO client recovers its session while its old connection still seems open", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     await using proxy = await TcpProxy.start(a.port);
@@ -58,7 +58,7 @@ describe.concurrent("a client recovers", () => {
     expect(a.io.sockets.sockets.size).toBe(0);
   });
 
-  test("and a live old connection is closed", async () => {
+  test("recovering a Socket.IO session closes its old connection if that is still alive", async () => {
     await using stage = new Stage(nats.url);
     const host = await stage.server();
     const [first, second] = [await stage.client(host), await stage.client(host)];
@@ -71,7 +71,7 @@ describe.concurrent("a client recovers", () => {
     await eventually(() => second.socket.id === first.id && first.socket.disconnected);
   });
 
-  test("exactly the events that were meant for it", async () => {
+  test("a recovered Socket.IO client gets exactly the events addressed to it", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);
@@ -99,7 +99,7 @@ describe.concurrent("a client recovers", () => {
     }
   });
 
-  test("the rooms that changed in its absence", async () => {
+  test("a recovered Socket.IO client gets the room changes made while it was offline", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);
@@ -119,7 +119,7 @@ describe.concurrent("a client recovers", () => {
     expect(socketOf(b, client).rooms).toEqual(new Set([client.id, "room", "joined"]));
   });
 
-  test("after slow, interrupted and refusing middlewares", async () => {
+  test("a Socket.IO client recovers after slow, interrupted and refusing middlewares", async () => {
     await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
     const [a, b] = await stage.pair();
     const held = gate(a, b);
@@ -148,7 +148,7 @@ describe.concurrent("a client recovers", () => {
     await stage.expectComplete(client);
   });
 
-  test("in a dynamic namespace that gets cleaned up", async () => {
+  test("a Socket.IO client recovers in a dynamic namespace that gets cleaned up", async () => {
     await using stage = new Stage(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
     const [a, b] = await stage.pair();
     const [parent] = [a, b].map(({ io }) => io.of(/^\/team-/).on("connection", welcome));
@@ -166,7 +166,7 @@ describe.concurrent("a client recovers", () => {
     expect(client.notes).toEqual(["from the parent"]);
   });
 
-  test("across a restart of the NATS server", async () => {
+  test("a Socket.IO client recovers across a restart of the NATS server", async () => {
     await using own = await NatsServer.start();
     await using stage = new Stage(own.url);
     const [a, b] = await stage.pair();
@@ -185,7 +185,7 @@ describe.concurrent("a client recovers", () => {
 });
 
 describe.concurrent("a deploy", () => {
-  test("of all servers loses no session", async () => {
+  test("replacing all Socket.IO servers loses no session", async () => {
     await using stage = new Stage(nats.url);
     const old = await stage.pair();
     const clients = await Promise.all([...old, ...old].map((host) => stage.client(host)));
@@ -206,7 +206,7 @@ describe.concurrent("a deploy", () => {
     await stage.expectComplete(...clients);
   });
 
-  test("of two servers at once loses none", async () => {
+  test("replacing two Socket.IO servers at once loses no session", async () => {
     await using stage = new Stage(nats.url);
     const [last, ...old] = await Promise.all([stage.server(), stage.server(), stage.server()]);
     await stage.linked();
@@ -218,7 +218,7 @@ describe.concurrent("a deploy", () => {
     await stage.expectComplete(...clients);
   });
 
-  test("keeps a session that is in the middlewares", async () => {
+  test("a closing Socket.IO server hands over a session that is still in the middlewares", async () => {
     await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
     const [a, b] = await stage.pair();
     const held = gate(a);
@@ -237,7 +237,7 @@ describe.concurrent("a deploy", () => {
 });
 
 describe.concurrent("recovery is refused", () => {
-  test("after expiry, which leaves nothing behind", async () => {
+  test("Socket.IO recovery is refused for an expired session, which leaks nothing", async () => {
     const server = { connectionStateRecovery: { maxDisconnectionDuration: 50 } };
     await using stage = new Stage(nats.url, { server: { ...server, pingInterval: 100, pingTimeout: 2_000 } });
     const [a, b] = await stage.pair();
@@ -251,7 +251,7 @@ describe.concurrent("recovery is refused", () => {
     expect(client.notes).toEqual([]);
   });
 
-  test("when missed events exceed recoveryBytes", async () => {
+  test("Socket.IO recovery is refused when missed events exceed recoveryBytes", async () => {
     await using stage = new Stage(nats.url, { ...WITH_MIDDLEWARES, adapter: { recoveryBytes: 5_000 } });
     const [a, b] = await stage.pair();
     const held = gate(a);
@@ -261,7 +261,7 @@ describe.concurrent("recovery is refused", () => {
       b.io.emit("note", "x".repeat(6_000));
       expect(await client.connect(to)).toBe(false);
     }
-    // The same while the middlewares run, when the socket already counts as recovered.
+    // Repeats the overflow while the middlewares run, when the socket already counts as recovered.
     await client.drop();
     client.dial(a);
     await eventually(() => held.length === 1);
@@ -272,7 +272,7 @@ describe.concurrent("recovery is refused", () => {
     expect(await client.connect(a)).toBe(false);
   });
 
-  test("after a sender's buffer has overflowed", async () => {
+  test("Socket.IO recovery is refused after a sender's buffer has overflowed", async () => {
     await using stage = new Stage(nats.url, { adapter: { bufferBytes: 20_000 } });
     const [a, b] = await stage.pair();
     const [staying, moving] = [await stage.client(a), await stage.client(a)];
@@ -282,7 +282,7 @@ describe.concurrent("recovery is refused", () => {
     expect([await moving.connect(b), await staying.connect(a)]).toEqual([false, false]);
   });
 
-  test("when the server ended without a handover", async () => {
+  test("Socket.IO recovery is refused if the server exited without handing over its sessions", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);
@@ -290,7 +290,7 @@ describe.concurrent("recovery is refused", () => {
     expect(await client.move(b)).toBe(false);
   });
 
-  test("for forged offsets, pids and namespaces", async () => {
+  test("Socket.IO recovery is refused for forged offsets, session ids and namespaces", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);
@@ -314,7 +314,7 @@ describe.concurrent("recovery is refused", () => {
     expect(stage.errors).toEqual([]);
   });
 
-  test("after disconnectSockets in the client's absence", async () => {
+  test("Socket.IO recovery is refused if disconnectSockets() ran while the client was offline", async () => {
     await using stage = new Stage(nats.url);
     const [a, b] = await stage.pair();
     const client = await stage.client(a);

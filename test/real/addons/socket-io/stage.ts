@@ -17,7 +17,7 @@ import { NatsServer } from "../../../support/nats-server.ts";
 import { perTest } from "../../../support/per-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-/** No busy machine gets a node declared down. */
+/** Long timeouts, so that no node is declared down on a busy machine. */
 const PATIENT = {
   discoveryMs: 20,
   deadAfterMs: PATIENCE_MS,
@@ -38,7 +38,7 @@ export interface Site {
   readonly node: ClusterNode;
   readonly io: Server;
   readonly port: number;
-  /** What `onError` got. */
+  /** The errors passed to `onError`. */
   readonly errors: unknown[];
   /** Everything that the node received from the bus. */
   readonly traffic: { bytes: number };
@@ -147,7 +147,7 @@ export class Stage implements AsyncDisposable {
     await next(client, "connect");
     const socket = io.of(namespace).sockets.get(client.id ?? "") as Socket;
     await socket.join(rooms as string[]);
-    // An awaited join gives up on a slow machine.
+    // An awaited join can time out on a slow machine, so confirm it with a round trip.
     await roundTrip({ io });
     return { client, heard, socket };
   }
@@ -160,7 +160,7 @@ export class Stage implements AsyncDisposable {
   }
 }
 
-/** Starts one NATS server for the file. @returns a getter for the stage of the calling test */
+/** Starts one NATS server for the file. @returns a getter for the fixture of the calling test */
 export function stagePerTest(): () => Stage {
   let nats: NatsServer;
   beforeAll(async () => {
@@ -174,7 +174,7 @@ export async function acquainted(sites: readonly Site[], servers = sites.length)
   for (const { io } of sites) await eventually(async () => (await adapterOf(io).serverCount()) === servers);
 }
 
-/** Afterwards, the reachable servers have handled all that this one sent, and it knows their rooms. */
+/** Resolves when the reachable servers have handled everything that this server sent, and it knows their rooms. */
 export async function roundTrip({ io }: Pick<Site, "io">): Promise<void> {
   await io.in("no such room").timeout(PATIENCE_MS).fetchSockets();
 }
@@ -183,9 +183,10 @@ export function next(client: ClientSocket, event: string): Promise<unknown[]> {
   return new Promise((resolve) => client.once(event, (...values: unknown[]) => resolve(values)));
 }
 
-/** What each guest has heard, once everything that the sender emitted so far has arrived. */
+/** Returns the messages that each client has received, once all of the sender's emits have arrived. */
 export async function heardBy(sender: Site, ...guests: Guest[]): Promise<unknown[][]> {
-  // The first trip brings the news of joins, and the second follows the emits that were forwarded because of it.
+  // The first round trip brings the joins of other servers. The second flushes the emits that were forwarded because of
+  // them.
   await roundTrip(sender);
   await roundTrip(sender);
   await Promise.all(guests.map(({ socket }) => socket.emitWithAck("ask")));

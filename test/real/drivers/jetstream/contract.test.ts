@@ -5,7 +5,7 @@ import { pause } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-/** Short, because time passes as it does; long enough for a busy machine to be in time with what has to happen within half of it. */
+/** Short, because these tests use real time, but long enough for a busy machine to act within half a TTL. */
 const TTL_MS = 2_000;
 
 let server: NatsServer;

@@ -13,15 +13,15 @@ import { ownedPerTest } from "../../../support/per-test.ts";
 import { QuorumNode } from "../../../support/quorum-node.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-/** Of what is contended for. Whatever is over after a ttl has to be waited for. */
+/** The TTL of the contended name. Tests have to wait this long for each expiry. */
 const TTL_MS = 4_000;
-/** Until the servers have found each other again. */
+/** Time for the servers to reconnect to each other. */
 const MARGIN_MS = 4_000;
 const STREAM = "rollcall-lease-default";
 
 const own = ownedPerTest();
 
-/** Tests mostly wait for elections, so they run at once, each on servers of its own. */
+/** Tests mostly wait for elections, so they run concurrently, each on its own servers. */
 async function threeServers(): Promise<NatsCluster> {
   return own(await startNatsCluster({ size: 3, jetstream: true, proxied: true }));
 }
@@ -40,13 +40,13 @@ async function member(options: JetstreamLeasesOptions, name: string): Promise<Me
   return made;
 }
 
-/** Nodes that are after one name all the time, and what is promised about it, looked at each time that one gets it. */
+/** Nodes that compete for one name continuously. The guarantees are checked at each acquisition. */
 class Contest implements AsyncDisposable {
   readonly nodes = new Map<string, QuorumNode>();
   /** Acquisitions by owner. */
   readonly #counts = new Map<string, number>();
   readonly broken: string[] = [];
-  /** As `broken`, while copies of the log may differ unnoticed. */
+  /** Violations that are tolerated, because they occurred while copies of the log could differ unnoticed. */
   readonly excused: string[] = [];
   #isExcused = false;
   #lastToken = 0;
@@ -65,7 +65,7 @@ class Contest implements AsyncDisposable {
     this.#runs = [...this.nodes.values()].map((node) => this.#run(node));
   }
 
-  /** It goes on as it should: everyone, or those named, get the name again, and again. */
+  /** Waits until all nodes, or the listed ones, have acquired the name several more times. */
   async goesOn(owners: readonly string[] = [...this.nodes.keys()]): Promise<void> {
     const before = new Map(this.#counts);
     const gained = (owner: string): number => (this.#counts.get(owner) ?? 0) - (before.get(owner) ?? 0);
@@ -76,12 +76,12 @@ class Contest implements AsyncDisposable {
     expect(this.broken).toEqual([]);
   }
 
-  /** For a while there may be two holders, and tokens may be given twice. */
+  /** Starts tolerating two holders and repeated tokens. */
   excuse(): void {
     this.#isExcused = true;
   }
 
-  /** That is over: also for those who had the name before, and for tokens that were given before. */
+  /** Stops tolerating violations, including those that involve earlier holders and tokens. */
   excuseNoMore(): void {
     this.#isExcused = false;
     const holders = [...this.#holding.keys()].filter((owner) => this.#holds(owner));
@@ -103,7 +103,7 @@ class Contest implements AsyncDisposable {
     while (!this.#isOver) {
       const outcome = await node.acquire("x", { wait: true, timeoutMs: 2_000 });
       if (outcome.kind !== "granted") {
-        // Where nobody leads, that is said at once.
+        // Without a stream leader the request fails immediately, so pause before retrying.
         await pause(10);
         continue;
       }
@@ -118,7 +118,7 @@ class Contest implements AsyncDisposable {
         if (token <= this.#lastToken) broken.push(`token ${token} after ${this.#lastToken}`);
         this.#lastToken = Math.max(this.#lastToken, token);
         this.#holding.set(node.owner, claim);
-        // Now and then for long, so that faults find it held.
+        // Sometimes holds the name for longer, so that faults occur while it is held.
         await pause(count % 4 === 0 ? 300 : 20);
       }
       this.#holding.delete(node.owner);
@@ -127,7 +127,7 @@ class Contest implements AsyncDisposable {
   }
 }
 
-/** Contenders of which each knows one of the servers, in their order. */
+/** Starts one contender for each server, connected only to that server. */
 async function contend(cluster: NatsCluster): Promise<Contest> {
   const common = { ttlMs: TTL_MS, replicas: 3 } as const;
   const [a, b, c] = cluster.servers.map(({ url }) => ({ ...common, servers: url }));
@@ -142,7 +142,7 @@ function everywhere(cluster: NatsCluster) {
   return { servers: cluster.servers.map(({ url }) => url), replicas: 3 } as const;
 }
 
-/** Who leads the stream. */
+/** Returns the server that leads the stream. */
 async function leaderOf(cluster: NatsCluster): Promise<NatsServer> {
   return withClient(cluster.servers[0]?.url ?? "", async (client) => {
     const manager = await client.jetstreamManager({ checkAPI: false });
@@ -166,8 +166,9 @@ async function withClient<T>(url: string, use: (client: NatsConnection) => Promi
   }
 }
 
-// That nobody overlaps while leaders and others are killed and stopped: `test/real/strict-storm-jetstream.test.ts`.
-test.concurrent("while a follower of the stream stands still names are granted, and it goes on when it wakes", async () => {
+// `test/real/strict-storm-jetstream.test.ts` checks mutual exclusion while leaders and other servers are killed and
+// paused.
+test.concurrent("leases are granted while a JetStream follower is paused, and after it resumes", async () => {
   const cluster = await threeServers();
   const contest = await contend(cluster);
   const leader = await leaderOf(cluster);
@@ -178,11 +179,11 @@ test.concurrent("while a follower of the stream stands still names are granted, 
   await contest.goesOn();
 });
 
-// On 2.9.10 the copy of the former leader has messages, after the heal, that the others do not have, and keeps them for ever. What was
-// asked there meanwhile may be answered from these until somebody has read of the others: no longer than a ttlMs. Then all is closed,
-// begins anew, and is as it should be.
+// On NATS 2.9.10 the former leader permanently keeps messages that the other replicas lack. After the heal, requests
+// made there may be answered from those messages until a node reads another replica, which takes at most ttlMs. Then
+// all sessions close, and the log restarts in a consistent state.
 test.concurrent.each(["reset", "stall"] as const)(
-  "the leader is cut off, and a node with it: the others go on, and after the heal all do, without a second holder once a ttl is over (%s)",
+  "leases continue when the JetStream leader is partitioned, and are exclusive one TTL after the heal (%s)",
   async (how) => {
     const cluster = await threeServers();
     const contest = await contend(cluster);
@@ -200,7 +201,7 @@ test.concurrent.each(["reset", "stall"] as const)(
   },
 );
 
-test.concurrent("the whole cluster is killed and started again: names, tokens and sessions are as they were", async () => {
+test.concurrent("names, tokens and sessions survive a kill and restart of the whole JetStream cluster", async () => {
   const cluster = await threeServers();
   const long = { ...everywhere(cluster), ttlMs: 120_000 };
   const a = await member(long, "a");
@@ -219,7 +220,7 @@ test.concurrent("the whole cluster is killed and started again: names, tokens an
   expect(await b.take("y")).toBeGreaterThan(token);
 });
 
-test.concurrent("a log that was deleted under living nodes is noticed: they keep out for a guard, and tokens go on above the last", async () => {
+test.concurrent("nodes detect a deleted JetStream lease log, suspend grants, and then continue with higher tokens", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000, replicas: 1 } as const;
   const a = await member(options, "a");
@@ -228,22 +229,22 @@ test.concurrent("a log that was deleted under living nodes is noticed: they keep
     await (await client.jetstreamManager()).streams.delete(STREAM);
   });
   const status = await (async () => {
-    // By now it may be connected again.
+    // The peer may already have reconnected, so check its recorded events.
     await eventually(() => a.peer.calls.includes("disconnected 0"));
     return a.peer.askAgain(0, { kind: "status" });
   })();
   expect(status).toMatchObject({ kind: "guarded", needsFloor: false });
-  // Whoever comes now has never seen the other log, and is told all the same.
+  // A new peer has never seen the old log, but must also be subject to the guard period.
   const late = ownPeer(options, "b");
   expect(await late.askAgain(0, { kind: "status" })).toMatchObject({ kind: "guarded" });
-  // After how long is told in virtual time: `test/unit/drivers/jetstream/log.test.ts`.
+  // `test/unit/drivers/jetstream/log.test.ts` checks the timing in virtual time.
   await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
   const b = new Member(late, 0);
   expect(await b.open()).toMatchObject({ kind: "kept" });
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("a log that grows is shortened, and whoever comes later knows all that was in it", async () => {
+test.concurrent("the JetStream lease log is compacted, and a late node still gets the full state", async () => {
   const cluster = await threeServers();
   const options = { ...everywhere(cluster), ttlMs: 60_000 };
   const a = await member(options, "a");
@@ -262,7 +263,7 @@ test.concurrent("a log that grows is shortened, and whoever comes later knows al
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("whoever was away for longer than the log goes back gives up its session, and whoever was not keeps it", async () => {
+test.concurrent("a node loses its lease session only if it missed more than the JetStream log retains", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
   const options = { ttlMs: 600_000, replicas: 1 } as const;
@@ -278,13 +279,13 @@ test.concurrent("whoever was away for longer than the log goes back gives up its
     return a.peer.askAgain(0, { kind: "renew", session: a.id, connection: a.connection });
   };
   expect(await renewedAfter(ENTRIES_PER_SNAPSHOT / 2)).toMatchObject({ kind: "kept" });
-  // What it was given might stand in a part that it cannot compare any more.
+  // Its grants may be in a compacted part of the log, which it can no longer verify.
   expect(await renewedAfter(4 * ENTRIES_PER_SNAPSHOT)).toEqual({ kind: "noSession" });
   await eventually(async () => (await b.acquire("x")).kind === "granted");
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("a request that is larger than the server takes fails, and nothing else does", async () => {
+test.concurrent("an oversized JetStream lease request fails without affecting other requests", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const a = await member({ servers: server.url, replicas: 1, ttlMs: 60_000 }, "a");
   const item = { name: "x", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(2_000_000) };
@@ -292,7 +293,7 @@ test.concurrent("a request that is larger than the server takes fails, and nothi
   expect(await a.read("x")).toEqual({ kind: "none" });
 });
 
-test.concurrent("what does not fit is refused at the start, and the remedy is told", async () => {
+test.concurrent("JetStream leases reject an unsuitable server or stream at startup, and explain the fix", async () => {
   const plain = own(await NatsServer.start());
   const single = own(await NatsServer.start({ jetstream: true }));
   const warningOf = async (options: JetstreamLeasesOptions): Promise<string> => {
@@ -304,12 +305,12 @@ test.concurrent("what does not fit is refused at the start, and the remedy is to
   expect(await warningOf({ servers: plain.url, replicas: 1 })).toMatch(/Enable JetStream on the servers/);
   expect(await warningOf({ servers: single.url, bucket: "three", replicas: 3 })).toMatch(/replicas: 1/);
   expect(await warningOf({ servers: "nats://127.0.0.1:1" })).toMatch(/no server answers: 127\.0\.0\.1:1/);
-  // It is in no cluster, so nobody has to say that one replica will do.
+  // The server is not clustered, so one replica needs no explicit option.
   await member({ servers: single.url }, "b");
   expect(await warningOf({ servers: single.url, replicas: 3 })).toMatch(/has 1 replicas/);
 });
 
-test.concurrent("any ttl will do, whatever parts of it are", async () => {
+test.concurrent("JetStream leases accept TTLs that are not round numbers", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   for (const ttlMs of [5_000, 7_001, 333]) {
     const a = await member({ servers: server.url, replicas: 1, ttlMs, bucket: `ttl-${ttlMs}` }, "a");
@@ -317,7 +318,7 @@ test.concurrent("any ttl will do, whatever parts of it are", async () => {
   }
 });
 
-test.concurrent("a server that greets and cannot be used is told of once, however often it is tried", async () => {
+test.concurrent("an unusable JetStream server causes one warning, however often it is retried", async () => {
   const denied = 'publish: { deny: ["$JS.API.CONSUMER.>"] }';
   const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
   const server = own(await NatsServer.start({ jetstream: true, config }));
@@ -328,15 +329,15 @@ test.concurrent("a server that greets and cannot be used is told of once, howeve
   expect(peer.warnings.length).toBeGreaterThan(1);
 });
 
-test.concurrent("a server that greets and cannot be used does not keep a node from one that can, and greets later", async () => {
+test.concurrent("an unusable JetStream server does not keep a node from using a slower, working one", async () => {
   const unusable = own(await NatsServer.start());
   const good = own(await NatsServer.start({ jetstream: true }));
   const late = own(await delayed(good.port, 300));
   await member({ servers: [unusable.url, `nats://127.0.0.1:${late.port}`], replicas: 1 }, "a");
 });
 
-// Alone: moving so many bytes would hold up the event loop of tests that depend on time.
-test("the permissions that the documentation gives are enough", async () => {
+// Not concurrent, because moving so much data would block the event loop of time-sensitive tests.
+test("the documented NATS permissions are sufficient for JetStream leases", async () => {
   const doc = readFileSync(new URL("../../../../docs/jetstream.md", import.meta.url), "utf8");
   const permissions = /```\n(publish: [\s\S]*?)```/.exec(doc)?.[1] ?? "";
   expect(permissions).toMatch(/^subscribe: /m);
@@ -345,17 +346,17 @@ test("the permissions that the documentation gives are enough", async () => {
   const options = { servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 60_000, replicas: 1 } as const;
   const a = await member(options, "a");
   await Promise.all(Array.from({ length: 3 * ENTRIES_PER_SNAPSHOT }, () => a.renew()));
-  // So much at once that the server asks whether it is read.
+  // Sends enough data to trigger the server's flow control.
   const item = { name: "x", claim: 1, proposal: 1, ticket: undefined, value: new Uint8Array(500_000) };
   await Promise.all(Array.from({ length: 60 }, () => a.ask("acquire", { items: [item] })));
-  // It has read a snapshot, and asked for the log to be shortened.
+  // By now the peer has read a snapshot, and has requested compaction of the log.
   await a.peer.ask(0, { kind: "status" });
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
   expect(a.peer.calls).not.toContain("disconnected 0");
   expect(server.log).not.toMatch(/Violation/i);
 });
 
-/** Connections to this port are passed on to the other after a while. */
+/** A proxy that forwards each connection to the port after a delay. */
 async function delayed(port: number, ms: number): Promise<AsyncDisposable & { readonly port: number }> {
   const sockets = new Set<Socket>();
   const door = createServer((near) => {

@@ -4,7 +4,7 @@ import { LeasePeer } from "../../../support/lease-peer.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { withSilentNameServer } from "../../../support/silent-name-server.ts";
 
-test("servers of leases are found by names that the system knows, whatever a name server does not say", async () => {
+test("JetStream lease server names resolve through the system resolver, even if DNS is silent", async () => {
   const server = await NatsServer.start({ jetstream: true });
   const peer = new LeasePeer(jetstreamLeases({ servers: `localhost:${server.port}`, replicas: 1 }), "a");
   try {

@@ -9,7 +9,7 @@ import { NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
 import { ownedPerTest } from "../../../support/per-test.ts";
 
 const STREAM = "rollcall-lease-default";
-/** More than any test takes. */
+/** Longer than any test takes. */
 const LONG_TTL_MS = 120_000;
 
 const own = ownedPerTest();
@@ -28,7 +28,7 @@ async function member(options: JetstreamLeasesOptions, name: string): Promise<Me
   return made;
 }
 
-/** The connection may be lost while there is no room, and with it what was asked. */
+/** Renews the session. While storage is full, the connection may drop and lose the request. */
 function renewed({ connection, id: session, peer }: Member): Promise<LeaseReply> {
   return peer.askAgain(0, { kind: "renew", session, connection });
 }
@@ -53,7 +53,7 @@ async function limited(jetstream: string): Promise<string> {
   return `nats://u:p@127.0.0.1:${server.port}`;
 }
 
-/** Another stream takes all the room there is. */
+/** Fills the account's storage with another stream. */
 async function fill(manager: JetStreamManager, client: NatsConnection): Promise<void> {
   await manager.streams.add({ name: "other", subjects: ["other"] });
   for (const bytes of [100_000, 1_000, 10, 1]) {
@@ -64,7 +64,7 @@ async function fill(manager: JetStreamManager, client: NatsConnection): Promise<
   }
 }
 
-test.concurrent("another stream fills the account for a while: strict names can be had again when there is room, also by who comes then", async () => {
+test.concurrent("strict names work again, also for new nodes, once a full JetStream account has free space", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
@@ -73,7 +73,7 @@ test.concurrent("another stream fills the account for a while: strict names can 
     await fill(manager, client);
     const warned = (): boolean => a.peer.warnings.some((warning) => warning.includes("raise its limits"));
     await eventually(async () => {
-      // Some of these find a little room.
+      // Some of these renewals may still fit.
       await renewed(a);
       return warned();
     });
@@ -87,7 +87,7 @@ test.concurrent("another stream fills the account for a while: strict names can 
   expect(await a.acquire("x")).toMatchObject({ kind: "held" });
 });
 
-test.concurrent("who comes when the end of the log was taken back, and nobody writes, can have strict names", async () => {
+test.concurrent("a new node can acquire strict names after JetStream rolled back the end of an idle log", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
@@ -104,7 +104,7 @@ test.concurrent("who comes when the end of the log was taken back, and nobody wr
   expect(b.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a log in a small stream is shortened in time, however much is asked", async () => {
+test.concurrent("the lease log in a small stream is compacted in time under heavy load", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const a = await member(options, "a");
@@ -118,12 +118,12 @@ test.concurrent("a log in a small stream is shortened in time, however much is a
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a log that was full before there was a snapshot makes room by itself, and nothing in it is lost", async () => {
+test.concurrent("a lease log that fills up before its first snapshot compacts itself without loss", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const [a, b] = [await member(options, "a"), await member(options, "b")];
   const token = await a.take("x");
-  // More than the stream takes, before anybody has read the first of it.
+  // Writes more than the stream can hold, before any node has read the first entry.
   const asked = await Promise.all([a, b].flatMap((each) => Array.from({ length: 600 }, () => renewed(each))));
   expect(asked.at(-1)?.kind).toBe("failed");
   for (const each of [a, b]) await eventually(async () => (await renewed(each)).kind === "kept");
@@ -133,7 +133,7 @@ test.concurrent("a log that was full before there was a snapshot makes room by i
   expect(late.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a log that fills its stream makes room by itself, as long as there is a snapshot", async () => {
+test.concurrent("a lease log that fills its stream frees space by itself if it has a snapshot", async () => {
   const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
   const urls = servers.map(({ url }) => url);
   const options = { servers: urls, ttlMs: LONG_TTL_MS, replicas: 3 } as const;
@@ -153,7 +153,7 @@ test.concurrent("a log that fills its stream makes room by itself, as long as th
   expect(a.peer.warnings.join()).not.toMatch(/is full/);
 });
 
-test.concurrent("a stream that is full of what is needed is told of, in the words of the server, and goes on when it may take more", async () => {
+test.concurrent("a full lease stream causes a warning with the server's error, and recovers when max_bytes is raised", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const a = await member({ servers: server.url, ttlMs: LONG_TTL_MS }, "a");
   await withManager(server.url, async (manager) => {
@@ -167,7 +167,7 @@ test.concurrent("a stream that is full of what is needed is told of, in the word
   await eventually(async () => (await renewed(a)).kind === "kept");
 });
 
-test.concurrent("an account that wants a limit for every stream: the option is named, and with it the stream is made", async () => {
+test.concurrent("if the JetStream account requires a stream size limit, the warning names the option that sets it", async () => {
   const url = await limited("max_file: 10MB, max_memory: 1MB, max_bytes_required: true");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const peer = ownPeer(options, "a");
@@ -177,7 +177,7 @@ test.concurrent("an account that wants a limit for every stream: the option is n
   await peer.connected(0);
 });
 
-test.concurrent("whoever deletes all that is in the log closes strict names for a ttl, and not for good", async () => {
+test.concurrent("purging the JetStream lease log suspends strict names for only one TTL", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000 };
   const a = await member(options, "a");
@@ -202,7 +202,7 @@ const FORBIDDEN = [
 ] as const;
 
 test.concurrent.each(FORBIDDEN)(
-  "what the server forbids is told by its name: to %s to %s",
+  "JetStream leases name the missing NATS permission to %s to %s",
   async (what, subject) => {
     const denied = `${what}: { deny: ["${subject}"] }`;
     const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
@@ -212,15 +212,15 @@ test.concurrent.each(FORBIDDEN)(
     const isTold = (): boolean =>
       peer.warnings.some((warning) => warning.includes(named) && warning.includes("docs/jetstream.md"));
     await eventually(async () => {
-      // Some things a node does only when the log has grown.
+      // A node needs some permissions only after the log has grown.
       for (let each = 0; each < 50 && peer.isConnected(0); each += 1) void peer.ask(0, { kind: "status" });
       return isTold();
     });
   },
 );
 
-// Alone: moving so many bytes would hold up the event loop of the other tests.
-test("who may not answer for flow control is told so, and reads the log without it", async () => {
+// Not concurrent, because moving so much data would block the event loop of the other tests.
+test("a node without permission for JetStream flow control warns, and reads the log without it", async () => {
   const config = `authorization { users: [ { user: u, password: p, permissions: { publish: { deny: ["$JS.FC.>"] } } } ] }`;
   const server = own(await NatsServer.start({ jetstream: true, config }));
   const a = await member({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: LONG_TTL_MS }, "a");

@@ -21,7 +21,7 @@ afterAll(async () => {
 
 function newPool(options: PoolConfig = {}): Pool {
   const pool = new Pool({ connectionString: server.url, ...options });
-  // A server that ends tells its idle connections.
+  // A stopping server causes errors on idle connections.
   pool.on("error", () => undefined);
   pools.push(pool);
   return pool;
@@ -34,8 +34,8 @@ function newTable(): string {
 }
 
 /**
- * Each client is that of another process: it has connections of its own, and makes the table if it is the first. Tests have a table
- * each and reuse the connections, because each connection costs the server a process.
+ * Each client acts as a separate process: it has its own connections, and creates the table if it is the first. Each
+ * test has its own table but reuses the connections, because each connection costs the server a process.
  */
 function postgresHarness(options?: PoolConfig): () => Promise<ObjectStoreHarness> {
   const shared: Pool[] = [];
@@ -59,7 +59,7 @@ function postgresHarness(options?: PoolConfig): () => Promise<ObjectStoreHarness
 }
 
 describe("by default", () => describeObjectStore("postgresObjects", postgresHarness()));
-// Then the server gives up what meets something else, and wants it to be tried again.
+// At this isolation level the server aborts conflicting statements, and the store must retry them.
 describe("where transactions are serializable", () =>
   describeObjectStore(
     "postgresObjects",
@@ -69,7 +69,7 @@ describe("where transactions are serializable", () =>
 describe("postgresObjects with faults", () => describePostgresFaults(() => server, newPool, newTable));
 
 describe("postgresObjects", () => {
-  test("nodes that start at once make one table, and a schema can stand in front of its name", async () => {
+  test("nodes that start concurrently create one PostgreSQL table, whose name may include a schema", async () => {
     await server.ask("CREATE SCHEMA shop");
     const stores = Array.from({ length: 8 }, () =>
       postgresObjects(newPool({ max: 1 }), { table: "shop.object" }),
@@ -79,7 +79,7 @@ describe("postgresObjects", () => {
     expect(await server.ask("SELECT count(*)::int FROM shop.object")).toEqual([{ count: 1 }]);
   });
 
-  test("saves that wait at once go in few statements, and each is answered for itself", async () => {
+  test("concurrent PostgreSQL saves are batched, and each gets its own result", async () => {
     const pool = newPool();
     let statements = 0;
     const counting: PostgresPool = {
@@ -102,7 +102,7 @@ describe("postgresObjects", () => {
     expect(await read(store, idOf("1"))).toBe("state 1");
   });
 
-  test("a program without the right to make tables uses what is there", async () => {
+  test("a PostgreSQL user without CREATE permission can use an existing table", async () => {
     const table = newTable();
     await take(postgresObjects(newPool(), { table }), idOf("home"));
     await server.ask("CREATE ROLE reader LOGIN");
@@ -117,7 +117,7 @@ describe("postgresObjects", () => {
     await expect(other.claim(idOf("home"), undefined)).rejects.toThrow("permission denied");
   });
 
-  test("a table of somebody else, and one of a later version, are refused and left alone", async () => {
+  test("the PostgreSQL store refuses an unrelated or newer table, and leaves it unchanged", async () => {
     const [foreign, later] = [newTable(), newTable()];
     await server.ask(`CREATE TABLE ${foreign} (id int)`);
     await expect(postgresObjects(newPool(), { table: foreign }).claim(idOf("a"), undefined)).rejects.toThrow(
@@ -130,7 +130,7 @@ describe("postgresObjects", () => {
     );
   });
 
-  test("objects that have had no state for a day are removed, and no turn of theirs comes again", async () => {
+  test("PostgreSQL rows without a state are deleted after a day, and their fencing tokens are not reused", async () => {
     const table = newTable();
     const store = postgresObjects(newPool(), { table });
     const [full, empty, young] = [idOf("full"), idOf("empty"), idOf("young")];
@@ -150,7 +150,7 @@ describe("postgresObjects", () => {
     expect((await take(store, empty)).turn).toBeGreaterThan(forgotten.turn);
   });
 
-  test("while the server is away calls reject, and then go on as if nothing had been", async () => {
+  test("PostgreSQL store calls reject during an outage, and work again afterwards", async () => {
     const store = postgresObjects(newPool(), { table: newTable() });
     await server.stop();
     await expect(store.claim(idOf("home"), undefined)).rejects.toThrow();
@@ -163,7 +163,7 @@ describe("postgresObjects", () => {
     expect(await read(store, idOf("home"))).toBe("first");
   });
 
-  test("what is no pool, and options that are wrong, are told without a password", () => {
+  test("postgresObjects rejects an invalid pool or options without revealing the password", () => {
     const wrong = (pool: unknown, options?: unknown) => () =>
       postgresObjects(pool as PostgresPool, options as { table: string });
     expect(wrong("postgres://me:secret@host/db")).toThrow(InvalidArgumentError);

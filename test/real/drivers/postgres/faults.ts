@@ -10,7 +10,7 @@ import { TcpProxy } from "../../../support/tcp-proxy.ts";
 const [A, B] = [idOf("a"), idOf("b")];
 const TIMED_OUT = /did not answer within|Query read timeout/;
 
-/** Part of objects-store-postgres.test.ts, whose server it shares. */
+/** These tests run as part of contract.test.ts, and share its server. */
 export function describePostgresFaults(
   server: () => PostgresServer,
   newPool: (options?: PoolConfig) => Pool,
@@ -42,20 +42,23 @@ export function describePostgresFaults(
     return { table, store, a: await fill(A), b: await fill(B) };
   }
 
-  test.each(["pool", "wrapper"])("one timeout removes the silent connections of a %s", async (kind) => {
-    const { pool, proxy } = await proxied();
-    const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
-    if (kind === "pool") await Promise.all([1, 2, 3, 4].map(() => pool.query("SELECT 1")));
-    await eventually(() => pool.idleCount === pool.totalCount);
-    const before = pool.totalCount;
-    proxy.stallOpen();
-    await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
-    // The connections behind a wrapper are out of reach, except for the one that was used.
-    await eventually(() => pool.totalCount === (kind === "pool" ? 0 : before - 1));
-    if (kind === "pool") expect(await store.save(A, a, 1, recordOf("x"))).toBe("saved");
-  });
+  test.each(["pool", "wrapper"])(
+    "one timeout discards the silent PostgreSQL connections of a %s",
+    async (kind) => {
+      const { pool, proxy } = await proxied();
+      const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
+      if (kind === "pool") await Promise.all([1, 2, 3, 4].map(() => pool.query("SELECT 1")));
+      await eventually(() => pool.idleCount === pool.totalCount);
+      const before = pool.totalCount;
+      proxy.stallOpen();
+      await expect(saveWithin(200, store, A, a)).rejects.toThrow(TIMED_OUT);
+      // The connections behind a wrapper are out of reach, except for the one that was used.
+      await eventually(() => pool.totalCount === (kind === "pool" ? 0 : before - 1));
+      if (kind === "pool") expect(await store.save(A, a, 1, recordOf("x"))).toBe("saved");
+    },
+  );
 
-  test("a login that hangs fails the first check, and frees its slot in the pool", async () => {
+  test("a hung PostgreSQL login fails the store's first check, and frees its pool slot", async () => {
     const { pool, proxy } = await proxied({ max: 1 });
     const store = postgresObjects(pool, { table: newTable() });
     proxy.stall();
@@ -67,7 +70,7 @@ export function describePostgresFaults(
     await take(store, A);
   });
 
-  test("a load goes on past its deadline while the state arrives", async () => {
+  test("a PostgreSQL load continues past its deadline while data is still arriving", async () => {
     const { pool, proxy } = await proxied({ max: 1 });
     const { a, store } = await filled(pool);
     await store.save(A, a, 2, { version: 1, state: new Uint8Array(2 ** 20) });
@@ -76,20 +79,23 @@ export function describePostgresFaults(
     expect(claimed).toHaveProperty("record.state.length", 2 ** 20);
   });
 
-  test.each(["pool", "client"])("with a %s, a locked row holds up only its own object", async (kind) => {
-    const { a, b, store, table } = await filled(kind === "pool" ? newPool({ max: 1 }) : await newClient());
-    const other = await newClient();
-    await other.query(`BEGIN; SELECT FROM ${table} WHERE key = '"a"' FOR UPDATE`);
-    const locked = store.save(A, a, 2, recordOf("second"));
-    expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
-    const request = { timeoutMs: 600, signal: new AbortController().signal };
-    await expect(store.claim(A, undefined, request)).rejects.toThrow("locked by another transaction");
-    expect(await read(store, B)).toBe("second");
-    await other.query("COMMIT");
-    expect(await locked).toBe("saved");
-  });
+  test.each(["pool", "client"])(
+    "with a PostgreSQL %s, a locked row blocks only its own object",
+    async (kind) => {
+      const { a, b, store, table } = await filled(kind === "pool" ? newPool({ max: 1 }) : await newClient());
+      const other = await newClient();
+      await other.query(`BEGIN; SELECT FROM ${table} WHERE key = '"a"' FOR UPDATE`);
+      const locked = store.save(A, a, 2, recordOf("second"));
+      expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
+      const request = { timeoutMs: 600, signal: new AbortController().signal };
+      await expect(store.claim(A, undefined, request)).rejects.toThrow("locked by another transaction");
+      expect(await read(store, B)).toBe("second");
+      await other.query("COMMIT");
+      expect(await locked).toBe("saved");
+    },
+  );
 
-  test("a statement that timed out leaves no backend waiting for a lock", async () => {
+  test("a timed-out PostgreSQL statement leaves no backend waiting for a lock", async () => {
     const { a, store, table } = await filled();
     const other = await newClient();
     await other.query(`BEGIN; LOCK TABLE ${table}`);
@@ -98,7 +104,7 @@ export function describePostgresFaults(
     await eventually(async () => (await waiting()) === 0);
   });
 
-  test("hanging statements do not hold up other saves", async () => {
+  test("hung PostgreSQL statements do not block other saves", async () => {
     const pool = newPool();
     let hanging: number | undefined;
     const { a, b, store } = await filled({
@@ -117,7 +123,7 @@ export function describePostgresFaults(
     expect(await store.save(B, b, 2, recordOf("second"))).toBe("saved");
   });
 
-  test("an object whose save fails is retried apart from the others", async () => {
+  test("an object whose PostgreSQL save fails is retried outside the batch", async () => {
     const { a, b, store, table } = await filled();
     await server().ask(`ALTER TABLE ${table} ADD CHECK (key <> '"a"' OR seq = 1)`);
     const saveBoth = async () => {
@@ -132,7 +138,7 @@ export function describePostgresFaults(
     ["type parsers", { types: { getTypeParser: () => () => ({}) } }],
     ["binary mode", { binary: true }],
     ["bytea_output", { options: "-c bytea_output=escape" }],
-  ])("the program's %s cannot change results", async (_, options) => {
+  ])("the application's PostgreSQL %s cannot change the store's results", async (_, options) => {
     const { a, store } = await filled(newPool(options as PoolConfig));
     const record = { version: 2, alarmMs: 7, state: Buffer.from([0, 255, 128, 92]) };
     expect(await store.save(A, a, 2, record)).toBe("saved");
@@ -146,7 +152,7 @@ export function describePostgresFaults(
     ["no rows", () => []],
     ["rows as arrays", (rows: object[]) => rows.map(Object.values)],
     ["rows without columns", (rows: object[]) => rows.map(() => ({}))],
-  ])("a result with %s is an error, not an empty or superseded object", async (_, change) => {
+  ])("a PostgreSQL result with %s is an error, not an empty or superseded object", async (_, change) => {
     const pool = newPool();
     let isChanged = false;
     const { a, store } = await filled({
@@ -160,7 +166,7 @@ export function describePostgresFaults(
     await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
   });
 
-  test("a state that arrives cut short is an error", async () => {
+  test("a truncated state from PostgreSQL is an error", async () => {
     const pool = newPool();
     const { store } = await filled({
       async query(given) {
@@ -171,7 +177,7 @@ export function describePostgresFaults(
     await expect(store.claim(A, undefined)).rejects.toThrow("the state has the wrong length");
   });
 
-  test("a listing goes on after a whole page of rows without a state", async () => {
+  test("a PostgreSQL listing continues after a whole page of rows without a state", async () => {
     const { store, table } = await filled();
     await server().ask(`INSERT INTO ${table} (type, key, shard, token, turn)
       SELECT 'list', '"' || n || '"', 0, 0, 1 FROM generate_series(1, 20000) AS n`);
@@ -180,13 +186,13 @@ export function describePostgresFaults(
     expect([first?.keys, second?.keys, second?.next]).toEqual([[], ["a", "b"], undefined]);
   });
 
-  test("a row that has lost its state is an error", async () => {
+  test("a PostgreSQL row that has lost its state is an error", async () => {
     const { store, table } = await filled();
     await server().ask(`UPDATE ${table} SET state = NULL`);
     await expect(store.claim(A, undefined)).rejects.toThrow('the column "state" is NULL');
   });
 
-  test("no turn comes twice after the database has lost its latest claims", async () => {
+  test("fencing tokens are not reused after PostgreSQL loses its latest writes", async () => {
     const { a, store, table } = await filled();
     const turns = [a];
     for (let round = 0; round < 3; round += 1) {
@@ -196,13 +202,13 @@ export function describePostgresFaults(
     expect(new Set(turns).size).toBe(4);
   });
 
-  test("turns grow, also if the server's clock is behind them", async () => {
+  test("PostgreSQL fencing tokens increase even if the server's clock is behind them", async () => {
     const { a, store, table } = await filled();
     await server().ask(`UPDATE ${table} SET turn = ${2n * a}`);
     expect((await take(store, A)).turn).toBeGreaterThan(2n * a);
   });
 
-  test("a table restored without sequence and comment works, and gets both back for earlier releases", async () => {
+  test("a PostgreSQL table restored without its sequence and comment works, and both are recreated", async () => {
     const { a, table } = await filled();
     const nextTurn = async () =>
       BigInt(String((await server().ask(`SELECT nextval('${table}_turn')`))[0]?.["nextval"]));
@@ -216,7 +222,7 @@ export function describePostgresFaults(
     );
   });
 
-  test("a dropped table is created again, with a warning", async () => {
+  test("a dropped PostgreSQL table is recreated, with a warning", async () => {
     const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
     onTestFinished(() => warn.mockRestore());
     const { a, store, table } = await filled();

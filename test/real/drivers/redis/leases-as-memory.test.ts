@@ -15,11 +15,14 @@ afterAll(async () => {
   await server[Symbol.asyncDispose]();
 });
 
-/** Long, so that nothing ends by itself: time passes on one side only. Reservations do end, so a run must be brief. */
+/**
+ * A long TTL, so that nothing expires, because time passes only on the Redis side. Reservations do expire, so each run
+ * must be brief.
+ */
 const TTL_MS = 600_000;
 const BRIEF_MS = 200;
 
-test("whatever is asked, Redis answers as the server in memory does", async () => {
+test("Redis and the in-memory lease server give the same replies to random requests", async () => {
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
   const peer = new LeasePeer(store, "peer");
   try {
@@ -39,7 +42,7 @@ test("whatever is asked, Redis answers as the server in memory does", async () =
         const replies = await Promise.all(
           [{ ...recover, guard: status.guard }, ...opened, ...asked].map((each) => peer.ask(0, each)),
         );
-        // Another one takes its place.
+        // Discards a run that took too long. Another run replaces it.
         fc.pre(performance.now() - before <= BRIEF_MS);
         const expected = [{ ...recover, guard: other.guard }, ...opened, ...asked].map((each) =>
           memory.execute(each, "c"),

@@ -6,10 +6,10 @@ import { freePort } from "../../../support/free-port.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-/** Short, because time passes as it does; long enough for a busy machine to be in time with what has to happen within half of it. */
+/** Short, because these tests use real time, but long enough for a busy machine to act within half a TTL. */
 const TTL_MS = 2_000;
 
-/** Tests that wait for time to pass run at once, each on a server of its own. */
+/** Tests that wait for time to pass run concurrently, each on its own server. */
 const AT_ONCE = 5;
 vi.setConfig({ maxConcurrency: AT_ONCE });
 
@@ -27,12 +27,12 @@ afterAll(async () => {
 async function redisHarness(): Promise<LeaseHarness> {
   const server = idle.shift() ?? expect.unreachable("more tests run than there are servers");
   await server.ask("FLUSHALL");
-  // As new: a server that was wiped as it ran says so.
+  // Resets the statistics, which would otherwise reveal that the server was wiped while running.
   await server.ask("CONFIG", "RESETSTAT");
-  // The first use of a server is only told from a loss of its data when it has been running for longer than sessions last.
+  // First use can be distinguished from data loss only after the server has been up for longer than a session lasts.
   await eventually(async () => (await server.uptimeSeconds()) * 1_000 > TTL_MS + 1_000);
   const proxy = await TcpProxy.start(server.port);
-  // The suite looks at one server. The others are never there.
+  // The contract suite uses one server. Nothing listens on the other two ports.
   const ports = [proxy.port, await freePort(), await freePort()];
   const urls = ports.map((port) => `redis://127.0.0.1:${port}`);
   return {

@@ -8,7 +8,7 @@ import { RedisStage } from "./leases-stage.ts";
 const MANY = 10_000;
 const RENEWALS = 10;
 
-test("a renewal costs the server the same commands for 10,000 names as for one", async () => {
+test("a lease renewal costs the same Redis commands for 10,000 names as for one", async () => {
   await using stage = new RedisStage();
   const server = await stage.server();
   const member = await stage.member(redisLeases(server.url, { ttlMs: 600_000 }));
@@ -32,7 +32,7 @@ test("a renewal costs the server the same commands for 10,000 names as for one",
   expect(await costOfRenewals()).toEqual(few);
 });
 
-/** How often each command was carried out since `CONFIG RESETSTAT`, those that scripts call included. */
+/** How many times each command ran since `CONFIG RESETSTAT`, including calls from scripts. */
 async function commandsOf(server: RedisServer): Promise<ReadonlyMap<string, number>> {
   const stats = String(await server.ask("INFO", "commandstats"));
   const counted = [...stats.matchAll(/^cmdstat_([^:]+):calls=(\d+)/gm)];

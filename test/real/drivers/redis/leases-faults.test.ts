@@ -7,7 +7,7 @@ import { eventually, pause } from "../../../support/eventually.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
 import { guardOf, RedisStage, runsOf } from "./leases-stage.ts";
 
-/** Long enough that nothing ends while a test runs that does not wait for it. */
+/** Long enough that nothing expires unless a test waits for it. */
 const TTL_MS = 20_000;
 
 let stage: RedisStage;
@@ -27,8 +27,8 @@ async function restart(server: RedisServer): Promise<void> {
   await server.run();
 }
 
-describe("a server that may have forgotten keeps out", () => {
-  test("a server that was killed, and is back with nothing, keeps out", async () => {
+describe("a Redis server that may have lost leases suspends grants for a guard period", () => {
+  test("a Redis server that restarts empty suspends lease grants", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x");
@@ -37,42 +37,42 @@ describe("a server that may have forgotten keeps out", () => {
       void member.renew();
       return !member.peer.isConnected(0);
     });
-    // Nothing is known of what was sent on a connection that was about to end.
+    // The outcome of a request on a closing connection is unknown, so it must not be reported as failed.
     expect(member.peer.calls).not.toContain("failed 0");
     await server.run();
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: true, empty: true });
     expect(await member.renew()).toMatchObject({ kind: "guarded" });
   });
 
-  test("a server that was killed, and is back with the data of an earlier time, keeps out", async () => {
+  test("a Redis server that restarts from an old snapshot suspends lease grants", async () => {
     const server = await stage.server({ config: "dbfilename leases.rdb" });
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x");
     await server.ask("SAVE");
     await member.release("x");
     await restart(server);
-    // The session and the vote are there again, and nobody is told so.
+    // The snapshot restored the session and its lease, but clients must not see them.
     expect(await server.ask("EXISTS", "rollcall:{default}:vote:x")).toBe(1);
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: true, empty: false });
     const read = await member.peer.ask(0, { kind: "read", names: ["x"] });
     expect(read).toMatchObject({ kind: "guarded" });
   });
 
-  test("a server that was killed, and is back with all of its data, keeps out", async () => {
+  test("a Redis server that restarts with all its data still suspends lease grants", async () => {
     const server = await stage.server({ config: "appendonly yes\nappendfsync always" });
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x", { proposal: 7_000 });
     await restart(server);
     const { guard, waitMs } = await guardOf(member.peer);
     expect(waitMs).toBeGreaterThan(TTL_MS);
-    // Somebody who takes it for new.
+    // A client that wrongly treats the server as new must not end the guard period.
     const recover = { kind: "recover", guard, floor: 9_000, first: true } as const;
     expect(await member.peer.ask(0, recover)).toMatchObject({ kind: "guarded", guard, needsFloor: true });
     await restart(server);
     expect((await guardOf(member.peer)).guard).not.toBe(guard);
   });
 
-  test("a primary that was a replica for a while keeps out, though it has the same run id as before", async () => {
+  test("a Redis primary that was briefly a replica suspends lease grants, despite an unchanged run id", async () => {
     const config = "repl-diskless-sync-delay 0";
     const [server, other] = [await stage.server({ config }), await stage.server({ config })];
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -80,7 +80,7 @@ describe("a server that may have forgotten keeps out", () => {
     await eventually(async () =>
       /master_link_status:up/.test(String(await other.ask("INFO", "replication"))),
     );
-    // A fail-over that nobody noticed, and which the last writes did not reach.
+    // Simulates an unnoticed failover that lost the latest writes.
     await other.ask("REPLICAOF", "NO", "ONE");
     await member.take("x");
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
@@ -92,12 +92,12 @@ describe("a server that may have forgotten keeps out", () => {
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: true, empty: false });
   });
 
-  test("a server does not keep out for a new replication id alone: that of a first replica, and that of an hour without any", async () => {
+  test("Redis keeps granting leases when only its replication id changes", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
     const [server, other] = [await stage.server({ config }), await stage.server({ config })];
     const replicationOf = async (of: RedisServer) => String(await of.ask("INFO", "replication"));
     const isLinked = async () => /master_link_status:up/.test(await replicationOf(server));
-    // It has taken the place of another, as after a failover.
+    // Makes the server a promoted replica, as after a failover.
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
     await eventually(isLinked);
     await server.ask("REPLICAOF", "NO", "ONE");
@@ -110,7 +110,7 @@ describe("a server that may have forgotten keeps out", () => {
     expect(await member.renew()).toMatchObject({ kind: "kept" });
   });
 
-  test("a server does not keep out where a node of an earlier version wrote last, which did not count how often it was made a replica", async () => {
+  test("Redis keeps granting leases if an older version left no count of role changes", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("HDEL", "rollcall:{default}:state", "switches");
@@ -118,7 +118,7 @@ describe("a server that may have forgotten keeps out", () => {
     expect(await server.ask("HGET", "rollcall:{default}:state", "switches")).toBe("0");
   });
 
-  test("a primary that was a replica so long ago that it has forgotten of whom keeps out", async () => {
+  test("a Redis primary that was once a replica suspends lease grants, even after its backlog expired", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
     const [server, other] = [await stage.server({ config }), await stage.server({ config })];
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -136,7 +136,7 @@ describe("a server that may have forgotten keeps out", () => {
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: true, empty: false });
   });
 
-  test("a server that was stopped for longer than half a ttl, with requests waiting for it, keeps out", async () => {
+  test("a Redis server paused for over half a TTL suspends lease grants, despite queued requests", async () => {
     const ttlMs = 1_000;
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs }));
@@ -157,19 +157,22 @@ describe("a server that may have forgotten keeps out", () => {
     ["its clock went back", ["HINCRBY", STATE_KEY, "seen", "60000"]],
     ["another silence followed", ["HSET", STATE_KEY, "seen", "1"]],
     ["an earlier release began another guard", ["HSET", STATE_KEY, "guard", "theirs"]],
-  ] as const)("renewals do not end a guard after silence if %s", async (_, [command, ...args]) => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
-    await server.ask("HINCRBY", STATE_KEY, "seen", `${-0.6 * TTL_MS}`);
-    await guardOf(member.peer);
-    await server.ask(command, ...args);
-    expect(await member.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
-  });
+  ] as const)(
+    "a renewal does not lift a Redis server's suspension of lease grants if %s",
+    async (_, [command, ...args]) => {
+      const server = await stage.server();
+      const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+      await server.ask("HINCRBY", STATE_KEY, "seen", `${-0.6 * TTL_MS}`);
+      await guardOf(member.peer);
+      await server.ask(command, ...args);
+      expect(await member.renew()).toMatchObject({ kind: "kept", waitMs: expect.any(Number) });
+    },
+  );
 
-  test("a server whose clock has gone back keeps out", async () => {
+  test("a Redis server whose clock went backwards suspends lease grants", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
-    // As if it had been a second later at the last request.
+    // Moves the time of the last request one second ahead, as if the clock had since gone back.
     await server.ask("HINCRBY", "rollcall:{default}:state", "seen", "1000");
     const first = await guardOf(member.peer);
     expect(first).toMatchObject({ needsFloor: false, empty: false });
@@ -179,7 +182,7 @@ describe("a server that may have forgotten keeps out", () => {
     expect((await guardOf(member.peer)).guard).not.toBe(first.guard);
   });
 
-  test("as long as it has no configuration, the longest ttl of those who ask counts", async () => {
+  test("a new Redis lease server delays grants by the longest TTL that any client uses", async () => {
     const server = await stage.server();
     const brief = stage.peer(redisLeases(server.url, { ttlMs: 1_000 }), "brief");
     const long = stage.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "long");
@@ -188,8 +191,8 @@ describe("a server that may have forgotten keeps out", () => {
   });
 });
 
-describe("nothing is carried out twice", () => {
-  test("a request whose connection breaks before the answer is not carried out twice", async () => {
+describe("lease requests run at most once", () => {
+  test("a Redis lease request is not repeated if its connection breaks before the reply", async () => {
     const server = await stage.server();
     const proxy = await stage.proxy(server.port);
     const store = redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: TTL_MS });
@@ -200,7 +203,7 @@ describe("nothing is carried out twice", () => {
     for (let claim = 1; claim <= 20; claim += 1) {
       void member.ask("acquire", acquiring("x", claim)).then((answer) => answers.push(answer));
     }
-    // Through the proxy, into the server's socket.
+    // Waits until the requests have passed the proxy and reached the server's socket.
     await eventually(() => proxy.forwarded > 20 * SHA_BYTES);
     proxy.cut();
     await eventually(() => !member.peer.isConnected(0));
@@ -209,16 +212,16 @@ describe("nothing is carried out twice", () => {
     await member.peer.connected(0);
     member.connection = 2;
     expect(await member.renew()).toMatchObject({ kind: "kept" });
-    // Twenty at most, and the renewal.
+    // At most the twenty requests ran, plus the renewal.
     expect(await runsOf(server)).toBeLessThanOrEqual(21);
     expect(answers).toEqual([]);
     expect(member.peer.calls).not.toContain("failed 0");
-    // Neither are they kept to be sent later.
+    // The requests are not queued for resending either.
     expect(await member.renew()).toMatchObject({ kind: "kept" });
     expect(await runsOf(server)).toBeLessThanOrEqual(22);
   });
 
-  test("what is asked while there is no connection is dropped", async () => {
+  test("lease requests made while Redis is disconnected are dropped", async () => {
     const server = await stage.server();
     const proxy = await stage.proxy(server.port);
     const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: TTL_MS }));
@@ -232,7 +235,7 @@ describe("nothing is carried out twice", () => {
     expect(await runsOf(server)).toBe(1);
   });
 
-  test("a script that was flushed: one request is carried out all the same", async () => {
+  test("a single lease request still succeeds after SCRIPT FLUSH", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("SCRIPT", "FLUSH");
@@ -241,7 +244,7 @@ describe("nothing is carried out twice", () => {
     expect(member.peer.warnings.filter((warning) => !warning.includes("Only one Redis server"))).toEqual([]);
   });
 
-  test("a script that was flushed: of several, those that might overtake each other are given up", async () => {
+  test("after SCRIPT FLUSH, pipelined lease requests fail rather than run out of order", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("SCRIPT", "FLUSH");
@@ -256,7 +259,7 @@ describe("nothing is carried out twice", () => {
     expect(await member.take("afterwards")).toBe(101);
   });
 
-  test("a script that is flushed again and again as requests go on: they keep their order", async () => {
+  test("lease requests keep their order under repeated SCRIPT FLUSH", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     for (let round = 0; round < 20; round += 1) {
@@ -284,7 +287,7 @@ describe("nothing is carried out twice", () => {
 });
 
 describe("connections", () => {
-  test("a server that hangs is given up, and dialled until it answers", async () => {
+  test("the lease client disconnects from a hung Redis server, and reconnects when it answers", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: 1_000 }));
     server.signal("SIGSTOP");
@@ -300,7 +303,7 @@ describe("connections", () => {
     expect(await guardOf(member.peer)).toMatchObject({ needsFloor: false });
   });
 
-  test("a session survives a connection that a firewall dropped silently", async () => {
+  test("a Redis lease session survives a connection that a firewall dropped silently", async () => {
     const server = await stage.server();
     const proxy = await stage.proxy(server.port);
     const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: 6_000 }));
@@ -311,7 +314,7 @@ describe("connections", () => {
     expect(await member.renew()).toMatchObject({ kind: "kept" });
   });
 
-  test("close sends what is pending, and leaves no connection", async () => {
+  test("closing the Redis lease client sends pending requests, and leaves no connection", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     const items = Array.from({ length: 256 }, (_, index) => acquiring(`x ${index}`).items[0]);
@@ -325,19 +328,19 @@ describe("connections", () => {
     expect(clients.filter((client) => client.includes("name=a"))).toEqual([]);
   });
 
-  test("close does not wait for a server that hangs, nor for one that is being dialled", async () => {
+  test("closing the Redis lease client does not wait for a hung server or a pending connect", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     server.signal("SIGSTOP");
     const dialling = stage.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "b");
     void member.renew();
-    // It hangs for longer than this test may take.
+    // The server hangs for longer than the test timeout, so any wait would fail the test.
     await Promise.all([member.peer.close(), dialling.close()]);
     server.signal("SIGCONT");
   });
 });
 
-test("a session whose vote was given to somebody else has ended, also in the millisecond in which it ends", async () => {
+test("a session whose lease was granted to a rival has expired, even within the same millisecond", async () => {
   const server = await stage.server();
   const store = redisLeases(server.url, { ttlMs: 50, serverStepMs: 0 });
   const rival = await stage.member(store, "rival");
@@ -352,7 +355,7 @@ test("a session whose vote was given to somebody else has ended, also in the mil
       holder.open(),
       holder.ask("acquire", acquiring(`${round} ${index}`)),
     ]);
-    // More often than once in a millisecond, for as long as any of them has a session.
+    // Sends requests several times per millisecond, until every holder has lost its session.
     for (let isOver = false; !isOver; ) {
       const lot: Promise<LeaseReply>[] = [];
       for (let pass = 0; pass < 5; pass += 1) {
@@ -372,7 +375,7 @@ test("a session whose vote was given to somebody else has ended, also in the mil
         granted += 1;
         expect(confirmed).toEqual({ kind: "noSession" });
       }
-      // A machine that was too slow: the server keeps out, and the round is void.
+      // If the machine was too slow, the server suspends grants, and this round does not count.
       isOver = replies.some(({ kind }) => kind === "guarded") || replies.slice(-20).every(isEnd);
     }
     await Promise.all(asked);
@@ -382,7 +385,7 @@ test("a session whose vote was given to somebody else has ended, also in the mil
   expect(granted).toBeGreaterThan(0);
 });
 
-test("who finds a queue full is told so, and gets no ticket", async () => {
+test("a request for a name with a full wait queue is refused, and gets no ticket", async () => {
   const server = await stage.server();
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
   const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
@@ -403,8 +406,8 @@ test("who finds a queue full is told so, and gets no ticket", async () => {
   expect(more).toMatchObject({ kind: "held", ticket: undefined, ahead: WAITERS_PER_NAME });
 });
 
-describe("what ended sessions leave behind", () => {
-  test("what ended sessions leave behind is cleared away by later requests, a bounded lot at each, and their tokens count", async () => {
+describe("cleanup after ended sessions", () => {
+  test("later requests delete the keys of ended sessions in bounded batches, and tokens keep increasing", async () => {
     const server = await stage.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
     const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
@@ -412,7 +415,7 @@ describe("what ended sessions leave behind", () => {
     const items = names.map((name) => ({ name, claim: 1, proposal: 5_000, value: VALUE, ticket: 0 }));
     await a.ask("acquire", { items });
     await b.ask("acquire", { items });
-    // Kept for b from here on, which leaves something behind too.
+    // The name is now reserved for b, which also leaves a key to clean up.
     await a.release("name 0");
     const keys = async (): Promise<number> => ((await server.ask("KEYS", "*")) as unknown[]).length;
     const before = await keys();
@@ -430,7 +433,7 @@ describe("what ended sessions leave behind", () => {
     expect(await c.take("name 7")).toBe(5_001);
   });
 
-  test("what ended sessions leave behind is not cleared away once it is somebody else's, and does not hold anybody up before", async () => {
+  test("leftover leases of an ended session block no new holder, and cleanup spares the new leases", async () => {
     const server = await stage.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
     const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
@@ -448,10 +451,10 @@ describe("what ended sessions leave behind", () => {
   });
 });
 
-/** Far less than one request takes. */
+/** A lower bound for the size of one request. */
 const SHA_BYTES = 40;
 
-/** Of a rival that has got the name, or a holder that has lost its session. */
+/** Whether the reply shows that a rival got the name, or that a holder lost its session. */
 function isEnd(reply: LeaseReply): boolean {
   return reply.kind === "noSession" || (reply.kind === "acquired" && reply.items[0]?.kind === "granted");
 }

@@ -14,13 +14,13 @@ afterEach(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-/** What the document lists for an ACL: all that follows the keys. */
+/** The commands of the documented ACL rule: everything after the key pattern. */
 const [, COMMANDS = ""] =
   /~rollcall:\{default\}:\*([^`]*)```/.exec(readFileSync("docs/redis.md", "utf8")) ?? [];
 
-describe("servers that are not fit for leases are refused, with the remedy", () => {
+describe("Redis servers that are unsuitable for leases", () => {
   test.each(["allkeys-lru", "volatile-ttl"])(
-    "a server that may evict data is refused, with the remedy: %s",
+    "Redis leases refuse a server with the eviction policy %s, and explain the fix",
     async (policy) => {
       const server = await stage.server({ config: `maxmemory 100mb\nmaxmemory-policy ${policy}` });
       const warning = await stage.warningOf(server.url);
@@ -30,7 +30,7 @@ describe("servers that are not fit for leases are refused, with the remedy", () 
     },
   );
 
-  test("once it is put right it is used, without anything being started again", async () => {
+  test("a refused Redis lease server is used once it is reconfigured, without a restart", async () => {
     const server = await stage.server({ config: "maxmemory-policy allkeys-lru" });
     const proxy = await stage.proxy(server.port);
     const peer = stage.peer(redisLeases(`redis://127.0.0.1:${proxy.port}`));
@@ -40,13 +40,13 @@ describe("servers that are not fit for leases are refused, with the remedy", () 
     expect(peer.warnings.filter((warning) => warning.includes("may delete leases"))).toHaveLength(1);
   });
 
-  test("a replica is refused, with the remedy", async () => {
+  test("Redis leases refuse a replica, and explain the fix", async () => {
     const primary = await stage.server();
     const replica = await stage.server({ config: `replicaof 127.0.0.1 ${primary.port}` });
     expect(await stage.warningOf(replica.url)).toContain("The server is a replica. Use its primary");
   });
 
-  test("a server that becomes a replica while it is used is refused from then on", async () => {
+  test("Redis leases stop using a server that becomes a replica", async () => {
     const [server, other] = [await stage.server(), await stage.server()];
     const member = await stage.member(redisLeases(server.url));
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
@@ -58,13 +58,13 @@ describe("servers that are not fit for leases are refused, with the remedy", () 
     expect(member.peer.isConnected(0)).toBe(false);
   });
 
-  test("a member of a Redis cluster is refused, with the remedy", async () => {
-    // By default its second port is 10,000 higher, where any connection of this machine may be.
+  test("Redis leases refuse a Redis Cluster member, and explain the fix", async () => {
+    // The default cluster port is 10,000 above the main port, where another connection may already be.
     const server = await stage.server({ config: `cluster-enabled yes\ncluster-port ${await freePort()}` });
     expect(await stage.warningOf(server.url)).toContain("`cluster-enabled no`");
   });
 
-  test("two addresses, or two databases, of one server are refused, with the remedy", async () => {
+  test("Redis leases refuse two addresses or databases of the same server, and explain the fix", async () => {
     const [server, other] = [await stage.server(), await stage.server()];
     const urls = [server.url, `${server.url}/1`, other.url];
     const peer = stage.peer(redisLeases(urls));
@@ -74,7 +74,7 @@ describe("servers that are not fit for leases are refused, with the remedy", () 
     expect([0, 1].filter((index) => peer.isConnected(index))).toHaveLength(1);
   });
 
-  test("one that nobody listens at is dialled until somebody does, and told once", async () => {
+  test("an unreachable Redis lease server is retried until it is up, with one warning", async () => {
     const port = await freePort();
     const peer = stage.peer(redisLeases(`redis://127.0.0.1:${port}`));
     await eventually(() => peer.warnings.length > 0);
@@ -89,7 +89,7 @@ describe("passwords and permissions", () => {
   const SECRET = "s3cret/ü";
   const encoded = encodeURIComponent(SECRET);
 
-  test("a password from the URL is used, and one that is wrong or missing is told without being shown", async () => {
+  test("Redis leases use the URL's password, and report a wrong or missing one without revealing it", async () => {
     const server = await stage.server({ config: `requirepass ${SECRET}`, password: SECRET });
     const at = `127.0.0.1:${server.port}`;
     await stage.member(redisLeases(`redis://:${encoded}@${at}/3`));
@@ -99,14 +99,14 @@ describe("passwords and permissions", () => {
     expect(await stage.warningOf(`redis://${at}`)).toContain("The server needs a password: NOAUTH");
   });
 
-  test("a password that the server does not want is told, and does no harm", async () => {
+  test("an unneeded Redis password causes a warning, and leases still work", async () => {
     const server = await stage.server();
     const member = await stage.member(redisLeases(`redis://:${encoded}@127.0.0.1:${server.port}`));
     expect(member.peer.warnings.join()).toContain("the server does not ask for one");
     expect(member.peer.warnings.join()).not.toContain(SECRET);
   });
 
-  test("a user who may do what the document lists, on these keys only, can do everything", async () => {
+  test("the documented Redis ACL is sufficient for all lease operations", async () => {
     const server = await stage.server();
     await server.ask(
       "ACL",
@@ -135,7 +135,7 @@ describe("passwords and permissions", () => {
     expect([...a.peer.calls, ...b.peer.calls].filter((call) => call.startsWith("failed"))).toEqual([]);
   });
 
-  test("a command that is forbidden is named", async () => {
+  test("the warning for a missing Redis permission names the command", async () => {
     const server = await stage.server();
     await server.ask("ACL", "SETUSER", "weak", "on", `>${SECRET}`, "~*", "+@all", "-info");
     const url = `redis://weak:${encoded}@127.0.0.1:${server.port}`;
@@ -143,7 +143,7 @@ describe("passwords and permissions", () => {
   });
 });
 
-test("a server with TLS is used once its authority is known, and its certificate is looked at", async () => {
+test("Redis leases over TLS verify the certificate, and work once its CA is configured", async () => {
   const server = await stage.server();
   const files = makeCertificates(server.directory);
   const port = await freePort();
@@ -159,7 +159,7 @@ test("a server with TLS is used once its authority is known, and its certificate
   expect(await stage.warningOf(`redis://localhost:${port}`)).toContain("Cannot connect");
 });
 
-test("one server alone works, and what it does not protect from is told once", async () => {
+test("leases work on a single Redis server, with one warning about the risk", async () => {
   const server = await stage.server();
   const proxy = await stage.proxy(server.port);
   const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`));
@@ -171,7 +171,7 @@ test("one server alone works, and what it does not protect from is told once", a
   expect(member.peer.warnings.filter((warning) => warning.includes("Only one Redis server"))).toHaveLength(1);
 });
 
-test("namespaces of one server know nothing of each other", async () => {
+test("lease namespaces on one Redis server are isolated", async () => {
   const server = await stage.server();
   const [left, right] = ["left", "right"].map((namespace) => redisLeases(server.url, { namespace }));
   if (left === undefined || right === undefined) throw new Error("unreachable");

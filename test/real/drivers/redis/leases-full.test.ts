@@ -18,13 +18,14 @@ afterEach(async () => {
   await stage[Symbol.asyncDispose]();
 });
 
-/** Two sessions, of which the first has all the names; and no memory left. */
+/** Opens two sessions, gives all names to the first, and exhausts the server's memory. */
 async function full(): Promise<readonly [Member, Member]> {
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
   const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
   const value = new Uint8Array(2_000);
   const items = NAMES.map((name) => ({ name, claim: 1, proposal: 1, value, ticket: undefined }));
-  // One by one: the buffer of a large request counts as used, and is freed at a moment of the server's choosing.
+  // Acquires one at a time, because a large request's buffer counts as used memory, and Redis frees it at an
+  // unpredictable time.
   for (const item of items) await a.ask("acquire", { items: [item] });
   const used = Number(/used_memory:(\d+)/.exec(String(await server.ask("INFO", "memory")))?.[1]);
   await server.ask("CONFIG", "SET", "maxmemory", `${Math.floor(0.9 * used)}`);
@@ -33,7 +34,7 @@ async function full(): Promise<readonly [Member, Member]> {
 
 const hasKey = async (key: string) => (await server.ask("EXISTS", `rollcall:{default}:${key}`)) === 1;
 
-test("a server without memory keeps what it has, and says why it takes no new name", async () => {
+test("a Redis server that is out of memory keeps existing leases, and refuses new ones with the reason", async () => {
   const [a, b] = await full();
   expect(await b.acquire("new")).toEqual({ kind: "full", reason: expect.stringContaining("maxmemory") });
   expect(await b.acquire("new", { ticket: 0 })).toMatchObject({ kind: "full" });
@@ -42,16 +43,16 @@ test("a server without memory keeps what it has, and says why it takes no new na
   expect(await a.renew()).toMatchObject({ kind: "kept" });
   expect(await a.confirm("name 1", 900)).toBe("stored");
   expect(await a.acquire("name 1")).toMatchObject({ kind: "granted", token: 901 });
-  // A node that comes now can hold nothing yet, but will as soon as there is room.
+  // A new node can open a session now, and can hold names once memory is free.
   expect(await new Member(b.peer, 0, "c#1" as never).open()).toMatchObject({ kind: "kept" });
 });
 
-test("a server without memory frees what is given back, and what ended sessions have left", async () => {
+test("a Redis server that is out of memory still frees released and orphaned leases", async () => {
   const [a, b] = await full();
   await a.release("name 1");
   expect(await hasKey("vote:name 1")).toBe(false);
   await a.ask("close", {});
-  // In the place of one that is dead there is room.
+  // Replacing a closed session's lease needs no extra memory.
   const left = await Promise.all(NAMES.map(async (name) => ((await hasKey(`vote:${name}`)) ? name : "")));
   expect(await b.take(left.find((name) => name !== "") ?? "")).toBeGreaterThan(1);
   await eventually(async () => (await b.acquire("new")).kind === "granted");

@@ -18,7 +18,7 @@ async function setUp(stage: RedisStage) {
   return { server, member, keys };
 }
 
-test("released votes, left queues and closed sessions leave no key", async () => {
+test("released leases, abandoned queues and closed sessions leave no Redis key", async () => {
   await using stage = new RedisStage();
   const { member, keys } = await setUp(stage);
   const waiter = new Member(member.peer, 0, makeSessionId("b", 1));
@@ -34,7 +34,7 @@ test("released votes, left queues and closed sessions leave no key", async () =>
   expect(await keys()).toEqual(["state"]);
 });
 
-test("acquire and attach extend the session, and confirm and release do not", async () => {
+test("acquire and attach extend a Redis lease session, but confirm and release do not", async () => {
   await using stage = new RedisStage();
   const { server, member } = await setUp(stage);
   const key = `${PREFIX}session:${member.id}`;
@@ -52,7 +52,7 @@ test("acquire and attach extend the session, and confirm and release do not", as
   expect(extended).toEqual([true, true, false, false]);
 });
 
-test("a server with the data of another run is not taken for unused", async () => {
+test("a Redis server with lease data from an earlier run is not treated as new", async () => {
   await using stage = new RedisStage();
   const { server, member } = await setUp(stage);
   await server.ask("HSET", `${PREFIX}state`, "run", "earlier", "replication", "earlier");
@@ -61,7 +61,7 @@ test("a server with the data of another run is not taken for unused", async () =
   expect(reply).toMatchObject({ kind: "guarded", needsFloor: true, empty: false });
 });
 
-test("a database that does not exist and a user without scripts are refused", async () => {
+test("Redis leases reject a missing database, and a user who may not run scripts", async () => {
   await using stage = new RedisStage();
   const server = await stage.server();
   expect(await stage.warningOf(`${server.url}/99`)).toMatch(/database/i);

@@ -32,7 +32,7 @@ async function start(...owners: readonly string[]): Promise<readonly QuorumNode[
   return started;
 }
 
-test("a name outlives one server, whose successor comes back empty and takes part again; tokens go up", async () => {
+test("a strict name survives one Redis server restarting empty, and tokens keep increasing", async () => {
   const [a, b] = (await start("a", "b")) as [QuorumNode, QuorumNode];
   const first = await a.take("x");
   expect(await b.acquire("x")).toMatchObject({ kind: "refused", refusal: { kind: "taken" } });
@@ -53,7 +53,7 @@ test("a name outlives one server, whose successor comes back empty and takes par
   expect(await a.holder("x")).toBe("b");
 });
 
-test("without a majority a name is lost in time, and nobody gets it before", async () => {
+test("a holder without a Redis majority loses its name before another node can get it", async () => {
   const [a, b] = (await start("a", "b")) as [QuorumNode, QuorumNode];
   const { claim } = await a.take("x");
   for (const server of servers.slice(0, 2)) server.signal("SIGSTOP");
@@ -66,7 +66,7 @@ test("without a majority a name is lost in time, and nobody gets it before", asy
   await b.take("x");
 });
 
-test("who waits in line is served in order, and one that has died is passed over", async () => {
+test("waiters for a strict name are served in order, and a dead waiter is skipped", async () => {
   const [a, b, c, d] = (await start("a", "b", "c", "d")) as [QuorumNode, QuorumNode, QuorumNode, QuorumNode];
   const { claim } = await a.take("x");
   const order: string[] = [];
@@ -77,7 +77,7 @@ test("who waits in line is served in order, and one that has died is passed over
       await node.release("x", grant.claim);
     });
     waiting.push(taken);
-    // Its ticket is there before the next one's.
+    // This round trip ensures that the node is queued before the next one.
     await node.holder("x");
     await eventually(async () => (await placesIn("x")) >= waiting.length);
   }

@@ -18,7 +18,7 @@ afterEach(async () => {
 const SAVING =
   'If that fails, it refuses all writes, and all strict names are lost. Leases need no disk: set `save ""`';
 
-test("a server that saves to its disk is warned of before that fails, and said to refuse writes when it has", async () => {
+test("Redis leases warn that a failed snapshot would block writes, and report when it does", async () => {
   const server = await stage.server({ config: "save 3600 1" });
   const member = await stage.member(redisLeases(server.url));
   expect(member.peer.warnings.join()).toContain(SAVING);
@@ -37,7 +37,7 @@ test("a server that saves to its disk is warned of before that fails, and said t
 });
 
 test.each(['save ""', "save 3600 1\nstop-writes-on-bgsave-error no"])(
-  "a server that does not depend on its disk is not warned of: %s",
+  "Redis leases do not warn about snapshots with the setting %s",
   async (config) => {
     const server = await stage.server({ config });
     const member = await stage.member(redisLeases(server.url));
@@ -45,7 +45,7 @@ test.each(['save ""', "save 3600 1\nstop-writes-on-bgsave-error no"])(
   },
 );
 
-test("a server is looked at again while it is used: its memory fills up, and it may begin to evict", async () => {
+test("Redis leases recheck a server's memory use and eviction policy while running", async () => {
   const server = await stage.server();
   const warnings: string[] = [];
   const looks: (() => void)[] = [];
@@ -89,8 +89,8 @@ test("a server is looked at again while it is used: its memory fills up, and it 
   }
 });
 
-test("a server whose scripts may not ask INFO, as Redis Enterprise, is refused in words", async () => {
-  // As its proxy answers: INFO is known, and scripts are, but not within each other.
+test("Redis leases reject a server that forbids INFO in scripts, such as Redis Enterprise", async () => {
+  // Imitates the Redis Enterprise proxy, which supports INFO and scripts, but not INFO inside a script.
   const info = "redis_version:7.4.0\r\nrole:master\r\nrun_id:0a1b\r\nmaxmemory_policy:noeviction\r\n";
   const answers: Record<string, string> = {
     INFO: `$${info.length}\r\n${info}\r\n`,

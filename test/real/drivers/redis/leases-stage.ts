@@ -9,7 +9,7 @@ import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
 const SERVER = 0;
 
-/** Servers, proxies and peers of one test. Everything ends with it, last things first. */
+/** The servers, proxies and peers of one test. They are disposed in reverse order. */
 export class RedisStage implements AsyncDisposable {
   readonly #owned: AsyncDisposable[] = [];
 
@@ -27,7 +27,7 @@ export class RedisStage implements AsyncDisposable {
     return peer;
   }
 
-  /** A peer of a store on these servers, which are expected to be refused: what it is told. */
+  /** Connects to servers that the store should reject, and returns the warning. */
   async warningOf(urls: string | readonly string[], options?: RedisLeasesOptions): Promise<string> {
     const peer = this.peer(redisLeases(urls, options));
     await eventually(() => peer.warnings.length > 0);
@@ -35,7 +35,7 @@ export class RedisStage implements AsyncDisposable {
     return peer.warnings[0] ?? "";
   }
 
-  /** A session on server 0, which is opened for its first use if need be. */
+  /** Opens a session on server 0, and initializes the server first if it is new. */
   async member(store: LeaseStore, name = "a"): Promise<Member> {
     const peer = this.peer(store, name);
     const status = await peer.askAgain(SERVER, { kind: "status" });
@@ -44,7 +44,7 @@ export class RedisStage implements AsyncDisposable {
     }
     const member = new Member(peer, SERVER);
     let reply = await member.open();
-    // Where the ttl is so short that this program was away for half of it, the server keeps out for a moment.
+    // With a short TTL, this process may have stalled for half of it, and the server then suspends grants briefly.
     await eventually(async () => {
       if (reply.kind === "guarded") reply = await member.open();
       return reply.kind !== "guarded";
@@ -69,7 +69,7 @@ export async function guardOf(peer: LeasePeer): Promise<Extract<LeaseReply, { ki
   return status;
 }
 
-/** How often the server has carried the script out since `CONFIG RESETSTAT`, while it knew it. */
+/** How many times the server has run the cached script since `CONFIG RESETSTAT`. */
 export async function runsOf(server: RedisServer): Promise<number> {
   const stats = String(await server.ask("INFO", "commandstats"));
   return Number(/cmdstat_evalsha:calls=(\d+)/.exec(stats)?.[1] ?? 0);

@@ -72,7 +72,7 @@ test.each<RedisOptions>([
   { stringNumbers: true, protocol: 2 },
   { replyMapping: "resp3" },
   { replyMapping: "resp3", stringNumbers: true },
-])("the client options %o cannot change results", async (options) => {
+])("the Redis client options %o do not change the object store's results", async (options) => {
   const store = open(newClient(server.port, options));
   const { turn } = await take(store, ID, 5n);
   const record = { version: 2, alarmMs: 7.5, state: new Uint8Array([0, 255, 128]) };
@@ -84,36 +84,42 @@ test.each<RedisOptions>([
   expect(await store.dueShards?.("list", 8)).toEqual([7]);
 });
 
-test.each([[null], [undefined], [0], ["OK"], [{}], [["1"]]])("the reply %o is an error", async (reply) => {
-  vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
-  onTestFinished(() => void vi.restoreAllMocks());
-  const store = open({ pipeline: () => ({ callBuffer: () => ({ exec: async () => [[null, reply]] }) }) });
-  await expect(store.claim(ID, 1n)).rejects.toThrow("Unexpected reply from Redis");
-  await expect(store.save(ID, 1n, 1, undefined)).rejects.toThrow("Unexpected reply from Redis");
-  await expect(store.due("list", 7, 1, 1)).rejects.toThrow("Unexpected reply from Redis");
-});
+test.each([[null], [undefined], [0], ["OK"], [{}], [["1"]]])(
+  "the Redis object store treats the unexpected reply %o as an error",
+  async (reply) => {
+    vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
+    onTestFinished(() => void vi.restoreAllMocks());
+    const store = open({ pipeline: () => ({ callBuffer: () => ({ exec: async () => [[null, reply]] }) }) });
+    await expect(store.claim(ID, 1n)).rejects.toThrow("Unexpected reply from Redis");
+    await expect(store.save(ID, 1n, 1, undefined)).rejects.toThrow("Unexpected reply from Redis");
+    await expect(store.due("list", 7, 1, 1)).rejects.toThrow("Unexpected reply from Redis");
+  },
+);
 
 test.each([
   ["HDEL", "about"],
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
-])("an object that was damaged by %s %s is an error", async (command, ...args) => {
+])("the Redis object store reports an object corrupted by %s %s", async (command, ...args) => {
   const store = open(server.url);
   await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
   await server.ask(command, keyOfId(), ...args);
   await expect(store.claim(ID, undefined)).rejects.toThrow(`${keyOfId()} does not hold a valid object`);
 });
 
-test.each(["URL", "client"])("with a %s, saves go on after the connection has gone silent", async (kind) => {
-  const proxy = await newProxy();
-  const store = open(kind === "URL" ? `redis://127.0.0.1:${proxy.port}` : newClient(proxy.port));
-  const { turn } = await take(store, ID);
-  proxy.stallOpen();
-  await expect(saveWithin(100, store, ID, turn)).rejects.toThrow("did not answer within 100 ms");
-  await eventually(async () => (await saveWithin(100, store, ID, turn).catch(() => undefined)) === "saved");
-});
+test.each(["URL", "client"])(
+  "the Redis object store with a %s resumes saves after its connection goes silent",
+  async (kind) => {
+    const proxy = await newProxy();
+    const store = open(kind === "URL" ? `redis://127.0.0.1:${proxy.port}` : newClient(proxy.port));
+    const { turn } = await take(store, ID);
+    proxy.stallOpen();
+    await expect(saveWithin(100, store, ID, turn)).rejects.toThrow("did not answer within 100 ms");
+    await eventually(async () => (await saveWithin(100, store, ID, turn).catch(() => undefined)) === "saved");
+  },
+);
 
-test("a client on which the program waits is not reconnected", async () => {
+test("the object store does not reconnect a Redis client that the application is waiting on", async () => {
   const proxy = await newProxy();
   const client = newClient(proxy.port);
   const store = open(client);
@@ -124,7 +130,7 @@ test("a client on which the program waits is not reconnected", async () => {
   expect(proxy.connections).toBe(1);
 });
 
-test("a load goes on past its deadline while the state arrives", async () => {
+test("a Redis load continues past its deadline while data is still arriving", async () => {
   const proxy = await newProxy();
   const store = open(`redis://127.0.0.1:${proxy.port}`);
   await store.save(ID, (await take(store, ID)).turn, 1, { version: 1, state: new Uint8Array(2 ** 20) });
@@ -133,7 +139,7 @@ test("a load goes on past its deadline while the state arrives", async () => {
   expect(claimed).toHaveProperty("record.state.length", 2 ** 20);
 });
 
-test("a large save keeps its connection, though a small request behind it times out", async () => {
+test("a large Redis save keeps its connection when a small request behind it times out", async () => {
   const proxy = await newProxy();
   const store = open(`redis://127.0.0.1:${proxy.port}`);
   const { turn } = await take(store, ID);
@@ -146,7 +152,7 @@ test("a large save keeps its connection, though a small request behind it times 
   expect(proxy.connections).toBe(1);
 });
 
-test("a policy that is set later is noticed, on a new connection at once", async () => {
+test("the object store notices a later change of the Redis eviction policy, at once after a reconnect", async () => {
   const client = newClient(server.port);
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);
@@ -157,7 +163,7 @@ test("a policy that is set later is noticed, on a new connection at once", async
   await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
 });
 
-test("a volatile policy is used, with a warning", async () => {
+test("the object store accepts a volatile Redis eviction policy, with a warning", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
   onTestFinished(() => warn.mockRestore());
   await setPolicy(server, "volatile-lru");
@@ -165,13 +171,13 @@ test("a volatile policy is used, with a warning", async () => {
   expect(String(warn.mock.calls)).toContain("Its maxmemory-policy is volatile-lru");
 });
 
-test("in a cluster, the server that keeps the states is checked", async () => {
+test("in a Redis Cluster, the object store checks the server that holds the states", async () => {
   const cluster = await newCluster();
   await setPolicy(source, "allkeys-lru");
   await expect(take(redisObjects(cluster), ID)).rejects.toThrow("allkeys-lru");
 });
 
-test("while a slot migrates, only saves that change an alarm wait", async () => {
+test("during a Redis slot migration, only saves that change an alarm wait", async () => {
   const store = redisObjects(await newCluster());
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("first", 5));

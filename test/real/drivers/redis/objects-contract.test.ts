@@ -41,7 +41,7 @@ describeObjectStore("redisObjects", async () => {
   return { ...NOTHING, open: () => redisObjects(server.url, own) };
 });
 
-describeObjectStore("redisObjects with the client of a program", async () => {
+describeObjectStore("redisObjects with a user-supplied client", async () => {
   const own = namespace();
   return { ...NOTHING, open: () => redisObjects(client, own) };
 });

@@ -29,7 +29,7 @@ async function start(config = LOGGED): Promise<RedisServer> {
   return server;
 }
 
-/** Saves one number after the other, each until it is saved. @returns the last one */
+/** Saves increasing numbers, and retries each until it is saved. @returns the last number */
 async function countUp(store: ObjectStore, key: string, isOver: () => boolean): Promise<number> {
   const { turn } = await take(store, idOf(key));
   let count = 0;
@@ -44,7 +44,7 @@ async function countUp(store: ObjectStore, key: string, isOver: () => boolean): 
   return count;
 }
 
-test("a server that is killed and started again while objects are saved has all that it acknowledged", async () => {
+test("the Redis object store keeps all acknowledged saves across a kill and restart", async () => {
   const server = await start();
   const store = redisObjects(server.url);
   const keys = Array.from({ length: 50 }, (_, index) => `${index}`);
@@ -65,7 +65,7 @@ async function savesOf(server: RedisServer): Promise<number> {
   return Number(/cmdstat_hset:calls=(\d+)/.exec(String(await server.ask("INFO", "commandstats")))?.[1] ?? 0);
 }
 
-test("a server that comes back without its data gives no turn a second time", async () => {
+test("the Redis object store reuses no fencing token after the server loses its data", async () => {
   const server = await start("appendonly no");
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);
@@ -89,7 +89,7 @@ async function eventuallyTake(store: ObjectStore): Promise<bigint> {
   return turn ?? 0n;
 }
 
-test("a server that cannot be reached is named, with the reason", async () => {
+test("the Redis object store's error names an unreachable server and the reason", async () => {
   const server = await start();
   await server.kill();
   const store = redisObjects(`redis://:secret@127.0.0.1:${server.port}`);
@@ -99,7 +99,7 @@ test("a server that cannot be reached is named, with the reason", async () => {
   );
 });
 
-test("a full server says so, and objects can still be taken over, read and deleted", async () => {
+test("a full Redis object store reports it, and still allows claims, reads and deletes", async () => {
   const server = await start();
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);
@@ -114,7 +114,7 @@ test("a full server says so, and objects can still be taken over, read and delet
   expect(await store.due("list", 7, 10, 10)).toEqual([]);
 });
 
-test("a server that has become a replica is told, and used again when it is none any more", async () => {
+test("the Redis object store reports a server that became a replica, and resumes when it is promoted", async () => {
   const [server, other] = [await start(), await start()];
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);
@@ -124,7 +124,7 @@ test("a server that has become a replica is told, and used again when it is none
   await eventuallyTake(store);
 });
 
-test("a state counts as saved when the replicas have it that were asked for", async () => {
+test("a Redis save succeeds only when the configured number of replicas has it", async () => {
   const [server, replica] = [await start(), await start()];
   await replica.ask("REPLICAOF", "127.0.0.1", `${server.port}`);
   await eventually(async () => /slave0:.*state=online/.test(String(await server.ask("INFO", "replication"))));
@@ -139,7 +139,7 @@ test("a state counts as saved when the replicas have it that were asked for", as
   expect(await Promise.all(ids.map((id) => read(moved, id)))).toEqual(ids.map(() => "x"));
 });
 
-test("a server that may delete states is not used", async () => {
+test("the Redis object store refuses a server that may evict states", async () => {
   const server = await start(`${LOGGED}\nmaxmemory-policy allkeys-lru`);
   const store = redisObjects(server.url);
   await expect(store.claim(ID, undefined)).rejects.toThrow("its maxmemory-policy is allkeys-lru");
@@ -147,7 +147,7 @@ test("a server that may delete states is not used", async () => {
   await eventuallyTake(store);
 });
 
-test("objects without a state do not stay for ever", async () => {
+test("Redis entries of objects without a state expire", async () => {
   const server = await start();
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);
@@ -163,7 +163,7 @@ test("objects without a state do not stay for ever", async () => {
   expect(await expiresInMs()).toBe(-1);
 });
 
-test("the permissions that the docs list are enough", async () => {
+test("the documented Redis permissions are sufficient for the object store", async () => {
   const server = await start();
   const [, given = ""] =
     /ACL SETUSER objects on >password ([^`]*)```/.exec(readFileSync("docs/redis.md", "utf8")) ?? [];
@@ -178,7 +178,7 @@ test("the permissions that the docs list are enough", async () => {
   await expect(waiting.claim(ID, undefined)).rejects.toThrow("Only 0 of 1");
 });
 
-test("a user who may not ask for INFO can keep objects, and a missing database is an error", async () => {
+test("the Redis object store works without INFO permission, and rejects a missing database", async () => {
   const server = await start();
   await server.ask("ACL", "SETUSER", "objects", "on", ">password", "~*", "+@all", "-info");
   const store = redisObjects(`redis://objects:password@127.0.0.1:${server.port}`);
@@ -186,7 +186,7 @@ test("a user who may not ask for INFO can keep objects, and a missing database i
   await expect(redisObjects(`${server.url}/99`).claim(ID, undefined)).rejects.toThrow("cannot be used");
 });
 
-test("a disposed store closes its connection", async () => {
+test("a disposed Redis object store closes its connection", async () => {
   const server = await start();
   const isConnected = async () => String(await server.ask("CLIENT", "LIST")).includes("rollcall-objects");
   const store = redisObjects(server.url);
@@ -196,7 +196,7 @@ test("a disposed store closes its connection", async () => {
   await eventually(async () => !(await isConnected()));
 });
 
-test("a listing refuses the cursor of another server, and one that it did not make", async () => {
+test("a Redis state listing rejects forged cursors and cursors from another server", async () => {
   const store = redisObjects((await start()).url);
   const ids = Array.from({ length: 50 }, (_, index) => idOf(`${index}`));
   await Promise.all(ids.map(async (id) => store.save(id, (await take(store, id)).turn, 1, recordOf("x"))));
@@ -207,7 +207,7 @@ test("a listing refuses the cursor of another server, and one that it did not ma
   await expect(list("made up")).rejects.toThrow("not from a listing of this store");
 });
 
-test("a program ends though it has not closed its store", async () => {
+test("an unclosed Redis object store does not keep the process alive", async () => {
   const server = await start();
   const source = `
     import { redisObjects } from "rollcall/redis";

@@ -13,10 +13,10 @@ import { WeedServer } from "../../../support/weed-server.ts";
 // Tests on SeaweedFS mostly wait for it.
 vi.setConfig({ maxConcurrency: 16 });
 
-/** For the test of several pages. The server's own is 1,000. */
+/** A small page size for the pagination test. The server's default is 1,000. */
 const PAGE_SIZE = 60;
 
-/** A store without the default deadline, which SeaweedFS exceeds while it warms up and when writers meet. */
+/** A store without the default deadline, which SeaweedFS exceeds during warm-up and under write contention. */
 function patientStore(options: S3ObjectsOptions): ObjectStore {
   const store = s3Objects(options);
   const request = () => ({ timeoutMs: 600_000, signal: new AbortController().signal });
@@ -37,10 +37,10 @@ beforeAll(async () => {
 });
 afterAll(() => server?.[Symbol.asyncDispose]());
 
-// First, while the real server warms up.
-describeObjectStore("s3Objects on the stand-in", async () => {
+// This suite runs first, while the real server warms up.
+describeObjectStore("s3Objects on the fake S3 server", async () => {
   const standIn = await S3Server.start();
-  // Else a claim, which is two requests, only ever gets through when nobody saves.
+  // Without random latency, a claim, which takes two requests, would succeed only when no save is running.
   const random = new SeededRandom("latency");
   standIn.before = () => delay(random.u32() % 6);
   return {
@@ -50,19 +50,19 @@ describeObjectStore("s3Objects on the stand-in", async () => {
 });
 
 describeWith("weed", "on SeaweedFS", () => {
-  // Writers of one file sleep for seconds in the server when they meet. Concurrent tests do that at the same time.
-  describe.concurrent("side by side", () => {
+  // SeaweedFS makes conflicting writers of one file sleep for seconds. Concurrent tests overlap these waits.
+  describe.concurrent("concurrent tests", () => {
     let tests = 0;
     describeObjectStore("s3Objects", async () => {
       tests += 1;
-      // Connections of its own: sleeping writers keep theirs.
+      // Each client has its own connections, because sleeping writers keep theirs busy.
       const client = new S3Client(server.clientSettings);
       const options = { client, bucket: server.bucket, prefix: `test-${tests}/` };
       return { open: () => patientStore(options), [Symbol.asyncDispose]: async () => client.destroy() };
     });
 
     test.each(["/slash/", "two//slashes/", "dot/./", "up/../down/", "back\\slash/", "ü +%2F&/", "no-slash"])(
-      "alarms are found with the prefix %s",
+      "alarms are found with the S3 prefix %s",
       async (prefix) => {
         const store = patientStore({ client: server.client, bucket: server.bucket, prefix });
         await store.save(idOf("a"), (await take(store, idOf("a"))).turn, 1, recordOf("x", 5));
@@ -71,7 +71,7 @@ describeWith("weed", "on SeaweedFS", () => {
       },
     );
 
-    test("dueShards finds the due alarms of several pages", async () => {
+    test("dueShards finds due alarms across several pages of an S3 listing", async () => {
       const { bucket: Bucket } = server;
       const client = new S3Client(server.clientSettings);
       using _ = { [Symbol.dispose]: () => client.destroy() };

@@ -22,7 +22,7 @@ function open(): ObjectStore {
   return s3Objects({ client: server.client(), bucket: server.bucket });
 }
 
-/** Of the next requests of that kind for the object. */
+/** Injects a fault into the object's next requests with this method. */
 function failNext(method: string, fault: S3Fault, times = 1): void {
   let left = times;
   server.fault = (asked, name) => {
@@ -32,28 +32,28 @@ function failNext(method: string, fault: S3Fault, times = 1): void {
   };
 }
 
-/** An alarm's entry whose object does not exist. */
+/** Adds an alarm entry whose object does not exist. */
 function addEntry(shard: number, atMs: number, key = "gone"): void {
   server.files.set(`rollcall/list/alarms/${shard}/${`${atMs}`.padStart(16, "0")}/${key}/1.1`, NOTHING);
 }
 
 const alarms = () => [...server.files.keys()].filter((name) => name.includes("/alarms/"));
 
-test("a save whose answer was lost has succeeded when the file says so", async () => {
+test("an S3 save whose response was lost succeeds if the stored file confirms it", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("saved");
   expect(await read(store, ID)).toBe("saved");
 });
 
-test("a save whose answer was lost, and that a later owner has read, is not said to be refused", async () => {
+test("an S3 save whose response was lost is not reported as refused if the next owner has read it", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   let writes = 0;
   let readByOther: string | undefined;
   server.before = async (method, name) => {
     if (method === "PUT" && name === FILE) writes += 1;
-    // The client tries again by itself, and the next owner is there before that.
+    // The S3 client retries by itself, and the next owner claims the object before that retry.
     if (writes === 2 && readByOther === undefined) {
       readByOther = "(reading)";
       readByOther = await read(open(), ID);
@@ -65,41 +65,41 @@ test("a save whose answer was lost, and that a later owner has read, is not said
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("superseded");
 });
 
-test("a claim whose answer was lost takes the object over", async () => {
+test("an S3 claim whose response was lost still takes over the object", async () => {
   failNext("PUT", "lost");
   const { turn } = await take(store, ID);
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("writes that collide in the server are tried again", async () => {
+test("conflicting S3 writes are retried", async () => {
   failNext("PUT", "conflict", 2);
   const { turn } = await take(store, ID);
   failNext("PUT", "conflict", 2);
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("a running object costs one request for each save", async () => {
+test("each save of a running object costs one S3 request", async () => {
   const { turn } = await take(store, ID);
   server.requests.length = 0;
   for (let seq = 1; seq <= 3; seq += 1) await store.save(ID, turn, seq, recordOf(`${seq}`));
   expect(server.requests).toEqual([`PUT ${FILE}`, `PUT ${FILE}`, `PUT ${FILE}`]);
 });
 
-test("a bucket that cannot be used is named, with the reason", async () => {
+test("the error for an unusable S3 bucket names the bucket and the reason", async () => {
   const wrong = s3Objects({ client: server.client(), bucket: "other" });
   await expect(wrong.claim(ID, undefined)).rejects.toThrow(
     "The S3 bucket other could not be used: NoSuchBucket: NoSuchBucket was asked for.",
   );
 });
 
-test("a server that ignores conditions is refused, since two owners could save side by side", async () => {
+test("an S3 server that ignores conditional writes is refused", async () => {
   server.ignoresConditions = true;
   await expect(store.claim(ID, undefined)).rejects.toThrow("ignores If-Match or If-None-Match");
   server.ignoresConditions = false;
   await take(store, ID);
 });
 
-test("an alarm whose object is still on its way is kept, and found when that is there", async () => {
+test("an S3 alarm entry is kept while its object's save is still in flight", async () => {
   const { turn } = await take(store, ID);
   let before: unknown;
   server.before = async (method, name) => {
@@ -110,7 +110,7 @@ test("an alarm whose object is still on its way is kept, and found when that is 
   expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
 });
 
-test("an alarm that was changed leaves nothing behind, also if its owner ended before it had cleaned up", async () => {
+test("a changed S3 alarm leaves no stale entry, even if its owner exited before cleanup", async () => {
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 5));
   const [left = ""] = alarms();
@@ -121,7 +121,7 @@ test("an alarm that was changed leaves nothing behind, also if its owner ended b
   expect(alarms()).toHaveLength(1);
 });
 
-test("alarms are found beyond the first page of a list", async () => {
+test("alarms are found beyond the first page of an S3 listing", async () => {
   for (let index = 0; index < 40; index += 1) addEntry(7, index);
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 2_000));
@@ -129,14 +129,14 @@ test("alarms are found beyond the first page of a list", async () => {
   expect(alarms()).toHaveLength(1);
 });
 
-test("a write that is throttled is sent again", async () => {
+test("a throttled S3 write is retried", async () => {
   store = s3Objects({ client: server.client({ maxAttempts: 1 }), bucket: server.bucket });
   const { turn } = await take(store, ID);
   failNext("PUT", "throttled");
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("a former owner cannot revive a removed file where If-Match ignores missing files", async () => {
+test("a former owner cannot recreate a deleted S3 file, even if the server's If-Match ignores missing files", async () => {
   server.ignoresIfMatchOfMissing = true;
   const { turn } = await take(store, ID);
   expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
@@ -159,22 +159,25 @@ describe("deadlines", () => {
     ["save", "silent"],
     ["due", "silent"],
     ["dueShards", "stalled"],
-  ] as const)("%s rejects and closes its connection when the server is %s", async (method, fault) => {
-    const { turn } = await take(store, ID);
-    let isAsked = false;
-    server.fault = () => {
-      isAsked = true;
-      return fault;
-    };
-    const deadline = new AbortController();
-    const asking = METHODS[method](turn, { timeoutMs: 60_000, signal: deadline.signal });
-    await eventually(() => isAsked);
-    deadline.abort(new Error("too late"));
-    await expect(asking).rejects.toThrow("too late");
-    await eventually(() => server.openRequests === 0);
-  });
+  ] as const)(
+    "S3 store method %s rejects and closes its connection when the server is %s",
+    async (method, fault) => {
+      const { turn } = await take(store, ID);
+      let isAsked = false;
+      server.fault = () => {
+        isAsked = true;
+        return fault;
+      };
+      const deadline = new AbortController();
+      const asking = METHODS[method](turn, { timeoutMs: 60_000, signal: deadline.signal });
+      await eventually(() => isAsked);
+      deadline.abort(new Error("too late"));
+      await expect(asking).rejects.toThrow("too late");
+      await eventually(() => server.openRequests === 0);
+    },
+  );
 
-  test("a first check that gets no reply is made again", async () => {
+  test("the S3 store repeats its initial check if it gets no reply", async () => {
     server.fault = (method) => (method === "PUT" ? "silent" : undefined);
     const request = { timeoutMs: 100, signal: new AbortController().signal };
     await expect(store.claim(ID, undefined, request)).rejects.toThrow("did not answer within 100 ms");
@@ -182,7 +185,7 @@ describe("deadlines", () => {
     await take(store, ID);
   });
 
-  test("the deadline of a claim is extended when much of the state has arrived", async () => {
+  test("an S3 claim's deadline is extended while a large state is arriving", async () => {
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x".repeat(100_000)));
     let isProgressing = (): boolean => false;
     const extendWhile = (given: () => boolean): void => {
@@ -196,7 +199,7 @@ describe("deadlines", () => {
     expect([isProgressing(), isProgressing()]).toEqual([true, false]);
   });
 
-  test("many requests under one deadline cause no warning about listeners", async () => {
+  test("many S3 requests under one deadline cause no MaxListeners warning", async () => {
     const warnings: string[] = [];
     const note = ({ name }: Error): void => void warnings.push(name);
     process.on("warning", note);
@@ -208,16 +211,19 @@ describe("deadlines", () => {
 });
 
 describe("unexpected replies", () => {
-  test.each(["proxy page", "proxy 404"] as const)("a %s is an error for every method", async (fault) => {
-    const { turn } = await take(store, ID);
-    server.fault = () => fault;
-    const unusable = "The S3 bucket bucket could not be used";
-    await expect(store.claim(ID, undefined)).rejects.toThrow(unusable);
-    await expect(store.save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
-    await expect(open().save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
-    await expect(store.due("list", 7, 10, 10)).rejects.toThrow(unusable);
-    await expect(store.dueShards?.("list", 10)).rejects.toThrow(unusable);
-  });
+  test.each(["proxy page", "proxy 404"] as const)(
+    "every S3 store method treats a %s as an error",
+    async (fault) => {
+      const { turn } = await take(store, ID);
+      server.fault = () => fault;
+      const unusable = "The S3 bucket bucket could not be used";
+      await expect(store.claim(ID, undefined)).rejects.toThrow(unusable);
+      await expect(store.save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+      await expect(open().save(ID, turn, 1, recordOf("x"))).rejects.toThrow(unusable);
+      await expect(store.due("list", 7, 10, 10)).rejects.toThrow(unusable);
+      await expect(store.dueShards?.("list", 10)).rejects.toThrow(unusable);
+    },
+  );
 
   const BYTES = { transformToByteArray: async () => new Uint8Array(1) };
   test.each([
@@ -225,7 +231,7 @@ describe("unexpected replies", () => {
     [{ ETag: '"a"', Body: "text" }, "no body"],
     [{ Body: BYTES }, "no ETag"],
     [{ ETag: '"a"', Body: BYTES, ContentLength: 2 }, "1 bytes instead of 2"],
-  ])("a file that arrives as %j is an error", async (reply, message) => {
+  ])("the malformed S3 GetObject response %j is an error", async (reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.claim(ID, undefined)).rejects.toThrow(message);
   });
@@ -235,7 +241,7 @@ describe("unexpected replies", () => {
     [{ IsTruncated: true, NextContinuationToken: "same" }, "incomplete"],
     [{ Contents: [{}] }, "has the name undefined"],
     [{ Contents: [{ Key: "rollcall%2Flist" }] }, 'has the name "rollcall%2Flist"'],
-  ])("a list that arrives as %j is an error", async (reply, message) => {
+  ])("the malformed S3 listing %j is an error", async (reply, message) => {
     const odd = s3Objects({ client: { send: async () => reply } as never, bucket: "a" });
     await expect(odd.due("list", 7, 10, 10)).rejects.toThrow(message);
   });
@@ -246,7 +252,7 @@ describe("unexpected replies", () => {
     ["has lost its version", (text) => text.replace('"version":1,', "")],
     ["has a number as its turn", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
     ["is another object's", (text) => text.replace("home", "Home")],
-  ])("a file that %s fails its object only, and stays as it is", async (_what, damage) => {
+  ])("an S3 file that %s fails only its own object, and is left unchanged", async (_what, damage) => {
     const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
     await store.save(ID, turn, 1, recordOf("x", 5));
     await store.save(idOf("other"), other.turn, 1, recordOf("x", 6));
@@ -265,21 +271,21 @@ describe("unexpected replies", () => {
   });
 });
 
-describe("prefixes that servers change", () => {
+describe("prefixes that servers normalize", () => {
   async function setAlarm(prefix: string, key: string): Promise<ObjectStore> {
     const prefixed = s3Objects({ client: server.client(), bucket: server.bucket, prefix });
     await prefixed.save(idOf(key), (await take(prefixed, idOf(key))).turn, 1, recordOf("x", 5));
     return prefixed;
   }
 
-  test("/shop/ and shop/ stay apart on a server that changes no names", async () => {
+  test("the S3 prefixes /shop/ and shop/ stay distinct on a server that does not normalize keys", async () => {
     await setAlarm("shop/", "plain");
     const slashed = await setAlarm("/shop/", "slashed");
     expect(await slashed.due("list", 7, 10, 10)).toEqual([{ key: "slashed", atMs: 5 }]);
     expect([...server.files.keys()].filter((name) => name.includes("~check"))).toEqual([]);
   });
 
-  test("if a prefix is changed in an unknown way, states open and the search for alarms names it", async () => {
+  test("if an S3 server rewrites the prefix unexpectedly, states still load and the alarm scan reports it", async () => {
     server.nameOf = (name) => name.replace(" ", "+");
     const prefixed = await setAlarm("my shop/", "home");
     expect(await read(prefixed, ID)).toBe("x");
@@ -293,7 +299,7 @@ describe("dueShards", () => {
   const FAR_MS = 1_000_000;
   const DUE = [0, 1, 10, 77, 500, 999, 1_023];
 
-  /** @returns the shards that it names, and how many requests that took */
+  /** @returns the shards that `dueShards` reports, and the number of requests that it made */
   async function search(farOf: (shard: number) => number): Promise<{ found: number[]; requests: number }> {
     for (let shard = 0; shard < 1_024; shard += 1)
       for (let index = 0; index < farOf(shard); index += 1) addEntry(shard, FAR_MS + index);
@@ -302,24 +308,24 @@ describe("dueShards", () => {
     return { found, requests: server.requests.length };
   }
 
-  test("up to 1,000 alarms take one request", async () => {
+  test("scanning up to 1,000 alarms takes one S3 request", async () => {
     server.files.set("rollcall/list/alarms/3/", Buffer.alloc(0));
     expect(await search((shard) => shard % 2)).toEqual({ found: DUE, requests: 1 });
   });
 
-  test("5,000 alarms take a few requests", async () => {
+  test("scanning 5,000 alarms takes only a few S3 requests", async () => {
     const { found, requests } = await search(() => 5);
     expect(found).toEqual(DUE);
     expect(requests).toBeLessThan(10);
   });
 
-  test("the far alarms of a crowded shard are skipped", async () => {
+  test("the S3 alarm scan skips the distant alarms of a crowded shard", async () => {
     const { found, requests } = await search((shard) => (shard === 0 || shard === 2 ? 5_000 : 0));
     expect(found).toEqual(DUE);
     expect(requests).toBeLessThan(8);
   });
 
-  test("with 100,000 alarms it stops early, and each shard costs one small page", async () => {
+  test("with 100,000 alarms the S3 scan stops early, and reads one small page per shard", async () => {
     const { found, requests } = await search(() => 100);
     expect(found).toEqual(expect.arrayContaining(DUE));
     expect(requests).toBe(3);
@@ -327,7 +333,7 @@ describe("dueShards", () => {
     expect(server.requests).toHaveLength(4);
   });
 
-  test("no due alarm is missed in a list that is not sorted", async () => {
+  test("the S3 alarm scan misses no due alarm in an unsorted listing", async () => {
     server.sortsLists = false;
     expect((await search(() => 2)).found).toEqual(expect.arrayContaining(DUE));
     for (let index = 0; index < 100; index += 1) addEntry(7, FAR_MS + index);
@@ -335,7 +341,7 @@ describe("dueShards", () => {
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("times with an exponent sort first, and hide no due alarm", async () => {
+  test("S3 alarm times in exponent notation sort first, and hide no due alarm", async () => {
     for (let index = 0; index < 1_001; index += 1) addEntry(7, 1e300, `never-${index}`);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x", 1_800_000_000_000));
     expect(await store.dueShards?.("list", 2e12)).toContain(7);
@@ -349,6 +355,6 @@ test.each([
   [{ bucket: "a" }, "s3Objects.client"],
   [{ client: CLIENT, bucket: "" }, "s3Objects.bucket"],
   [{ client: CLIENT, bucket: "a", region: "x" }, 'Unknown option "region"'],
-])("wrong options are refused: %j", (options, message) => {
+])("s3Objects rejects the invalid options %j", (options, message) => {
   expect(() => s3Objects(options as never)).toThrow(message);
 });

@@ -58,7 +58,7 @@ interface Files {
   readonly object: string;
 }
 
-/** Saves `HOME` with an alarm at 5, and `OTHER` with one at 6. @returns the files of the first */
+/** Saves `HOME` with an alarm at 5, and `OTHER` with one at 6. @returns the files of `HOME` */
 async function saveBoth(): Promise<Files> {
   await store.save(HOME, (await take(store, HOME)).turn, 1, recordOf("home", 5));
   const [[mark = ""], [state = ""]] = [await filesNamed("mark"), await filesNamed("state")];
@@ -71,7 +71,7 @@ async function swap(path: string, make: (path: string) => unknown): Promise<void
   await make(path);
 }
 
-test("too many open files are an error of the store, and no damage of an object", async () => {
+test("the file store reports too many open files as a store error, not as corruption", async () => {
   await saveBoth();
   replace("open", failWith("EMFILE"));
   await expect(store.read?.(HOME)).rejects.toMatchObject({ code: "EMFILE" });
@@ -79,7 +79,7 @@ test("too many open files are an error of the store, and no damage of an object"
   await expect(store.list?.("list", { prefix: "", limit: 10 })).rejects.toMatchObject({ code: "EMFILE" });
 });
 
-test("a read starts over if a save replaces the file that it was about to open", async () => {
+test("a file store read restarts if a save replaces the file that it was about to open", async () => {
   await saveBoth();
   replace("open", async (...given) => {
     restore();
@@ -89,7 +89,7 @@ test("a read starts over if a save replaces the file that it was about to open",
   expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
 });
 
-test("a listing continues after later listings have closed its folder", async () => {
+test("a file store listing continues after later listings have closed its directory handle", async () => {
   const keys = [..."abcdefghijkl"];
   await Promise.all(
     keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),
@@ -128,25 +128,28 @@ describe("damage", () => {
     ["a changed mark", ({ mark }) => fs.rename(mark, mark.replace("mark,1", "mark,01")), "and has 0"],
     ["two marks", ({ mark }) => fs.copyFile(mark, mark.replace("mark,1", "mark,2")), "and has 2"],
     ["a file as the folder", ({ object }) => swap(object, () => fs.writeFile(object, "")), "ENOTDIR"],
-  ])("%s fails that object only, and the error names its folder", async (_what, damage, fault) => {
-    const files = await saveBoth();
-    await damage(files);
-    const message = new RegExp(`^The folder ${files.object} .*${fault}`);
-    await expect(store.claim(HOME, undefined)).rejects.toThrow(message);
-    expect(await read(store, OTHER)).toBe("other");
-    expect(await store.due("list", 7, 10, 1)).toEqual([{ key: "other", atMs: 6 }]);
-    await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
-    expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
-      keys: ["other"],
-      unreadable: [expect.stringContaining(files.object)],
-    });
-    // As the message advises.
-    await fs.rm(files.object, { recursive: true });
-    expect(await store.due("list", 7, 6, 10)).toEqual([]);
-    expect(await read(store, HOME)).toBeUndefined();
-  });
+  ])(
+    "in the file store, %s fails only that object, and the error names its folder",
+    async (_what, damage, fault) => {
+      const files = await saveBoth();
+      await damage(files);
+      const message = new RegExp(`^The folder ${files.object} .*${fault}`);
+      await expect(store.claim(HOME, undefined)).rejects.toThrow(message);
+      expect(await read(store, OTHER)).toBe("other");
+      expect(await store.due("list", 7, 10, 1)).toEqual([{ key: "other", atMs: 6 }]);
+      await expect(store.due("list", 7, 6, 10)).rejects.toThrow(message);
+      expect(await store.list?.("list", { prefix: "", limit: 10 })).toMatchObject({
+        keys: ["other"],
+        unreadable: [expect.stringContaining(files.object)],
+      });
+      // Deletes the folder, as the error message advises.
+      await fs.rm(files.object, { recursive: true });
+      expect(await store.due("list", 7, 6, 10)).toEqual([]);
+      expect(await read(store, HOME)).toBeUndefined();
+    },
+  );
 
-  test("foreign files disturb nothing", async () => {
+  test("the file store ignores unrelated files", async () => {
     const { object } = await saveBoth();
     const [alarms = ""] = await filesNamed("alarms");
     for (const name of [".DS_Store", "mark,x,y", `${basename(object)},x,y`])
@@ -155,21 +158,21 @@ describe("damage", () => {
     expect(await read(store, HOME)).toBe("home");
   });
 
-  test("a missing alarm entry is written again when its object starts", async () => {
+  test("the file store recreates a missing alarm entry when the object starts", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await fs.rm(alarms, { recursive: true });
     await take(store, HOME);
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("dueShards names a shard that cannot be read, and its objects still start", async () => {
+  test("dueShards includes an unreadable shard, and its objects still start", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await swap(alarms, () => fs.writeFile(alarms, ""));
     expect(await store.dueShards?.("list", 10)).toEqual([7]);
     expect(await read(store, HOME)).toBe("home");
   });
 
-  test("a copy made while nothing is saved opens in another place, with its alarms", async () => {
+  test("a copy of an idle file store opens in another folder, with its alarms", async () => {
     await saveBoth();
     const copy = `${folder}-copy`;
     await fs.cp(folder, copy, { recursive: true });
@@ -187,7 +190,7 @@ describe("a failed save", () => {
     ["syncing the state", () => changeHandles("wx", (handle) => Object.assign(handle, { sync: full }))],
     ["writing the alarm entry", () => replace("writeFile", full)],
     ["renaming the mark", () => replace("rename", full)],
-  ])("removes its state if %s fails", async (_what, fillDisk) => {
+  ])("a file store save removes its new state file if %s fails", async (_what, fillDisk) => {
     const { turn } = await take(store, HOME);
     await store.save(HOME, turn, 1, recordOf("first"));
     const before = await filesNamed("state");
@@ -198,7 +201,7 @@ describe("a failed save", () => {
     expect(await read(store, HOME)).toBe("first");
   });
 
-  test("keeps its state if the mark was renamed in spite of an error", async () => {
+  test("a file store save keeps its state if the commit rename succeeded despite an error", async () => {
     const { turn } = await take(store, HOME);
     replace("rename", (from, to) => real.rename(from, to).then(failWith("EIO")));
     await expect(store.save(HOME, turn, 1, recordOf("first"))).rejects.toThrow("EIO");
@@ -207,19 +210,19 @@ describe("a failed save", () => {
   });
 });
 
-test("a failed first claim leaves no folder", async () => {
+test("a failed first claim of an object leaves no folder in the file store", async () => {
   replace("writeFile", failWith("ENOSPC"));
   await expect(store.claim(HOME, undefined)).rejects.toThrow("ENOSPC");
   expect(await filesNamed("new-")).toEqual([]);
 });
 
-test("a request whose deadline has passed changes nothing", async () => {
+test("a file store request past its deadline changes nothing", async () => {
   const request = { timeoutMs: 1, signal: AbortSignal.abort(new Error("too late")) };
   await expect(store.claim(HOME, undefined, request)).rejects.toThrow("too late");
   expect(await fs.readdir(folder)).toEqual([]);
 });
 
-test("the store works with the errors that Windows gives", async () => {
+test("the file store handles the file system errors of Windows", async () => {
   const refuse = failWith("EPERM");
   changeHandles("r", (handle) => Object.assign(handle, { sync: refuse }));
   replace("rename", (from, to) =>

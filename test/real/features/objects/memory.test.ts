@@ -34,7 +34,7 @@ console.log(JSON.stringify({ before, after, idleBytes: (heap() - withShards) / $
 await node.stop();
 `;
 
-test("an idle object takes less than 2 KiB, and objects that have ended leave nothing behind", async () => {
+test("an idle object uses less than 2 KiB, and stopped objects leak no memory", async () => {
   await using nats = await NatsServer.start();
   const words = [...CROWDED, "--expose-gc", "--input-type=module", "--eval", PROGRAM, nats.url];
   const { stdout } = await promisify(execFile)(process.execPath, words);
@@ -42,6 +42,6 @@ test("an idle object takes less than 2 KiB, and objects that have ended leave no
   if (process.env["ACTIVATIONS"] !== undefined) process.stdout.write(stdout);
   expect(idleBytes).toBeLessThan(2_048);
   expect(after.held).toEqual(before.held);
-  // Compiled code comes and goes. One key and its entry in a Map, for each object, would be more.
+  // Allows for variation in compiled code. Leaking one Map entry per object would exceed this limit.
   expect(after.bytes - before.bytes).toBeLessThan(1_000_000);
 });

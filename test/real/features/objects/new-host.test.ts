@@ -10,7 +10,7 @@ const Counter = defineObject("counter", {
   calls: { add: (self) => (self.state.count += 1) },
 });
 
-test("a host that can search its folder but not write to it takes no shards until it can", async () => {
+test("an object host with a read-only folder takes no shards until the folder is writable", async () => {
   const folder = await mkdtemp(join(tmpdir(), "rollcall-new-host-"));
   onTestFinished(() => rm(folder, { recursive: true, force: true }));
   const port = await freePort();

@@ -16,7 +16,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { PostgresServer } from "../../../support/postgres-server.ts";
 
-/* The first programs that somebody would write with objects, written as briefly as they would. */
+/* Typical first programs with objects, written as briefly as a user would write them. */
 
 let node: ClusterNode;
 let other: ClusterNode;
@@ -32,7 +32,7 @@ afterAll(async () => {
   await node?.stop();
 });
 
-test("one session for each user, in PostgreSQL, with one owner at any instant", async () => {
+test("a per-user session object in PostgreSQL has one owner at any instant", async () => {
   await using postgres = await PostgresServer.start();
   const pool = new Pool({ connectionString: postgres.url });
   const Session = defineObject("session", {
@@ -56,7 +56,7 @@ test("one session for each user, in PostgreSQL, with one owner at any instant", 
   await pool.end();
 });
 
-test("a shared todo list whose changes are told once they are saved", async () => {
+test("a shared todo list object broadcasts changes only after saving them", async () => {
   const topics = createPubSub(node);
   const List = defineObject("list", {
     state: () => ({ allowed: [] as string[], todos: [] as { title: string; done: boolean }[] }),
@@ -87,7 +87,7 @@ test("a shared todo list whose changes are told once they are saved", async () =
   expect(heard).toEqual([{ added: "milk" }]);
 });
 
-test("a rate limiter in memory, which an alarm fills again", async () => {
+test("an in-memory rate limiter object is refilled by an alarm", async () => {
   const Limit = defineObject("limit", {
     state: () => ({ left: 100 }),
     onAlarm: (self) => {

@@ -2,7 +2,7 @@ import { readFileSync } from "node:fs";
 import { expect, test } from "vitest";
 import { Programs } from "../../../support/program.ts";
 
-test("the program on the page about objects keeps its state from one run to the next", async () => {
+test("the example program in the objects guide keeps its state between runs", async () => {
   const [, code = ""] = /```js\n([\s\S]*?)```/.exec(readFileSync("docs/objects.md", "utf8")) ?? [];
   const programs = new Programs("objects");
   try {

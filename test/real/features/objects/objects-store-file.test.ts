@@ -12,7 +12,7 @@ import { eventually } from "../../../support/eventually.ts";
 import { OsProcess } from "../../../support/os-process.ts";
 
 const WRITER = new URL("../../../support/object-store-writer.ts", import.meta.url);
-/** So many that the processes meet, and so few that each gets to save. */
+/** Few enough keys that the processes contend, and enough that each gets to save. */
 const KEYS = ["one", "two", "three"];
 const HOME = idOf("home", { shard: 0 });
 
@@ -26,7 +26,7 @@ describeObjectStore("fileObjects", async () => {
   };
 });
 
-describe("files of objects", () => {
+describe("the file store on disk", () => {
   let folder: string;
   beforeEach(async () => {
     folder = await newFolder();
@@ -36,7 +36,7 @@ describe("files of objects", () => {
   const start = (...words: readonly (string | number)[]): OsProcess =>
     new OsProcess([programOf(WRITER), ...words.map(String)]);
 
-  /** What is kept in that folder has all that was acknowledged, in whole entries; and it can be worked with. */
+  /** Checks that the folder has every acknowledged entry intact, and is still usable. */
   async function expectKept(place: string, key: string, lines: readonly string[]): Promise<void> {
     const store = fileObjects(place);
     const id = idOf(key, { shard: 0 });
@@ -53,7 +53,7 @@ describe("files of objects", () => {
     expect(await read(store, id)).toBe("after");
   }
 
-  test("a process that is killed, at whichever step on the disk, leaves all that it was told to be saved", async () => {
+  test("the file store keeps all acknowledged saves when killed at any disk operation", async () => {
     const whole = start(join(folder, "whole"), "whole", "home", 2);
     expect(await whole.ended()).toBe(0);
     const steps = Number(/ended after (\d+)/.exec(whole.stdout)?.[1]);
@@ -66,7 +66,7 @@ describe("files of objects", () => {
     await Promise.all(points.map((point) => expectKept(join(folder, `${point}`), "home", linesOf(point))));
   });
 
-  test("processes that share a folder, and are killed again and again, lose nothing", async () => {
+  test("processes that share a file store lose nothing when killed repeatedly", async () => {
     const random = new SeededRandom("killed");
     const writers: OsProcess[] = [];
     const takePart = async (who: string): Promise<void> => {
@@ -84,7 +84,7 @@ describe("files of objects", () => {
     for (const key of KEYS) await expectKept(folder, key, lines);
   });
 
-  test("former states are removed from the disk", async () => {
+  test("the file store deletes old versions of a state", async () => {
     const store = fileObjects(folder);
     for (let round = 0; round < 5; round += 1) {
       const { turn } = await take(store, HOME);
@@ -95,7 +95,7 @@ describe("files of objects", () => {
     expect(kinds.sort()).toEqual(["mark", "state"]);
   });
 
-  test("of alarms that were cleared, or set anew, nothing is left to be looked at", async () => {
+  test("the file store leaves no entries for cleared or rescheduled alarms", async () => {
     const store = fileObjects(folder);
     const { turn } = await take(store, HOME);
     const entries = async () => {
@@ -112,7 +112,7 @@ describe("files of objects", () => {
     expect(await entries()).toBe(0);
   });
 
-  test("an alarm is found though others look for it while it is set and cleared", async () => {
+  test("the file store finds an alarm despite concurrent scans while it is set and cleared", async () => {
     const stores = [fileObjects(folder), fileObjects(folder)] as const;
     let isOver = false;
     const look = async (): Promise<void> => {
@@ -129,7 +129,7 @@ describe("files of objects", () => {
     await looking;
   });
 
-  test("an alarm whose entry has no turn, as earlier versions wrote it, is found", async () => {
+  test("the file store finds alarm entries written in an older format", async () => {
     const store = fileObjects(folder);
     const { turn } = await take(store, HOME);
     await store.save(HOME, turn, 1, recordOf("state", 5));
@@ -140,7 +140,7 @@ describe("files of objects", () => {
     expect(await store.due("list", 0, 100, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("many claims at once keep a bounded number of files open", async () => {
+  test("the file store bounds its open files under many concurrent claims", async () => {
     const store = fileObjects(folder);
     const ids = Array.from({ length: 400 }, (_, index) => idOf(`${index}`, { shard: index % 10 }));
     const countOpen = (): number => readdirSync("/dev/fd").length;
@@ -153,7 +153,7 @@ describe("files of objects", () => {
     expect(most - before).toBeLessThan(ids.length / 2);
   });
 
-  test("a folder that is none, and one that lost a mark, are told", async () => {
+  test("the file store reports a path that is not a folder, and a missing commit marker", async () => {
     for (const wrong of ["", "a\0b", 5, undefined])
       expect(() => fileObjects(wrong as string)).toThrow(InvalidArgumentError);
     const store = fileObjects(folder);

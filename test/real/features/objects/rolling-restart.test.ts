@@ -10,10 +10,10 @@ import { PostgresServer } from "../../../support/postgres-server.ts";
 const PROGRAM = new URL("../../../support/ledger-host.ts", import.meta.url);
 const OBJECTS = Number(process.env["ROLLING_OBJECTS"] ?? 200);
 const CALLERS = 32;
-/** Between two calls of one caller. A run that is asked for its figures has none. */
+/** The pause between a caller's calls. Measurement runs have no pause. */
 const PAUSE_MS = process.env["ROLLING_OBJECTS"] === undefined ? 50 : 0;
 
-test("O6: all nodes are restarted one by one under load, and no call to an object fails", async () => {
+test("O6: no object call fails during a rolling restart of all nodes under load", async () => {
   await using nats = await NatsServer.start();
   await using postgres = await PostgresServer.start();
   const run = (name: string): OsProcess => new OsProcess([programOf(PROGRAM), name, nats.url, postgres.url]);

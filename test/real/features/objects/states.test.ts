@@ -64,7 +64,7 @@ const request = (method: string, path: string, body: string | null = null, scope
 
 const sortedLines = (text: string): string[] => text.trim().split("\n").sort();
 
-test("states and alarms move from files to PostgreSQL", async () => {
+test("object states and alarms migrate from files to PostgreSQL", async () => {
   await using server = await PostgresServer.start();
   const pool = new pg.Pool({ connectionString: server.url });
   const Cart = typeNamed("cart");
@@ -92,7 +92,7 @@ test("states and alarms move from files to PostgreSQL", async () => {
   await pool.end();
 });
 
-test("the command lists, shows, deletes and guards states", async () => {
+test("the command line lists, shows and deletes object states, with safeguards", async () => {
   host.node.host(typeNamed("note"), { store: memoryObjects() });
   await host.node.states("note").import('{"key":["a","b"],"state":1}\n{"key":"x\\ny","state":2}');
   expect((await states("list note")).stdout).toBe('["a","b"]\n"x\\ny"\n');
@@ -130,7 +130,7 @@ test("the command lists, shows, deletes and guards states", async () => {
   });
 });
 
-test("only an admin reaches states over HTTP, also the largest", async () => {
+test("only an admin can access object states over HTTP, up to the largest size", async () => {
   host.node.host(typeNamed("page"), { store: memoryObjects() });
   await host.node.settled();
   const lines = `${JSON.stringify({ key: "a/%41", version: 1, state: "x".repeat(16 * 2 ** 20 - 5), type: "page" })}\n{"key":["b"],"version":1,"state":{"$bigint":"1"},"type":"page"}\n`;
@@ -181,7 +181,7 @@ test("only an admin reaches states over HTTP, also the largest", async () => {
   });
 });
 
-test("a damaged object is named, and the others are exported", async () => {
+test("an export names a corrupt object, and exports the others", async () => {
   host.node.host(typeNamed("torn"), { store: fileObjects(folder) });
   await host.node.states("torn").import('{"key":"a","state":1}\n{"key":"b","state":2}');
   const damaged = join(
@@ -200,7 +200,7 @@ test("a damaged object is named, and the others are exported", async () => {
   });
 });
 
-/** Starts a line of bash in which `npx rollcall` is the built command, with a small heap. */
+/** Runs a bash command line in which `npx rollcall` is the built command, with a small heap. */
 function shell(line: string) {
   const command = `npx() { shift; "${process.execPath}" --max-old-space-size=256 "${resolve("dist/cli/main.js")}" "$@"; }`;
   const env = { PATH: process.env["PATH"], NATS_URL: stage.nats.url, ROLLCALL_CLUSTER: "stage" };
@@ -221,7 +221,7 @@ async function run(line: string) {
   return { code, stdout, stderr };
 }
 
-test("output that is not written is an error, except for a list into a closed pipe", async () => {
+test("a state command fails if its output cannot be written, except for a list into a closed pipe", async () => {
   host.node.host(typeNamed("cut"));
   await host.node.states("cut").import(`{"key":"a","state":"${"x".repeat(2_000)}"}`);
   const [closed, listed, short, full] = await Promise.all([
@@ -237,7 +237,7 @@ test("output that is not written is an error, except for a list into a closed pi
   expect(closed.stderr + short.stderr).not.toContain("Exported");
 });
 
-test("a command waits for a slow reader, until a signal ends it", async () => {
+test("the command line waits for a slow reader of its output, until a signal interrupts it", async () => {
   await host.node.names.register(
     "long",
     host.node.spawn(() => "x".repeat(500_000)),
@@ -258,7 +258,8 @@ test("a command waits for a slow reader, until a signal ends it", async () => {
     return { child, exited };
   };
   const slow = await start();
-  // Its two seconds of grace are the slow reader's delay, which is longer than a finished command keeps its connections.
+  // The two-second grace period of this command also serves as the slow reader's delay. It is longer than a finished
+  // command keeps its connections open.
   const interrupted = await start();
   interrupted.child.kill("SIGTERM");
   expect(await interrupted.exited).toStrictEqual([143, null]);
@@ -266,7 +267,7 @@ test("a command waits for a slow reader, until a signal ends it", async () => {
   expect(await slow.exited).toStrictEqual([0, null]);
 });
 
-test("the guide's edit keeps the remembered ids", async () => {
+test("editing a state as the backup guide describes keeps the deduplication ids", async () => {
   const List = defineObject("list", {
     state: () => ({ todos: [] as string[] }),
     calls: { add: (self, todo: string) => self.state.todos.push(todo) },
@@ -281,7 +282,7 @@ test("the guide's edit keeps the remembered ids", async () => {
   expect((await host.node.states(List).get("home"))?.state).toStrictEqual({ todos: [] });
 });
 
-test("the guide's conversion for 0.2.0 removes only the type and the marks of Buffers", async () => {
+test("the documented export conversion for 0.2.0 removes only the type and the Buffer tags", async () => {
   const Blob = typeNamed("blob");
   host.node.host(Blob);
   await host.node
@@ -298,7 +299,7 @@ test("the guide's conversion for 0.2.0 removes only the type and the marks of Bu
   });
 });
 
-test("a state of millions of objects moves with a small heap and no temporary folder", async () => {
+test("a state with millions of values can be exported and imported with a small heap and no temporary folder", async () => {
   host.node.host(typeNamed("many"), { store: memoryObjects() });
   const line = `{"key":"a","version":1,"state":[${"{},".repeat(4_000_000)}{}],"type":"many"}\n`;
   await writeFile(join(folder, "many.jsonl"), line);
@@ -307,7 +308,7 @@ test("a state of millions of objects moves with a small heap and no temporary fo
   expect(await run(copy)).toMatchObject({ code: 0 });
 });
 
-test("an input that fits neither the temporary folder nor memory is refused", async () => {
+test("an import that fits neither the temporary folder nor memory is refused", async () => {
   host.node.host(typeNamed("roomless"));
   vi.stubEnv("TMPDIR", join(folder, "missing"));
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -317,7 +318,7 @@ test("an input that fits neither the temporary folder nor memory is refused", as
   );
 });
 
-test("an HTTP/1.0 client can tell when the service stops during an export", async () => {
+test("an HTTP/1.0 client can detect that the service stopped during an export", async () => {
   const store = memoryObjects();
   const { promise: isWaiting, resolve: onWaiting } = deferred();
   const { promise: mayFail, resolve: fail } = deferred();
@@ -338,7 +339,7 @@ test("an HTTP/1.0 client can tell when the service stops during an export", asyn
     `GET /v1/states-export/stops HTTP/1.0\r\nHost: 127.0.0.1\r\nAuthorization: Bearer admin-0123456789abcdef\r\n\r\n`,
   );
   const [[received]] = await Promise.all([once(socket, "data"), isWaiting]);
-  // This much is also what a killed service leaves.
+  // A killed service leaves the same truncated response.
   const [head, body = ""] = String(received).split("\r\n\r\n");
   expect(head).toContain("x-accel-buffering: no");
   expect(body).toContain('"state":');
@@ -349,7 +350,7 @@ test("an HTTP/1.0 client can tell when the service stops during an export", asyn
   fail();
 });
 
-test("a failed export is reset, and stays unfinished if a proxy drops its buffer", async () => {
+test("a failed HTTP export resets the connection, and stays visibly incomplete behind a proxy", async () => {
   const store = memoryObjects();
   const read = store.read?.bind(store) as NonNullable<ObjectStore["read"]>;
   store.read = (id, request) => (id.key === "good" ? read(id, request) : Promise.reject(new Error("Down.")));

@@ -16,9 +16,9 @@ const SEED = process.env["STORM_SEED"] ?? String(Date.now());
 const KEYS = 1_000;
 const CALLERS = 32;
 const CALL_MS = 120_000;
-/** Callers run at full speed for this long before a fault, so that it finds calls under way. */
+/** Callers run at full speed for this long before a fault, so that it hits calls in flight. */
 const BURST_MS = 200;
-/** Between two calls of one caller at other times. */
+/** The pause between a caller's calls outside of bursts. */
 const PAUSE_MS = 200;
 
 interface Told {
@@ -28,14 +28,14 @@ interface Told {
   readonly endedMs: number;
 }
 
-/** Saves to disk before it answers, as a server that keeps what it acknowledges does. */
+/** Makes Redis sync to disk before it replies, so that acknowledged writes survive a kill. */
 const DURABLE_REDIS = "appendonly yes\nappendfsync always";
 
 test.concurrent.each([
   ["PostgreSQL", () => PostgresServer.start()],
   ["Redis", () => RedisServer.start({ config: DURABLE_REDIS })],
 ] as const)(
-  `O1, O2: objects on %s lose and double nothing while nodes are killed and stopped and the store is restarted (STORM_SEED=${SEED})`,
+  `O1, O2: objects on %s lose and duplicate no write during node kills, pauses and store restarts (STORM_SEED=${SEED})`,
   async (_, start) => {
     const draw = new RandomPicker(new SeededRandom(SEED));
     await using nats = await NatsServer.start();
@@ -56,7 +56,7 @@ test.concurrent.each([
       while (!isOver) {
         made += 1;
         const entry = String(made);
-        // A few are asked for much more often than the others.
+        // A few hot keys get far more calls than the others.
         const key = `ledger ${made % 3 === 0 ? made % 5 : made % KEYS}`;
         const beganMs = performance.now();
         try {

@@ -24,7 +24,7 @@ interface Site {
   readonly presence: Presence;
 }
 
-/** A node in an OS process of its own, which is present under so many keys. */
+/** A node in its own OS process that tracks presence under the given number of keys. */
 const PRESENT = `
 import { createPresence, createPubSub, natsBus, startNode } from "rollcall";
 const [cluster, name, servers, count] = process.argv.slice(2);
@@ -69,7 +69,7 @@ async function threeSites(): Promise<readonly [Site, Site, Site]> {
   return Promise.all([site("a"), site("b"), site("c")]);
 }
 
-/** Everyone knows of everything that was done here. */
+/** Waits until all nodes have applied the changes made on these nodes. */
 async function spread(...sites: readonly Site[]): Promise<void> {
   await Promise.all(sites.map(({ node }) => node.settled()));
 }
@@ -87,7 +87,7 @@ function keysIn(presences: Presences): string {
 }
 
 describe("topics on a real bus", () => {
-  test("topics on a real bus reach the subscribers of all nodes; all but who says it; this node's; one node's", async () => {
+  test("pub-sub broadcasts can target all nodes, skip the sender, stay local, or target one node", async () => {
     const [a, b, c] = await threeSites();
     const got: string[] = [];
     const process = a.node.spawn((message) => void got.push(`a ${message}`));
@@ -111,7 +111,7 @@ describe("topics on a real bus", () => {
       );
   });
 
-  test("topics on a real bus deliver twice to who subscribes twice, and nothing to the dead", async () => {
+  test("pub-sub delivers twice to a double subscriber, and nothing to a dead one", async () => {
     const [a, b] = await threeSites();
     const got: unknown[] = [];
     const twice = b.node.spawn((message) => void got.push(message));
@@ -128,7 +128,7 @@ describe("topics on a real bus", () => {
     expect(b.node.stats().subscriptions).toBe(0);
   });
 
-  test("1,000 topics, 3,000 subscribers, one of them slow: it is bounded and told, and nobody else waits", async () => {
+  test("one slow subscriber among 3,000 has a bounded queue, is notified, and delays no others", async () => {
     const sites = await threeSites();
     const got = new Map<string, number>();
     let go: () => void = () => undefined;
@@ -168,7 +168,7 @@ describe("topics on a real bus", () => {
 });
 
 describe("presence on a real bus", () => {
-  test("presence on a real bus shows everywhere, is updated in one diff, and goes with untrack and with its process", async () => {
+  test("presence replicates to all nodes, updates in one diff, and ends on untrack or process exit", async () => {
     const [a, b, c] = await threeSites();
     const [ann, bob] = [a.node.spawn(), a.node.spawn()];
     const first = a.presence.track(ann, "room", "ann", { here: true });
@@ -198,7 +198,7 @@ describe("presence on a real bus", () => {
     expect(c.presence.list("room")).toEqual({});
   });
 
-  test("presence on a real bus of a node that is out of reach is hidden, and back with the same references when it is not", async () => {
+  test("presence of an unreachable node is hidden, and returns with the same references", async () => {
     const [a, c] = await Promise.all([site("a"), site("c")]);
     const proxy = await TcpProxy.start(nats.port);
     owned.push(() => proxy[Symbol.asyncDispose]());
@@ -219,7 +219,7 @@ describe("presence on a real bus", () => {
     ]);
   });
 
-  test("presence on a real bus of a node that was killed is gone in one diff, of thousands; and at once when it has started again", async () => {
+  test("thousands of presences of a killed node are removed in one diff, immediately if it restarts", async () => {
     const [a, c] = await Promise.all([site("a"), site("c")]);
     const killed = programs.run("b", PRESENT, cluster(), "b", nats.url, "3334");
     for (const [name, { node, presence }] of [["a", a] as const, ["c", c] as const])

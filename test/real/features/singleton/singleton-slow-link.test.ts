@@ -25,7 +25,7 @@ test("a draining node stays until its singleton's state has crossed a slow link"
   await staying.settled();
   proxy.limitUpload(128_000);
   await leaving.drain();
-  // What a node has not sent when it exits is lost.
+  // Data that a node has not sent by the time it exits is lost.
   proxy.cut();
   expect((await received.promise)?.length).toBe(state.length);
 });

@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 test.each(["available", "strict"])(
-  "S3: a singleton (%s) goes on with what it left when its process is ended, and anew when that is killed, but not where it cannot start",
+  "S3: a singleton (%s) keeps its state after a graceful exit, starts fresh after a kill, and skips nodes where it cannot start",
   async (kind) => {
     const file = join(folder, kind);
     writeFileSync(file, "");
@@ -61,7 +61,7 @@ test.each(["available", "strict"])(
     const third = await next(3);
     expect(third.done).toBeUndefined();
     expect(new Set([first.by, second.by, third.by]).size).toBe(3);
-    // Nobody who had it did anything when another had begun.
+    // No previous owner did any work after the next one had started.
     const order = lines().map(({ by }) => by);
     expect(order.filter((by, index) => by !== order[index - 1])).toEqual([first.by, second.by, third.by]);
   },

@@ -16,6 +16,8 @@ const AROUND = [
   "tsconfig.json",
   "tsconfig.build.json",
   "scripts/bundle.js",
+  "scripts/channel-packages.cjs",
+  "scripts/declarations.js",
   "scripts/embed.js",
 ];
 
@@ -24,13 +26,14 @@ if (!existsSync(BUILT_OF) || !existsSync(join(ROOT, "build")) || readFileSync(BU
   for (const folder of ["dist", "build"]) rmSync(join(ROOT, folder), { recursive: true, force: true });
   const compiler = join("node_modules", "typescript", "bin", "tsc");
   // `npm run types` checks these files, which takes longer than all the rest of a build.
-  run(compiler, "-p", "tsconfig.build.json", "--noCheck");
-  run(compiler, "-p", join("tools", "tsconfig.json"));
+  run(compiler, "-p", "tsconfig.build.json", "--noCheck", "--sourceMap");
+  run(compiler, "-p", join("tools", "tsconfig.json"), "--sourceMap");
   // The contents of `src` are at the top of `build`.
-  for (const file of filesIn(join("build", "tools")))
+  for (const file of filesIn(join("build", "tools")).filter((name) => name.endsWith(".js")))
     writeFileSync(file, readFileSync(file, "utf8").replaceAll(/("(?:\.\.\/)+)src\//g, "$1"));
   run(join("scripts", "embed.js"));
   run(join("scripts", "bundle.js"));
+  run(join("scripts", "declarations.js"));
   writeFileSync(BUILT_OF, sources);
 }
 

@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync, writeFileSync } from "node:fs";
+import { copyFileSync, readdirSync, readFileSync, writeFileSync } from "node:fs";
 import { dirname, join, posix, relative, sep } from "node:path";
 import { fileURLToPath } from "node:url";
 import { build } from "rolldown";
@@ -15,6 +15,9 @@ const PROGRAMS = ["cli/main", "cli/watchdog", "tools/sim/cli/main", "tools/demo/
 /** Loading all of this package takes as long as loading Rollcall. Options are checked synchronously, so it cannot be loaded later. */
 const INLINED = "zod";
 
+/** Stays a file of its own, because it is CommonJS. */
+const CHANNEL_PACKAGES = "channel-packages.cjs";
+
 /** @type {{ exports: Record<string, string | { default: string }> }} */
 const manifest = JSON.parse(readFileSync(join(ROOT, "package.json"), "utf8"));
 const subPaths = Object.values(manifest.exports).flatMap((target) =>
@@ -24,16 +27,25 @@ const subPaths = Object.values(manifest.exports).flatMap((target) =>
 await build({
   cwd: ROOT,
   input: Object.fromEntries([...subPaths, ...PROGRAMS].map((name) => [name, join(MODULES, `${name}.js`)])),
-  external: (id, _importer, isResolved) => !isResolved && id !== INLINED && /^(node:|[\w@][^:]*$)/.test(id),
+  external: (id, _importer, isResolved) =>
+    !isResolved && id !== INLINED && /^(node:|MODULE_URL:|[\w@][^:]*$)/.test(id),
   platform: "neutral",
   tsconfig: false,
   // Tree-shaking takes a call such as `decodeURIComponent(text)` for pure and removes it, although it may be there to throw. It does so
   // even in modules that are marked "no-treeshake".
   treeshake: false,
-  plugins: [provide(INLINED, await usedPartsOfZod()), skipInside(), keepModuleUrls()],
+  plugins: [
+    provide(INLINED, await usedPartsOfZod()),
+    readSourceMaps(),
+    skipInside(),
+    redirectChannelPackages(),
+    keepModuleUrls(),
+  ],
   output: {
     dir: DIST,
-    chunkFileNames: "chunks/[name].js",
+    chunkFileNames: ({ moduleIds, name }) => `chunks/${chunkName(moduleIds) || name}.js`,
+    sourcemap: true,
+    sourcemapExcludeSources: true,
     // Stack traces and `constructor.name` show the names of the sources.
     keepNames: true,
     // Also keeps the comment that names the module above each part of a file.
@@ -43,6 +55,68 @@ await build({
   },
 });
 writeFileSync(join(DIST, `${INLINED}.LICENSE`), readFileSync(join(ROOT, "node_modules", INLINED, "LICENSE")));
+copyFileSync(join(ROOT, "scripts", CHANNEL_PACKAGES), join(DIST, CHANNEL_PACKAGES));
+
+/**
+ * Names a chunk after its only module, or after the three folders that most of its modules come from.
+ *
+ * @param {readonly string[]} ids
+ */
+function chunkName(ids) {
+  const paths = ids
+    .filter((id) => id.startsWith(MODULES))
+    .map((id) =>
+      relative(MODULES, id)
+        .replace(/^(features|drivers|addons).|\.js$/g, "")
+        .split(sep),
+    );
+  if (paths.length === 1) return paths.flat().join("-");
+  const folders = paths.map(([folder]) => folder);
+  const sizeOf = (/** @type {unknown} */ folder) => folders.filter((other) => other === folder).length;
+  return [...new Set(folders)]
+    .sort((a, b) => sizeOf(b) - sizeOf(a))
+    .slice(0, 3)
+    .join("_");
+}
+
+/**
+ * Hands the compiler's maps to the bundler, so that the bundle's maps lead to the sources. The other plugins leave each line where
+ * it is, and say so with `map: null`.
+ *
+ * @returns {import("rolldown").Plugin}
+ */
+function readSourceMaps() {
+  return {
+    name: "read-source-maps",
+    load(id) {
+      if (!id.startsWith(MODULES)) return null;
+      const [code = "", mapName] = readFileSync(id, "utf8").split(/^\/\/# sourceMappingURL=/m);
+      // What `embed.js` has written has no source.
+      return { code, map: mapName === undefined ? { mappings: "" } : readFileSync(`${id}.map`, "utf8") };
+    },
+  };
+}
+
+/**
+ * Makes channels import their optional packages through the file that explains a missing one.
+ *
+ * @returns {import("rolldown").Plugin}
+ */
+function redirectChannelPackages() {
+  return {
+    name: "redirect-channel-packages",
+    transform: {
+      filter: { id: /build.addons.channels./ },
+      handler: (code) => ({
+        code: code.replaceAll(
+          /\} from "(ws|fast-json-patch[^"]*)";/g,
+          `, checkPackages } from "MODULE_URL:${CHANNEL_PACKAGES}"; checkPackages();`,
+        ),
+        map: null,
+      }),
+    },
+  };
+}
 
 /** Returns a module like zod whose `z` has only the members that our modules name. */
 async function usedPartsOfZod() {
@@ -75,7 +149,7 @@ function provide(name, code) {
   return {
     name: `provide-${name}`,
     resolveId: (id) => (id === name ? name : null),
-    load: (id) => (id === name ? code : null),
+    load: (id) => (id === name ? { code, map: { mappings: "" } } : null),
   };
 }
 
@@ -97,12 +171,14 @@ function skipInside() {
     name: "skip-inside",
     transform: {
       filter: { code: "/api/inside.js" },
-      handler: (code) =>
-        code.replaceAll(/^import \{(.*)\} from "(.+\/api\/)inside\.js";$/gm, (_, names, api) =>
+      handler: (code) => ({
+        code: code.replaceAll(/^import \{(.*)\} from "(.+\/api\/)inside\.js";$/gm, (_, names, api) =>
           namesIn(names)
             .map((name) => `import { ${name} } from "${api}${modules.get(name.replace(/ as .*/, ""))}";`)
             .join(" "),
         ),
+        map: null,
+      }),
     },
   };
 }
@@ -118,13 +194,20 @@ function keepModuleUrls() {
     name: "keep-module-urls",
     transform: {
       filter: { code: "import.meta.url" },
-      handler: (code, id) =>
-        code.replaceAll(
+      handler: (code, id) => ({
+        code: code.replaceAll(
           "import.meta.url",
           `new URL("MODULE_URL:${slashed(relative(MODULES, id))}", import.meta.url).href`,
         ),
+        map: null,
+      }),
     },
-    renderChunk: (code, { fileName }) =>
-      code.replaceAll(/MODULE_URL:([^"]+)/g, (_, path) => slashed(relative(dirname(fileName), path))),
+    renderChunk: (code, { fileName }) => ({
+      code: code.replaceAll(
+        /MODULE_URL:([^"]+)/g,
+        (_, path) => `./${slashed(relative(dirname(fileName), path))}`,
+      ),
+      map: null,
+    }),
   };
 }

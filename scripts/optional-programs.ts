@@ -8,6 +8,8 @@ const PROGRAMS = {
   weed: { from: "conda-forge", name: "seaweedfs", major: 4, minor: 18, versionArgument: "version" },
   bun: { from: "conda-forge", name: "bun", major: 1, minor: 3, versionArgument: "--version" },
   deno: { from: "conda-forge", name: "deno", major: 2, minor: 8, versionArgument: "--version" },
+  // An LTS release. Later major versions may be none.
+  node: { from: "conda-forge", name: "nodejs", major: 24, minor: 11, versionArgument: "--version" },
   "docker-compose": {
     from: "conda-forge",
     name: "docker-compose",
@@ -56,7 +58,8 @@ export function installProgram(program: OptionalProgram): void {
   rmSync(folder, { recursive: true, force: true });
   if (from === "conda-forge") {
     const options = ["--yes", "--quiet", "--override-channels", "-c", from, "-p", folder];
-    spawnSync("micromamba", ["create", ...options, `${name}>=${major}.${minor}`], QUIETLY);
+    const below = program === "node" ? `,<${major + 1}` : "";
+    spawnSync("micromamba", ["create", ...options, `${name}>=${major}.${minor}${below}`], QUIETLY);
     return;
   }
   mkdirSync(folder, { recursive: true });

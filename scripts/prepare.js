@@ -1,7 +1,5 @@
-import { isAbsolute, relative } from "node:path";
-import { fileURLToPath } from "node:url";
+import { existsSync } from "node:fs";
 
-// npm runs this when another package depends on this repository: it has no `dist`. After `npm ci` in a clone npm runs it too, where
-// whatever needs a build makes it. Only the folder in which somebody called npm tells one from the other.
-const called = relative(fileURLToPath(new URL("..", import.meta.url)), process.env["INIT_CWD"] ?? "");
-if (called.startsWith("..") || isAbsolute(called)) await import("./build.js");
+// A package that depends on this repository needs `dist`. npm runs `npm install` in its clone, which ends with `postprepare`. The
+// usual `prepare` would also be in the archive's manifest, where npm warns of it as an install script.
+if (existsSync(new URL("../node_modules/typescript", import.meta.url))) await import("./build.js");

@@ -75,7 +75,7 @@ test("the package has what is run and read, and nothing else", async () => {
   for (const page of ["api.md", "live-page.png", join("guides", "deploy.md")])
     expect(files).toContain(join("docs", page));
   expect(
-    files.filter((name) => /\.map$|(?<!\.d)\.ts$|^src|^docs.internals|\.built-of$/.test(name)),
+    files.filter((name) => /\.ts\.map$|(?<!\.d)\.ts$|^src|^docs.internals|\.built-of$/.test(name)),
   ).toStrictEqual([]);
 });
 
@@ -88,12 +88,13 @@ test("the compiled code has no name that its source lacks", async () => {
   const namesIn = (code: string): readonly string[] => code.match(/\b[A-Za-z_]\w*/g) ?? [];
   // The build writes other files into this one.
   const isCompiled = (file: string): boolean =>
-    /(?<!\.d)\.ts$/.test(file) && file !== join("http", "files.ts");
+    /(?<!\.d)\.ts$/.test(file) && file !== join("addons", "http", "files.ts");
   const files = (await readdir(join(ROOT, "src"), { recursive: true })).filter(isCompiled);
   const invented: string[] = [];
   for (const file of files) {
     const source = await readFile(join(ROOT, "src", file), "utf8");
-    const code = await readFile(join(ROOT, "build", file.replace(/\.ts$/, ".js")), "utf8");
+    const compiled = await readFile(join(ROOT, "build", file.replace(/\.ts$/, ".js")), "utf8");
+    const code = compiled.replace(/^\/\/# sourceMappingURL=.*/m, "");
     // What the compiler writes for `using`: two functions at the top of the file, and numbered variables.
     const helpers = /^var __addDisposableResource.*?^\}\);$/ms.exec(code)?.[0] ?? "";
     const known = new Set([...GENERATED, ...namesIn(source), ...namesIn(helpers)]);
@@ -326,7 +327,9 @@ describe("channels in a browser", () => {
   test("the client's types need no other package", async () => {
     await writeFile(join(folder, "alone.ts"), 'export { connect } from "rollcall/channels/client";');
     const files = (await tsc("--noEmit", "--listFiles", "--lib", "es2020", "alone.ts")).trim().split("\n");
-    expect(files.filter((file) => !/\/lib\.[\w.]+$|alone|dist\/channels.client/.test(file))).toEqual([]);
+    expect(
+      files.filter((file) => !/\/lib\.[\w.]+$|alone|dist\/(addons\/)?channels.client/.test(file)),
+    ).toEqual([]);
   });
 
   test("the chat runs", async () => {

@@ -3,7 +3,8 @@ import { dirname, join } from "node:path";
 import { expect, test } from "vitest";
 
 /** The docs that ship in the npm package. npm always includes the README and the license. */
-const INSTALLED = /^(docs\/[^/]+\.(md|png|svg)|docs\/guides\/[^/]+\.md|README\.md|SECURITY\.md|LICENSE)$/;
+const INSTALLED =
+  /^(docs\/[^/]+\.(md|png|svg)|docs\/guides\/[^/]+\.md|README\.md|CHANGELOG\.md|SECURITY\.md|LICENSE)$/;
 
 const PAGES = [
   ...readdirSync("."),
@@ -60,6 +61,7 @@ test("docs shipped in the npm package link only to files that are also shipped",
     "docs/*.png",
     "docs/*.svg",
     "docs/guides/*.md",
+    "CHANGELOG.md",
     "SECURITY.md",
   ]);
   const installed = LINKS.filter(({ page }) => INSTALLED.test(page));

@@ -53,6 +53,11 @@ describe("the repository follows its style rules", () => {
     expect(names.length).toBeLessThanOrEqual(MAX_INSIDE_NAMES);
   });
 
+  test("only one file imports a private path of the package nats", () => {
+    const importing = library.filter(({ source }) => source.includes('"nats/'));
+    expect(importing.map(({ file }) => file)).toEqual(["src/clients/nats/credentials.ts"]);
+  });
+
   // Type imports count too, because files that depend on each other must be read together.
   test("no import cycle has more than two files", () => {
     expect(importCircles(library).filter(({ length }) => length > 2)).toEqual([]);

@@ -1,5 +1,4 @@
 import type { Authenticator, TlsOptions } from "nats";
-import { nkeyAuthenticator } from "nats/lib/nats-base-client/authenticator.js";
 import { z } from "zod";
 import { stripBomAndNewline } from "../../kernel/bom-and-newline.ts";
 import { InvalidArgumentError, invalidSetting } from "../../kernel/errors.ts";
@@ -7,7 +6,7 @@ import { isRecord, looseFields } from "../../kernel/unknown-fields.ts";
 import { checkBusOptions } from "../options.ts";
 import { hideSplitLogins, InvalidAddressError, readAddresses, type ServerAddress } from "./address.ts";
 import type { NatsClient } from "./client.ts";
-import { credentialsFromFile, credentialsOf } from "./credentials.ts";
+import { credentialsFromFile, credentialsOf, nkeyAuthenticator } from "./credentials.ts";
 import type { TlsSetting } from "./tls.ts";
 
 /** `false`, typed so that a program can still read `options.tls?.caFile`. */

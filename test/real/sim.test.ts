@@ -212,7 +212,7 @@ test("the simulator reports a failing plan, exits with 1, and draws a diagram on
   const { code, stdout } = await run("--plan", file, "--svg", svg);
   expect(code).toBe(1);
   expect(stdout).toContain(`Seed ${TOO_LATE.seed} breaks a rule: ${LATE.invariant}`);
-  expect(stdout).toContain(`Again: npm run sim -- --tier machine --plan ${file}`);
+  expect(stdout).toContain(`To rerun: npm run sim -- --tier machine --plan ${file}`);
   expect(readFileSync(svg, "utf8")).toMatch(/^<svg [\s\S]*fault: crash[\s\S]*<\/svg>$/);
 
   const slow = inFolder("slow.json", JSON.stringify(TOO_SLOW));

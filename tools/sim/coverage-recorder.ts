@@ -27,19 +27,19 @@ export class CoverageRecorder implements Invariant {
         for (const message of input.messages) this.#onReceived(message);
         break;
       case "start":
-        if (this.#hasPendingRequest()) world.cover("a node comes while names are asked for");
+        if (this.#hasPendingRequest()) world.cover("a node joins while name requests are pending");
         break;
       case "abandon":
-        world.cover("a caller gives up");
+        world.cover("a caller cancels a request");
         break;
       case "retire":
-        if (this.#hasPendingRequest()) world.cover("a node leaves while names are asked for");
+        if (this.#hasPendingRequest()) world.cover("a node leaves while name requests are pending");
         break;
       case "busDisconnected":
-        if (this.#hasPendingRequest(node)) world.cover("the bus goes while an answer is awaited");
+        if (this.#hasPendingRequest(node)) world.cover("the bus disconnects while a request is pending");
         break;
       case "noResponders":
-        if (world.nodeOf(input.node)?.isAlive === true) world.cover("no responders, and it lives");
+        if (world.nodeOf(input.node)?.isAlive === true) world.cover("a live node gets no responders");
         break;
     }
     for (const effect of effects) this.#onEffect(node, effect);
@@ -57,10 +57,10 @@ export class CoverageRecorder implements Invariant {
         this.#onSent(node, effect.message, effect.to);
         return;
       case "exit":
-        this.#world.cover("a loser is ended");
+        this.#world.cover("a clash loser is terminated");
         return;
       case "notify":
-        this.#world.cover(`a process is told: ${effect.notice.kind}`);
+        this.#world.cover(`a process is notified: ${effect.notice.kind}`);
         return;
     }
   }
@@ -71,14 +71,14 @@ export class CoverageRecorder implements Invariant {
     if (tracked === undefined || tracked.answer !== undefined) return;
     const { command } = tracked;
     if (answer.kind === "error") world.cover(`${command.kind} fails: ${codeOf(answer.error)}`);
-    if (answer.kind === "conflict") world.cover("an update meets another");
+    if (answer.kind === "conflict") world.cover("two updates conflict");
     if (answer.kind !== "registration") return;
     const { registration } = answer;
     if (registration.node !== node.id) world.cover(`${command.kind} for a process of another node`);
     if (command.kind !== "register") return;
     if (command.takeover) world.cover("a takeover");
     if (node.connected) this.#coverSplitBrain(node, registration.name);
-    else world.cover("a node without a bus decides alone");
+    else world.cover("a disconnected node grants a name alone");
   }
 
   /**
@@ -89,7 +89,7 @@ export class CoverageRecorder implements Invariant {
     for (const other of this.#world.present) {
       if (other === node || other.machine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id) continue;
       if (!this.#world.network.reaches(node, other))
-        this.#world.cover("both sides of a cut register one name");
+        this.#world.cover("both sides of a partition register one name");
     }
   }
 
@@ -97,7 +97,7 @@ export class CoverageRecorder implements Invariant {
     if (event.kind === "unregistered") {
       this.#world.cover(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#world.cover(`a verdict is told: ${describeVerdict(event.verdict)}`);
+      this.#world.cover(`a verdict is reported: ${describeVerdict(event.verdict)}`);
     }
   }
 
@@ -111,7 +111,7 @@ export class CoverageRecorder implements Invariant {
       this.#hasPendingRequest(node) &&
       this.#world.nodeOf(first as SimNode["id"])?.isPaused === true
     )
-      this.#world.cover("an arbiter that stands still is passed over");
+      this.#world.cover("a paused arbiter is skipped");
   }
 
   #onReceived(message: ClusterMessage): void {
@@ -121,22 +121,22 @@ export class CoverageRecorder implements Invariant {
         if (message.index > 0) world.cover("a snapshot in several parts");
         return;
       case "queued":
-        world.cover("a claim waits for another");
+        world.cover("a claim is queued behind another");
         return;
       case "refused":
         world.cover("an arbiter refuses");
         return;
       case "confirm":
-        world.cover("a suspected holder is asked");
+        world.cover("a suspected holder is asked to confirm");
         return;
       case "promised":
-        world.cover(`a promise is asked for: ${message.status.kind}`);
+        world.cover(`reply to a promise request: ${message.status.kind}`);
         return;
       case "pinned":
         world.cover(message.done ? "a winner is pinned" : "a winner cannot be pinned");
         return;
       case "unpromise":
-        world.cover("a promise is given back");
+        world.cover("a clash promise is withdrawn");
         return;
       case "requestAbandoned":
         world.cover("a request to another node is withdrawn");

@@ -27,5 +27,5 @@ export function withDeterminismGuard<T>(run: () => T): T {
 }
 
 function throwOnUse({ displayName: shown }: NondeterministicApi): never {
-  throw new NondeterminismError(`${shown} was used in a simulated run, which would not repeat`);
+  throw new NondeterminismError(`${shown} is nondeterministic and must not be used in a simulated run`);
 }

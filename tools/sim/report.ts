@@ -46,7 +46,7 @@ export function formatReport(report: FailureReport<AnyPlan>, file?: string): str
   return [
     `Seed ${report.seed} breaks a rule: ${report.invariant}`,
     `Seen at ${report.atMs.toFixed(3)} ms: ${report.diagram.violation.seen}`,
-    `Again: ${replay}`,
+    `To rerun: ${replay}`,
     "",
     `The smallest plan found (${report.runs} runs):`,
     formatPlan(report.plan),

@@ -1,17 +1,17 @@
 import type { Mutant } from "./mutant.ts";
 
 const OPEN_CLASH = [
-  "a clash is judged once",
+  "a clash is resolved once",
   "all nodes agree on the names",
-  "nothing is left half done",
+  "no work is left unfinished",
   "every request is answered",
   "no livelock",
-  "a contender stands before one judge",
-  "who loses a clash is told",
+  "a contender is in one running resolver at a time",
+  "a clash loser is notified",
 ];
 
 const AGE = ["while a clash is open all show the same holder", "a clash is shown oldest first"];
-const RESOLVERS = "a resolver keeps whom it says";
+const RESOLVERS = "built-in resolvers pick the documented winner";
 
 /** Of what becomes of two registrations that meet. */
 export const CLASHES: readonly Mutant[] = [
@@ -36,7 +36,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'if (how === "clashExit") void 0;',
       },
     ],
-    by: ["who loses a clash is told"],
+    by: ["a clash loser is notified"],
     seeds: 210,
   },
   {
@@ -48,7 +48,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'else if (how === "clashFreed") {',
       },
     ],
-    by: ["who loses a clash is told"],
+    by: ["a clash loser is notified"],
     seeds: 2040,
   },
   {
@@ -61,7 +61,7 @@ export const CLASHES: readonly Mutant[] = [
           'const [oldest] = this.#context.table.visible(name);\n      const by =\n        this.#context.table.superseder(entry, name) ??\n        (oldest === undefined || oldest.owner === entry.owner\n          ? undefined\n          : { entry: oldest, how: "clashExit" as const });',
       },
     ],
-    by: ["nobody is ended without having been heard"],
+    by: ["only contenders shown to a resolver are terminated"],
     seeds: 130,
   },
   {
@@ -91,7 +91,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'for (let run = 0; run < 2; run += 1) this.#context.emit({\n      kind: "resolve",',
       },
     ],
-    by: ["a clash is judged once"],
+    by: ["a clash is resolved once"],
     seeds: 230,
   },
   {
@@ -115,7 +115,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (promised.coordinator === this.#context.node.self) this.#promised.delete(name);",
       },
     ],
-    by: ["nothing is left half done", "a clash is judged once", "who loses a clash is told"],
+    by: ["no work is left unfinished", "a clash is resolved once", "a clash loser is notified"],
     seeds: 1_770,
   },
   {
@@ -127,7 +127,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: "    const { name } = decision;",
       },
     ],
-    by: ["a verdict that comes too late is void"],
+    by: ["a late verdict is ignored"],
     seeds: 3_000,
   },
   {
@@ -139,7 +139,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (!this.#verdicts.isEmpty) return entries;",
       },
     ],
-    by: ["whoever watches is told of a clash"],
+    by: ["every watcher is notified of a clash"],
     plan: "a-clash-decided-out-of-reach.json",
     seeds: 690,
   },
@@ -152,7 +152,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a clash is told once"],
+    by: ["a clash is reported once"],
     seeds: 4_140,
   },
   {
@@ -224,7 +224,7 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (counter < 0) {",
       },
     ],
-    by: ["stamps follow cause"],
+    by: ["timestamps respect causality"],
     seeds: 30,
   },
   {

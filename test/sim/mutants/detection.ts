@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-const SCOPES = ["all nodes know who has which scope open", "all nodes agree on further scopes"];
+const SCOPES = ["all nodes agree on each node's open scopes", "all nodes agree on extra scopes"];
 
 /** Of monitors, and of who is taken for dead. */
 export const DETECTION: readonly Mutant[] = [
@@ -32,7 +32,7 @@ export const DETECTION: readonly Mutant[] = [
   {
     name: "watchers are not told of an end",
     edits: [{ file: "src/monitor/watches/machine.ts", find: "this.#incoming.exited(serial);", replace: "" }],
-    by: ["every monitor fires", "nothing is mended that was not broken"],
+    by: ["every monitor fires", "no repair runs without message loss"],
     seeds: 100,
   },
   {
@@ -45,7 +45,7 @@ export const DETECTION: readonly Mutant[] = [
           'for (const node of [...this.#up]) {\n          const name = input.node.slice(0, input.node.indexOf("@") + 1);\n          if (node.startsWith(name)) this.#peerDown(node, input.cause);\n        }',
       },
     ],
-    by: ["a node is down only to whom it is not up", "no down before a cause"],
+    by: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
     seeds: 960,
   },
   {
@@ -58,7 +58,7 @@ export const DETECTION: readonly Mutant[] = [
           'this.#scopes.suspicionChanged(this.#now);\n    if (kind === "suspect") this.#stepMonitors({ kind: "peerDown", node, cause: "silent" });',
       },
     ],
-    by: ["a node is down only to whom it is not up", "no down before a cause"],
+    by: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
     seeds: 190,
   },
   {
@@ -71,7 +71,7 @@ export const DETECTION: readonly Mutant[] = [
           "if (!this.#local.alive.has(serial) || this.#watchersOf.get(serial).size > 0) dead.push(serial);",
       },
     ],
-    by: ["no down before a cause"],
+    by: ["no down event without a cause"],
     seeds: 70,
   },
   {
@@ -95,7 +95,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (isSuspect) {",
       },
     ],
-    by: ["a node is given up only after its time", "nobody who is well is given up"],
+    by: ["a node is declared down only after its timeout", "no healthy node is declared down"],
     seeds: 70,
   },
   {
@@ -107,7 +107,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "return 0 * Math.max(sinceMs + disconnectGraceMs, settledMs);",
       },
     ],
-    by: ["a node is given up only after its time", "nobody who is well is given up"],
+    by: ["a node is declared down only after its timeout", "no healthy node is declared down"],
     seeds: 40,
   },
   {
@@ -119,7 +119,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: 'reason: { kind: "noSuchProcess" as const }',
       },
     ],
-    by: ["a reason is true"],
+    by: ["exit reasons are accurate"],
     seeds: 70,
   },
   {
@@ -127,7 +127,7 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       { file: "src/monitor/watches/machine.ts", find: "    this.#incoming.drop(node);\n", replace: "" },
     ],
-    by: ["nothing is watched for nobody"],
+    by: ["no monitor or watch leaks"],
     seeds: 1380,
   },
   {
@@ -139,7 +139,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "      void this.#local;",
       },
     ],
-    by: ["every monitor fires", "nothing is watched for nobody"],
+    by: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 590,
   },
   {
@@ -151,7 +151,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "this.#watchersOf.add(serial, watcher);\n    }",
       },
     ],
-    by: ["nothing is mended that was not broken", "every monitor fires"],
+    by: ["no repair runs without message loss", "every monitor fires"],
     seeds: 3_940,
   },
   {
@@ -163,7 +163,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (all.size < 0) this.removeWatch(watcher, serial);",
       },
     ],
-    by: ["what is watched is settled in the end"],
+    by: ["watch lists stop needing repairs"],
     seeds: 16_570,
   },
   {
@@ -176,7 +176,7 @@ export const DETECTION: readonly Mutant[] = [
       },
       { file: "src/monitor/watches/machine.ts", find: "watched.nodeMonitors.delete(monitor);", replace: "" },
     ],
-    by: ["nothing is watched for nobody", "one down for each monitor"],
+    by: ["no monitor or watch leaks", "one down for each monitor"],
     seeds: 50,
   },
   {
@@ -188,7 +188,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (wasAway && proven && !hello.replaces)",
       },
     ],
-    by: ["who was away gives way to its successor"],
+    by: ["a long-absent node yields to its replacement"],
     seeds: 810,
   },
   {
@@ -200,7 +200,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: 'return proven || hello.replaces ? "yield" : "greet";',
       },
     ],
-    by: ["nobody gives way to one that is gone"],
+    by: ["no node yields to a dead replacement"],
     seeds: 4_200,
   },
   {
@@ -212,7 +212,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if ((wasAway || proven) && hello.replaces)",
       },
     ],
-    by: ["who was not away for long keeps its name"],
+    by: ["a briefly absent node keeps its node name"],
     seeds: 2_100,
   },
   {
@@ -224,7 +224,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["who is back is soon known again"],
+    by: ["a returning node is rediscovered quickly"],
     seeds: 2_300,
   },
   {

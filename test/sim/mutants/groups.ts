@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-const READS = "all ways to read say the same";
-const SAID_LAST = "a member shows what it said last";
+const READS = "all read methods agree";
+const SAID_LAST = "a member has its latest metadata";
 const COUNTED = "joins are counted";
-const ADDS_UP = "what watchers are told adds up";
+const ADDS_UP = "watch events match the tables";
 
 /** Of what groups show: who is in, how often, with what metadata, and how it is counted. */
 export const GROUPS: readonly Mutant[] = [
@@ -112,7 +112,7 @@ export const GROUPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [READS, "nothing is left of who is down"],
+    by: [READS, "a node that is down has no names or members"],
     seeds: 380,
   },
   {
@@ -136,7 +136,7 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#removeAll(owner, (entry) => entry.joins < 3, reason, events);",
       },
     ],
-    by: ["nothing is left of who is down"],
+    by: ["a node that is down has no names or members"],
     seeds: 340,
   },
   {
@@ -148,7 +148,7 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#remove(entry, RELEASED, events);",
       },
     ],
-    by: ["a reason is true"],
+    by: ["exit reasons are accurate"],
     seeds: 30,
   },
   {
@@ -161,7 +161,7 @@ export const GROUPS: readonly Mutant[] = [
           "    for (const { operation, sequence } of entries) {\n      const entry = this.#find(owner, operation.group, operation.serial);\n      if (entry?.sequence === sequence) kept.add(entry);",
       },
     ],
-    by: ["who is said to have left has left"],
+    by: ["no false leave or release is reported"],
     seeds: 2_000,
   },
   {

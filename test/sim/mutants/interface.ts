@@ -47,7 +47,7 @@ export const INTERFACE: readonly Mutant[] = [
         replace: 'const holder = holderOf(machine, { name: target.name }, "target");',
       },
     ],
-    by: ["whoever is down holds nothing any more", "a down is about what is watched"],
+    by: ["a process that is down has no names or groups", "a down event names the monitored target"],
     seeds: 90,
   },
   {

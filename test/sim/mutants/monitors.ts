@@ -11,7 +11,7 @@ export const MONITORS: readonly Mutant[] = [
         replace: "if (!monitors?.delete(monitor)) return false;",
       },
     ],
-    by: ["every monitor fires", "nothing is watched for nobody"],
+    by: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 460,
   },
   {
@@ -23,7 +23,7 @@ export const MONITORS: readonly Mutant[] = [
         replace: "return false;",
       },
     ],
-    by: ["every monitor fires", "nothing is watched for nobody"],
+    by: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 370,
   },
   {
@@ -35,7 +35,7 @@ export const MONITORS: readonly Mutant[] = [
         replace: "names.table.namesOf(pid).length > 0",
       },
     ],
-    by: ["whoever is down holds nothing any more"],
+    by: ["a process that is down has no names or groups"],
     seeds: 8_000,
   },
   {
@@ -47,7 +47,7 @@ export const MONITORS: readonly Mutant[] = [
         replace: "message.first + message.ends.length",
       },
     ],
-    by: ["nothing is mended that was not broken", "what is watched is settled in the end"],
+    by: ["no repair runs without message loss", "watch lists stop needing repairs"],
     seeds: 150,
   },
 ];

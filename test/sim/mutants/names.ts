@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-const NAMES_DIFFER = ["all nodes agree on the names", "no name is held by the dead"];
+const NAMES_DIFFER = ["all nodes agree on the names", "no dead process holds a name"];
 const TWO_HOLD = [
   "no clash without partition or crash",
   "one of several racers wins",
@@ -18,7 +18,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (others < 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
       },
     ],
-    by: ["nobody's name is released unasked"],
+    by: ["no name is released without a request"],
     seeds: 600,
   },
   {
@@ -30,7 +30,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "this.#abort(task);",
       },
     ],
-    by: ["nothing is left half done"],
+    by: ["no work is left unfinished"],
     seeds: 200,
   },
   {
@@ -42,7 +42,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "entry.id !== command.id",
       },
     ],
-    by: ["of several updates of one revision one is made"],
+    by: ["only one update per revision succeeds"],
     seeds: 3_000,
   },
   {
@@ -54,7 +54,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "const mine = entry !== undefined;",
       },
     ],
-    by: ["a release is of what was asked for"],
+    by: ["a release matches a pending request"],
     seeds: 1360,
   },
   {
@@ -79,7 +79,7 @@ export const NAMES: readonly Mutant[] = [
       },
       { file: "src/global/name-table.ts", find: "    this.#owners.delete(owner);\n", replace: "" },
     ],
-    by: [...NAMES_DIFFER, "nothing is left of who is down"],
+    by: [...NAMES_DIFFER, "a node that is down has no names or members"],
     seeds: 30,
   },
   {
@@ -103,7 +103,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (supersedes.length < 0) this.#writeTombstone(",
       },
     ],
-    by: [...TWO_HOLD, "what is over does not come back"],
+    by: [...TWO_HOLD, "an ended registration does not reappear"],
     seeds: 1360,
   },
   {
@@ -127,7 +127,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["nothing is left half done", "every request is answered"],
+    by: ["no work is left unfinished", "every request is answered"],
     seeds: 820,
   },
   {
@@ -187,7 +187,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...TWO_HOLD, "nothing is mended that was not broken"],
+    by: [...TWO_HOLD, "no repair runs without message loss"],
     seeds: 2040,
   },
   {
@@ -211,7 +211,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["what was given up does not stand"],
+    by: ["a cancelled registration is rolled back"],
     seeds: 4080,
   },
   {
@@ -223,7 +223,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (by > 0) this.#table(entry.owner).heldCount += by;",
       },
     ],
-    by: ["all ways to read say the same"],
+    by: ["all read methods agree"],
     seeds: 30,
   },
   {
@@ -235,7 +235,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "return holder !== undefined;",
       },
     ],
-    by: ["all ways to read say the same"],
+    by: ["all read methods agree"],
     seeds: 160,
   },
   {
@@ -248,7 +248,7 @@ export const NAMES: readonly Mutant[] = [
           '          : command.kind === "adopt"\n            ? Value.undefined\n            : command.meta;\n    const takes',
       },
     ],
-    by: ["a name shows what was said of it"],
+    by: ["a name has metadata that a caller supplied"],
     seeds: 80,
   },
   {
@@ -260,7 +260,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "meta: meta ?? Value.undefined,",
       },
     ],
-    by: ["a name shows what was said of it"],
+    by: ["a name has metadata that a caller supplied"],
     seeds: 80,
   },
   {
@@ -272,7 +272,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (entry.meta.equals(meta) || meta !== entry.meta) return entry.sequence;",
       },
     ],
-    by: ["an update that succeeds is made"],
+    by: ["a successful update is applied"],
     seeds: 30,
   },
   {
@@ -284,7 +284,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "void newHolder;",
       },
     ],
-    by: ["who is taken over is told"],
+    by: ["a former holder is notified of a takeover"],
     seeds: 60,
   },
   {
@@ -296,7 +296,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (!outcome.value",
       },
     ],
-    by: ["who releases a name does not find it again"],
+    by: ["an unregistered name is gone for its caller"],
     seeds: 2700,
   },
   {
@@ -308,7 +308,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "return;",
       },
     ],
-    by: ["what was given up does not stand"],
+    by: ["a cancelled registration is rolled back"],
     seeds: 1_650,
   },
   {

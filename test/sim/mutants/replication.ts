@@ -11,7 +11,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "this.#tail.length <= this.#tailOperations",
       },
     ],
-    by: ["nothing is left half done", "all nodes agree on the names", "all nodes agree on the groups"],
+    by: ["no work is left unfinished", "all nodes agree on the names", "all nodes agree on the groups"],
     seeds: 230,
   },
   {
@@ -23,7 +23,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "missing < 0 || missing > this.#tail.length + 1",
       },
     ],
-    by: ["nothing is left half done", "no machine throws"],
+    by: ["no work is left unfinished", "no machine throws"],
     seeds: 610,
   },
   {
@@ -38,8 +38,8 @@ export const REPLICATION: readonly Mutant[] = [
     by: [
       "all nodes agree on the names",
       "all nodes agree on the groups",
-      "nothing is left half done",
-      "nothing is mended that was not broken",
+      "no work is left unfinished",
+      "no repair runs without message loss",
     ],
     seeds: 130,
   },
@@ -51,8 +51,8 @@ export const REPLICATION: readonly Mutant[] = [
     by: [
       "all nodes agree on the names",
       "all nodes agree on the groups",
-      "nothing is left half done",
-      "nothing is mended that was not broken",
+      "no work is left unfinished",
+      "no repair runs without message loss",
     ],
     seeds: 790,
   },
@@ -65,7 +65,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "const knowsNothing = false;",
       },
     ],
-    by: ["nothing is mended that was not broken"],
+    by: ["no repair runs without message loss"],
     seeds: 420,
   },
   {
@@ -77,7 +77,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "served.nextEntry = Math.min(start + entries.length + 1, served.entries.length);",
       },
     ],
-    by: ["all nodes agree on the names", "all nodes agree on the groups", "nothing is left half done"],
+    by: ["all nodes agree on the names", "all nodes agree on the groups", "no work is left unfinished"],
     seeds: 80,
   },
   {
@@ -89,7 +89,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "if (chunk.index < arriving.next) return;",
       },
     ],
-    by: ["nothing is left half done", "all nodes agree on the names", "all nodes agree on the groups"],
+    by: ["no work is left unfinished", "all nodes agree on the names", "all nodes agree on the groups"],
     seeds: 890,
   },
   {
@@ -101,7 +101,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "this.#port.applySnapshotPart(entries, last);",
       },
     ],
-    by: ["nothing is left half done", "all nodes agree on the names"],
+    by: ["no work is left unfinished", "all nodes agree on the names"],
     seeds: 1_380,
   },
 ];

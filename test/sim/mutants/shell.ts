@@ -79,7 +79,7 @@ export const SHELL: readonly Mutant[] = [
       },
     ],
     by: [
-      "nothing is left half done",
+      "no work is left unfinished",
       "nobody waits long when all is well",
       "no message is lost when nothing goes wrong",
     ],
@@ -346,9 +346,9 @@ export const SHELL: readonly Mutant[] = [
       },
     ],
     by: [
-      "a down is about what is watched",
+      "a down event names the monitored target",
       "no message is lost when nothing goes wrong",
-      "whoever is down holds nothing any more",
+      "a process that is down has no names or groups",
       "monitors are counted",
     ],
     seeds: 80,
@@ -418,7 +418,7 @@ export const SHELL: readonly Mutant[] = [
           "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",
       },
     ],
-    by: ["nothing is left half done"],
+    by: ["no work is left unfinished"],
     seeds: 30,
   },
 ];

@@ -16,7 +16,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["what was given up does not stand"],
+    by: ["a cancelled registration is rolled back"],
     seeds: 4000,
   },
   {
@@ -29,7 +29,7 @@ export const SLIPS: readonly Mutant[] = [
           "    this.#claimer.peerDown(node, nowMs);\n    this.membership.peerDown(node);\n    this.#participant.peerDown(node);\n    this.#arbiter.peerDown(node, nowMs);\n    this.#remoteCommands",
       },
     ],
-    by: ["a claim asks who is up"],
+    by: ["claims go only to arbiters that are up"],
     seeds: 60,
   },
   {
@@ -41,7 +41,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "    open.sentAtMs = nowMs;\n    if (next",
       },
     ],
-    by: ["no arbiter is passed over before its time"],
+    by: ["no arbiter is skipped before its timeout"],
     seeds: 230,
   },
   {
@@ -54,8 +54,8 @@ export const SLIPS: readonly Mutant[] = [
       },
     ],
     by: [
-      "the dead are in no group",
-      "all ways to read say the same",
+      "no group contains a dead process",
+      "all read methods agree",
       "no member is dead",
       "all nodes agree on the groups",
     ],
@@ -70,7 +70,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["nothing is left half done", "nothing is mended that was not broken"],
+    by: ["no work is left unfinished", "no repair runs without message loss"],
     seeds: 30,
   },
   {
@@ -82,7 +82,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "this.#port.reset(arriving.entries);",
       },
     ],
-    by: ["nothing is mended that was not broken"],
+    by: ["no repair runs without message loss"],
     seeds: 4900,
   },
   {
@@ -97,7 +97,7 @@ export const SLIPS: readonly Mutant[] = [
     by: [
       "all nodes agree on the groups",
       "all nodes agree on the names",
-      "nothing is left half done",
+      "no work is left unfinished",
       "every node joins",
       "every request is answered",
     ],
@@ -112,7 +112,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["what is watched is settled in the end"],
+    by: ["watch lists stop needing repairs"],
     seeds: 16000,
   },
   {
@@ -124,7 +124,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "return witness === undefined || witness.peer.refusedAtMs >= Number.NEGATIVE_INFINITY;",
       },
     ],
-    by: ["who crashes alone is soon given up"],
+    by: ["an isolated crash is detected quickly"],
     seeds: 8600,
   },
   {
@@ -138,7 +138,7 @@ export const SLIPS: readonly Mutant[] = [
           "        if (peer === undefined || peer.beatMs === message.beatMs) break;\n        peer.beatMs",
       },
     ],
-    by: ["nothing is left half done", "every promise is settled", "all who have a scope open agree on it"],
+    by: ["no work is left unfinished", "every promise is settled", "all who have a scope open agree on it"],
     seeds: 6800,
   },
   {
@@ -190,7 +190,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "    if (this.#settled) return;\n    this.reject(this.#options.signal?.reason);",
       },
     ],
-    by: ["a call that is over is not begun", "what was given up does not stand"],
+    by: ["a call that is over is not begun", "a cancelled registration is rolled back"],
     seeds: 560,
   },
   {
@@ -217,7 +217,7 @@ export const SLIPS: readonly Mutant[] = [
           "      return names.table.namesOf(pid).length > 0 || groups.groupsOf(pid).length > 0;\n    return false;",
       },
     ],
-    by: ["whoever is down holds nothing any more"],
+    by: ["a process that is down has no names or groups"],
     seeds: 180,
   },
   {
@@ -293,7 +293,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "const [oldest] = decision.contenders;",
       },
     ],
-    by: ["a verdict is carried out"],
+    by: ["a verdict is applied"],
     seeds: 300,
   },
   {
@@ -463,7 +463,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (from === this.#self)",
       },
     ],
-    by: ["one node has a name"],
+    by: ["node names are unique"],
     seeds: 270,
   },
 ];

@@ -18,7 +18,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: 'this.#onEnded(open.subject, { kind: "refused"',
       },
     ],
-    by: ["a grant is not kept for nothing", "nothing is left half done"],
+    by: ["arbiters drop finished grants", "no work is left unfinished"],
     seeds: 3_000,
   },
   {
@@ -31,7 +31,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "false as boolean",
       },
     ],
-    by: ["a clash is judged once", "a contender stands before one judge"],
+    by: ["a clash is resolved once", "a contender is in one running resolver at a time"],
     seeds: 3_000,
   },
   {

@@ -2,10 +2,10 @@ import type { Mutant } from "./mutant.ts";
 
 const GROUPS_DIFFER = [
   "all nodes agree on the groups",
-  "groups are the union of what their nodes say",
+  "groups are the union of each node's local members",
   "no member is dead",
 ];
-const TABLES_DIFFER = [...GROUPS_DIFFER, "all nodes agree on the names", "no name is held by the dead"];
+const TABLES_DIFFER = [...GROUPS_DIFFER, "all nodes agree on the names", "no dead process holds a name"];
 
 /** So short that nodes have to take snapshots of each other. */
 const SHORT_TAIL = {
@@ -25,7 +25,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["the dead are in no group"],
+    by: ["no group contains a dead process"],
     seeds: 30,
   },
   {
@@ -38,7 +38,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["all nodes agree on the names", "no name is held by the dead", "nothing is left half done"],
+    by: ["all nodes agree on the names", "no dead process holds a name", "no work is left unfinished"],
     seeds: 340,
   },
   {
@@ -51,7 +51,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...GROUPS_DIFFER, "nothing is left half done"],
+    by: [...GROUPS_DIFFER, "no work is left unfinished"],
     seeds: 680,
   },
   {
@@ -63,7 +63,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...GROUPS_DIFFER, "nothing is left of who is down"],
+    by: [...GROUPS_DIFFER, "a node that is down has no names or members"],
     seeds: 50,
   },
   {
@@ -105,7 +105,7 @@ export const TABLES: readonly Mutant[] = [
           "const feed = this.#feeds.get(from) ?? this.#newFeed(from);\n    this.#feeds.set(from, feed);",
       },
     ],
-    by: [...TABLES_DIFFER, "who is not up owns nothing"],
+    by: [...TABLES_DIFFER, "only nodes that are up own names or members"],
     seeds: 740,
   },
   {
@@ -117,7 +117,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "if (this.#incomingSnapshot !== undefined) {",
       },
     ],
-    by: ["nothing is left half done", ...TABLES_DIFFER],
+    by: ["no work is left unfinished", ...TABLES_DIFFER],
     seeds: 240,
   },
   {
@@ -171,7 +171,7 @@ export const TABLES: readonly Mutant[] = [
           "    const table = this.#table(owner);\n    for (const { operation, sequence } of entries)\n      if (this.entryOf(owner, operation.name)?.sequence !== sequence) this.#drop(table, operation.name, RELEASED);\n    this.applySnapshotPart(owner, entries);\n",
       },
     ],
-    by: ["who is said to have left has left"],
+    by: ["no false leave or release is reported"],
     seeds: 500,
   },
   {
@@ -184,7 +184,7 @@ export const TABLES: readonly Mutant[] = [
           "if (entries.length > 0) this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);",
       },
     ],
-    by: ["all nodes agree on the groups", "nothing is left half done", "all ways to read say the same"],
+    by: ["all nodes agree on the groups", "no work is left unfinished", "all read methods agree"],
     seeds: 2_760,
   },
   {
@@ -196,7 +196,7 @@ export const TABLES: readonly Mutant[] = [
         replace: "this.#forgetProvisional(owner, Number.POSITIVE_INFINITY);",
       },
     ],
-    by: ["who is said to have left has left"],
+    by: ["no false leave or release is reported"],
     plan: "a-holder-told-ahead-whose-node-goes.json",
     seeds: 2_500,
   },

@@ -131,7 +131,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "void node;",
       },
     ],
-    by: ["nothing is left half done", "every promise is settled"],
+    by: ["no work is left unfinished", "every promise is settled"],
     seeds: 400,
   },
   {
@@ -170,7 +170,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "this.#incomplete.set(",
       },
     ],
-    by: ["nothing is left half done"],
+    by: ["no work is left unfinished"],
     seeds: 550,
   },
 ];

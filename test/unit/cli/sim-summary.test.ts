@@ -29,9 +29,9 @@ test.each(Object.values(TIERS))(
     expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
     expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
     const few = summaryText({ ...tame, seeds: 5 }, tier);
-    expect(few).toContain("marks not reached: a clash of 3");
-    expect(few).toContain(`only asked of ${tier.seedsForFullCoverage} seeds or more`);
-    expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only asked of");
+    expect(few).toContain("coverage points not reached: a clash of 3");
+    expect(few).toContain(`only required of ${tier.seedsForFullCoverage} seeds or more`);
+    expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only required of");
   },
 );
 

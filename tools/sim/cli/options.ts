@@ -6,16 +6,16 @@ import { CLUSTER_TIERS, type TierName } from "../tiers.ts";
 export const USAGE = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
-  --from N       the number of the first (default 0)
-  --workload W   cluster, leases (what strict names stand on), objects or channels (default cluster)
-  --tier NAME    of the cluster: machine, shell or network (default ${CLUSTER_TIERS[0]})
+  --from N       the number of the first seed (default 0)
+  --workload W   cluster, leases (the basis of strict names), objects or channels (default cluster)
+  --tier NAME    for the cluster workload: machine, shell or network (default ${CLUSTER_TIERS[0]})
   --seed S       runs one seed, by its name (s8399), and reports on it if it fails
   --plan FILE    runs one plan, and reports on it if it fails
   --svg FILE     with --seed or --plan: draws the failing run into this file
-  --jobs K       so many OS processes, each with its share of the seeds (default 1)
+  --jobs K       how many worker processes share the seeds (default 1)
   --json         writes JSON to standard output
 
-Ctrl-C ends it with the summary so far.`;
+Ctrl-C stops the run and prints the summary so far.`;
 
 export interface SimOptions {
   readonly seeds: number;

@@ -31,20 +31,22 @@ export function summaryText(summary: Summary, tier: TierInfo): string {
   const lines = [
     `${seeds} seeds in ${(elapsedMs / 1_000).toFixed(1)} s: ${seedsPerSecond} seeds a second, ${eventsPerSeed} events a seed`,
     "",
-    `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"felt in".padStart(10)}`,
+    `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"effective".padStart(10)}`,
     ...Object.entries(faults).map(
       ([kind, count]) =>
         `${kind.padEnd(14)}${column(count.injected)}${column(count.runs)}${column(count.effective)}`,
     ),
     "",
-    "marks reached, and in how many runs",
+    "coverage points, and how many runs reached each",
     ...Object.entries(marks)
       .sort(([, left], [, right]) => left - right)
       .map(([point, count]) => `${column(count)}  ${point}`),
     "",
-    unreached.length === 0 ? "every mark was reached" : `marks not reached: ${unreached.join("; ")}`,
+    unreached.length === 0
+      ? "every coverage point was reached"
+      : `coverage points not reached: ${unreached.join("; ")}`,
     seeds < seedsForFullCoverage && unreached.length > 0
-      ? `(they are only asked of ${seedsForFullCoverage} seeds or more)`
+      ? `(they are only required of ${seedsForFullCoverage} seeds or more)`
       : "",
     ...violations(summary, tier),
   ];

@@ -68,9 +68,7 @@ function runWorker(
       onSummary(message.summary);
       if (message.kind === "done") resolve();
     });
-    child.on("exit", (code) =>
-      reject(new Error(`A process that ran a part of the seeds ended with code ${code}.`)),
-    );
+    child.on("exit", (code) => reject(new Error(`A worker process exited with code ${code}.`)));
   }).finally(() => disconnectWorker(child, () => signal.removeEventListener("abort", stop)));
 }
 

@@ -57,13 +57,14 @@ export class ArbitersGetFullTimeout implements Invariant {
   }
 
   #check(node: SimNode, to: NodeId, { name }: Claim, withdrawn: WithdrawnClaim | undefined): void {
-    if (!node.machine.isUp(to)) this.#world.fail("a claim asks who is up", `${name}: ${to}, by ${node.id}`);
+    if (!node.machine.isUp(to))
+      this.#world.fail("claims go only to arbiters that are up", `${name}: ${to}, by ${node.id}`);
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
     if (withdrawn === undefined || withdrawn.arbiters > 1 || withdrawn.from === to) return;
     const waitedMs = this.#world.nowMs - withdrawn.askedAtMs;
     if (waitedMs < ARBITER_TIMEOUT_MS * FASTEST_CLOCK_FACTOR)
       this.#world.fail(
-        "no arbiter is passed over before its time",
+        "no arbiter is skipped before its timeout",
         `${name}: ${withdrawn.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,
       );
   }

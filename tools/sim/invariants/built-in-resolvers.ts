@@ -15,7 +15,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-const RULE = "a resolver keeps whom it says";
+const RULE = "built-in resolvers pick the documented winner";
 
 /**
  * The built-in clash resolvers behave as documented. Whichever resolver the plan uses, all of them are run on every

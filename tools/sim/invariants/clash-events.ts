@@ -46,7 +46,7 @@ export class WatchersSeeEachClashOnce implements Invariant {
       for (const node of world.present) {
         if ((this.#watchingSinceMs.get(node) ?? Number.POSITIVE_INFINITY) > atMs) continue;
         if (this.#reported.get(node)?.has(key) !== true)
-          world.fail("whoever watches is told of a clash", `${name}, which ${winner} won, on ${node.id}`);
+          world.fail("every watcher is notified of a clash", `${name}, which ${winner} won, on ${node.id}`);
       }
     }
   }
@@ -54,11 +54,11 @@ export class WatchersSeeEachClashOnce implements Invariant {
   #onClash(node: SimNode, { name, contenders, verdict }: ClashEvent): void {
     const key = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
     const reported = this.#reported.get(node) ?? new Set();
-    if (reported.has(key)) this.#world.fail("a clash is told once", `${key}, on ${node.id}`);
+    if (reported.has(key)) this.#world.fail("a clash is reported once", `${key}, on ${node.id}`);
     this.#reported.set(node, reported.add(key));
     if (verdict.keep === "none") this.#currentWinners.delete(name);
     else if (nodeOfPid(verdict.keep) === node.id)
       this.#currentWinners.set(name, { key, winner: verdict.keep, atMs: this.#world.nowMs });
-    else this.#world.cover("a clash is told to others than its winner's node");
+    else this.#world.cover("a clash is reported on a node other than the winner's");
   }
 }

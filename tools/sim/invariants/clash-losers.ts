@@ -40,7 +40,7 @@ export class ClashLosersAreNotified implements Invariant {
           command.kind === "register" &&
           command.name === name &&
           command.pid === pid &&
-          (answer === "gave up" || answer?.kind !== "registration"),
+          (answer === "cancelled" || answer?.kind !== "registration"),
       );
       // The name may also have been released, or taken over by a process that has since exited.
       const mayBeReleased = this.#world.requests.some(
@@ -48,7 +48,7 @@ export class ClashLosersAreNotified implements Invariant {
           "name" in command && command.name === name && (command.kind !== "register" || command.takeover),
       );
       if (node.isAlive && runs && !wasCancelled && !mayBeReleased)
-        this.#world.fail("who loses a clash is told", `${pid} has lost ${name}`);
+        this.#world.fail("a clash loser is notified", `${pid} has lost ${name}`);
     }
   }
 

@@ -36,9 +36,9 @@ export class ClashesAreResolvedOnce implements Invariant {
 
   #onExit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
     if (reason.kind !== "nameClash")
-      this.#world.fail("no process is ended but by a clash", `${pid} on ${node.id}: ${reason.kind}`);
+      this.#world.fail("only a clash terminates a process", `${pid} on ${node.id}: ${reason.kind}`);
     if (!this.#contenders.has(pid))
-      this.#world.fail("nobody is ended without having been heard", `${pid} on ${node.id}`);
+      this.#world.fail("only contenders shown to a resolver are terminated", `${pid} on ${node.id}`);
     const { name, winner } = reason;
     if (winner === undefined || node.machine.names(DEFAULT_SCOPE)?.whereis(name) !== undefined) return;
     // The verdict still applies if the winner unregisters the name before the loser is notified.
@@ -47,7 +47,10 @@ export class ClashesAreResolvedOnce implements Invariant {
     if (plan.operations.some((one) => one.kind === "unregister" && one.name === name && one.atMs <= nowMs))
       return;
     if (this.#world.allNodes.some((one) => one.isRunning(winner)))
-      this.#world.fail("nobody loses to whom has lost", `${name} of ${pid}, to ${winner}, on ${node.id}`);
+      this.#world.fail(
+        "no contender loses to one that has lost",
+        `${name} of ${pid}, to ${winner}, on ${node.id}`,
+      );
   }
 
   #resolverCall(resolverCall: ResolverCall): void {
@@ -59,7 +62,7 @@ export class ClashesAreResolvedOnce implements Invariant {
     for (const { pid } of clash.contenders) this.#contenders.add(pid);
     world.cover(`a clash of ${Math.min(clash.contenders.length, 3)}`);
     const [oldest, second] = clash.contenders;
-    if (oldest?.registeredAt === second?.registeredAt) world.cover("contenders are equally old");
+    if (oldest?.registeredAt === second?.registeredAt) world.cover("contenders have equal timestamps");
     const key = `${clash.name}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
     const former = this.#resolved.get(key);
     this.#resolved.set(key, resolverCall);
@@ -72,8 +75,11 @@ export class ClashesAreResolvedOnce implements Invariant {
       former.winner === undefined ||
       former.winner === "none" ||
       !world.allNodes.some((one) => one.isRunning(former.winner as Pid));
-    if (isJustified) world.cover("a clash judged again, with cause");
+    if (isJustified) world.cover("a clash is resolved again for a valid reason");
     else
-      world.fail("a clash is judged once", `${key}: at ${former.atMs.toFixed(1)} and ${atMs.toFixed(1)} ms`);
+      world.fail(
+        "a clash is resolved once",
+        `${key}: at ${former.atMs.toFixed(1)} and ${atMs.toFixed(1)} ms`,
+      );
   }
 }

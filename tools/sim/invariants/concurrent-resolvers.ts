@@ -48,8 +48,7 @@ export class OneResolverPerClash implements Invariant {
     if (disturbances.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
     this.#world.cover("a resolver answers too late");
     const visible = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
-    if (visible !== undefined)
-      this.#world.fail("a verdict that comes too late is void", `${visible.kind} on ${node.id}`);
+    if (visible !== undefined) this.#world.fail("a late verdict is ignored", `${visible.kind} on ${node.id}`);
   }
 
   #compare(name: string, node: SimNode, contenders: readonly string[], other: RunningResolver): void {
@@ -57,6 +56,9 @@ export class OneResolverPerClash implements Invariant {
     if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > MIN_RESOLVER_TIMEOUT_MS) return;
     if (!contenders.some((one) => other.contenders.includes(one))) return;
     if (!this.#world.wasDisturbed(other.sinceMs, nowMs))
-      this.#world.fail("a contender stands before one judge", `${name}: ${other.node.id} and ${node.id}`);
+      this.#world.fail(
+        "a contender is in one running resolver at a time",
+        `${name}: ${other.node.id} and ${node.id}`,
+      );
   }
 }

@@ -27,7 +27,7 @@ export class NodesConverge implements Invariant {
       this.#expectEqual("all nodes agree on the groups", first, groups, other, groupsOf(other));
     }
     for (const { name, pid } of first.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      if (!this.#isRunning(pid)) this.#world.fail("no name is held by the dead", `${name} by ${pid}`);
+      if (!this.#isRunning(pid)) this.#world.fail("no dead process holds a name", `${name} by ${pid}`);
     }
     this.#checkGroupsMatchLocalMembers(nodes, groups);
     for (const scope of EXTRA_SCOPES.values()) this.#checkExtraScope(scope, nodes);
@@ -36,10 +36,10 @@ export class NodesConverge implements Invariant {
   #checkExtraScope(scope: string, nodes: readonly SimNode[]): void {
     const [first, ...others] = nodes.filter((node) => node.machine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
-    this.#world.cover("several nodes have a further scope open");
+    this.#world.cover("several nodes have an extra scope open");
     const groups = groupsOf(first, scope);
     for (const other of others)
-      this.#expectEqual("all nodes agree on further scopes", first, groups, other, groupsOf(other, scope));
+      this.#expectEqual("all nodes agree on extra scopes", first, groups, other, groupsOf(other, scope));
   }
 
   #checkMembership(nodes: readonly SimNode[]): void {
@@ -56,7 +56,7 @@ export class NodesConverge implements Invariant {
           .find((one) => one.id === id)?.scopes;
         if (open?.join() !== scopes.join())
           this.#world.fail(
-            "all nodes know who has which scope open",
+            "all nodes agree on each node's open scopes",
             `${id}, on ${node.id}: ${scopes.join()}`,
           );
       }
@@ -96,7 +96,10 @@ export class NodesConverge implements Invariant {
     const differing = firstDifference(seen, truth);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.fail("groups are the union of what their nodes say", `${key}: ${left}, in truth ${right}`);
+    this.#world.fail(
+      "groups are the union of each node's local members",
+      `${key}: ${left}, expected ${right}`,
+    );
   }
 }
 

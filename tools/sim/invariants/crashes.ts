@@ -23,7 +23,7 @@ export class CrashesAreDetected implements Invariant {
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined) this.#world.fail("who crashes alone is soon given up", this.#failure);
+    if (this.#failure !== undefined) this.#world.fail("an isolated crash is detected quickly", this.#failure);
   }
 
   #checkDetected(place: number, atMs: number): void {
@@ -32,7 +32,7 @@ export class CrashesAreDetected implements Invariant {
     if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_MS) return;
     const recentFaults = world.disturbances.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_MS);
     if (recentFaults.length > 1) return;
-    world.cover("a node crashes while all else is well");
+    world.cover("a node crashes with no other fault active");
     for (const node of world.present) {
       if (node.startedAtMs > atMs - FAULT_FREE_MS || !node.machine.isUp(crashed.id)) continue;
       // Without another node on the same bus server, a crash looks the same as a broken link between servers.

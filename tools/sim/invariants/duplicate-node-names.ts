@@ -27,18 +27,22 @@ export class NodeNamesAreUnique implements Invariant {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
       const other = this.#world.nodeOf(effect.error.other);
       if (other === undefined || nameOfNode(other.id) !== nameOfNode(node.id))
-        this.#world.fail("a node closes only for one of its name", `${node.id} for ${effect.error.other}`);
+        this.#world.fail(
+          "a duplicate node error names a node of the same name",
+          `${node.id} for ${effect.error.other}`,
+        );
       this.#checkShutdown(node, other);
     }
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined) this.#world.fail("who is back is soon known again", this.#failure);
+    if (this.#failure !== undefined)
+      this.#world.fail("a returning node is rediscovered quickly", this.#failure);
     const names = new Map<string, SimNode>();
     for (const node of this.#world.present) {
       const name = nameOfNode(node.id);
       const other = names.get(name);
-      if (other !== undefined) this.#world.fail("one node has a name", `${other.id} and ${node.id}`);
+      if (other !== undefined) this.#world.fail("node names are unique", `${other.id} and ${node.id}`);
       names.set(name, node);
     }
   }
@@ -50,14 +54,14 @@ export class NodeNamesAreUnique implements Invariant {
     const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
       if (outageMs < DEFAULT_TIMES.deadAfterMs - TOLERANCE_MS)
-        this.#world.fail("who was not away for long keeps its name", seen);
+        this.#world.fail("a briefly absent node keeps its node name", seen);
       if (outage !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
-        this.#world.fail("nobody gives way to one that is gone", seen);
-      this.#world.cover("who was away gives way to its successor");
+        this.#world.fail("no node yields to a dead replacement", seen);
+      this.#world.cover("a long-absent node yields to its replacement");
     } else {
       if (outageMs > DEFAULT_TIMES.deadAfterMs + TOLERANCE_MS)
-        this.#world.fail("who was away gives way to its successor", seen);
-      this.#world.cover("a successor closes for one that is back");
+        this.#world.fail("a long-absent node yields to its replacement", seen);
+      this.#world.cover("a replacement node shuts down when the original returns");
       this.#expectRediscovery(other);
     }
   }
@@ -78,7 +82,7 @@ export class NodeNamesAreUnique implements Invariant {
         )
           continue;
         if (node.isAlive && !other.machine.isUp(node.id))
-          this.#failure ??= `${node.id} on ${other.id}, ${withinMs} ms after its namesake has closed`;
+          this.#failure ??= `${node.id} on ${other.id}, ${withinMs} ms after its duplicate shut down`;
       }
     });
   }

@@ -62,10 +62,10 @@ export class ExitReasonsAreAccurate implements Invariant {
     causes.set(id, cause);
     const peer = this.#world.nodeOf(id);
     if (cause === "left" && peer?.isAlive === true)
-      this.#world.fail("a reason is true", `${id} has left, says ${node.id}, and it runs`);
+      this.#world.fail("exit reasons are accurate", `${id} has left, says ${node.id}, and it runs`);
     // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
     if (cause !== "left" && cause !== "replaced" && this.#isLossless && peer?.isLeaving === true)
-      this.#world.fail("a reason is true", `${id} has left; ${node.id} says ${cause}`);
+      this.#world.fail("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
   }
 
   #onDown(node: SimNode, { pid, node: owner, reason }: Down): void {
@@ -110,6 +110,6 @@ export class ExitReasonsAreAccurate implements Invariant {
   }
 
   #failWrongReason(node: SimNode, subject: string, { kind }: { readonly kind: string }): never {
-    this.#world.fail("a reason is true", `${subject}, on ${node.id}: ${kind}`);
+    this.#world.fail("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
   }
 }

@@ -19,8 +19,9 @@ export class FailedRegistrationsAreUndone implements Invariant {
           (command.kind === "register" && command.name === name && command.pid === pid) ||
           (command.kind === "transfer" && command.name === name && command.to === pid),
       );
-      if (wanted.length === 0) this.#world.fail("what stands was asked for", `${name} of ${pid}`);
-      if (wanted.every(hasFailed)) this.#world.fail("what was given up does not stand", `${name} of ${pid}`);
+      if (wanted.length === 0) this.#world.fail("every registration was requested", `${name} of ${pid}`);
+      if (wanted.every(hasFailed))
+        this.#world.fail("a cancelled registration is rolled back", `${name} of ${pid}`);
     }
   }
 }
@@ -31,5 +32,5 @@ export class FailedRegistrationsAreUndone implements Invariant {
  */
 function hasFailed({ node, command, answer }: TrackedRequest): boolean {
   if (!node.isAlive || command.kind !== "register" || answer === undefined) return false;
-  return answer === "gave up" || answer.kind === "error";
+  return answer === "cancelled" || answer.kind === "error";
 }

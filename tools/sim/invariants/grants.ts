@@ -21,7 +21,7 @@ export class ArbitersReleaseGrants implements Invariant {
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined) this.#world.fail("a grant is not kept for nothing", this.#failure);
+    if (this.#failure !== undefined) this.#world.fail("arbiters drop finished grants", this.#failure);
   }
 
   #scheduleCheck(): void {

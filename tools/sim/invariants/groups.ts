@@ -43,7 +43,7 @@ export class MembershipsMatchJoins implements Invariant {
       }
       case "exited":
         for (const group of node.machine.groups(DEFAULT_SCOPE)?.groupsOf(input.pid) ?? [])
-          this.#world.fail("the dead are in no group", `${input.pid} in ${group}, on ${node.id}`);
+          this.#world.fail("no group contains a dead process", `${input.pid} in ${group}, on ${node.id}`);
         this.#memberships.delete(input.pid);
         return;
     }
@@ -81,11 +81,11 @@ export class MembershipsMatchJoins implements Invariant {
       const member = members.find((each) => each.pid === pid);
       const seen = `${group} ${pid}`;
       if (member?.joins !== expected?.joins)
-        this.#world.fail("joins are counted", `${seen}: ${member?.joins}, in truth ${expected?.joins}`);
+        this.#world.fail("joins are counted", `${seen}: ${member?.joins}, expected ${expected?.joins}`);
       if (member?.meta !== expected?.meta)
         this.#world.fail(
-          "a member shows what it said last",
-          `${seen}: ${member?.meta}, in truth ${expected?.meta}`,
+          "a member has its latest metadata",
+          `${seen}: ${member?.meta}, expected ${expected?.meta}`,
         );
     }
   }

@@ -10,7 +10,7 @@ import type { World } from "../machine/world.ts";
 type Left = Extract<GroupEvent, { kind: "left" }>;
 type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
 
-const RULE = "who is said to have left has left";
+const RULE = "no false leave or release is reported";
 
 /**
  * No node reports more leaves than a member really made, or the release of a name that is still held. This also holds
@@ -92,7 +92,7 @@ export class NoFalseLeaveEvents implements Invariant {
         this.#actualLeaves.has(`name ${name} ${newHolder}`) ||
         requests.some(
           ({ answer, doneAtMs, command }) =>
-            doneAtMs >= taken.askedAtMs && (command.kind === "unregister" || answer === "gave up"),
+            doneAtMs >= taken.askedAtMs && (command.kind === "unregister" || answer === "cancelled"),
         )
       );
     });

@@ -45,20 +45,20 @@ export class NameMetadataMatchesWrites implements Invariant {
       // The reply to a transfer has no metadata if the name moved on before the reply was sent.
       if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
       if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
-        this.#world.fail("an update that succeeds is made", `${name} still has ${meta}, on ${node.id}`);
+        this.#world.fail("a successful update is applied", `${name} still has ${meta}, on ${node.id}`);
       // An update to the same value writes nothing. If its reply is late, it may carry the revision of another update.
       const isWritten =
         command?.kind === "updateName" && command.meta.get() !== this.#metas.get(command.revision);
       if (isWritten && command.revision !== revision) {
         if (this.#updated.has(command.revision))
-          this.#world.fail("of several updates of one revision one is made", `${name}, ${command.revision}`);
+          this.#world.fail("only one update per revision succeeds", `${name}, ${command.revision}`);
         this.#updated.add(command.revision);
       }
     } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
       const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (shown !== undefined && shown.revision === this.#revisionsAtUnregister.get(`${node.id} ${request}`))
         this.#world.fail(
-          "who releases a name does not find it again",
+          "an unregistered name is gone for its caller",
           `${command.name} of ${shown.pid}, on ${node.id}`,
         );
     }
@@ -78,6 +78,6 @@ export class NameMetadataMatchesWrites implements Invariant {
 
   #checkMetadata(name: string, meta: unknown): void {
     if (this.#supplied.get(name)?.has(meta) !== true)
-      this.#world.fail("a name shows what was said of it", `${name} has ${meta}`);
+      this.#world.fail("a name has metadata that a caller supplied", `${name} has ${meta}`);
   }
 }

@@ -39,7 +39,7 @@ export class MonitorsDoNotLeak implements Invariant {
   atQuiescence(): void {
     for (const [node, repairs] of this.#repairs) {
       if (repairsOf(node) > repairs + this.#world.present.length)
-        this.#world.fail("what is watched is settled in the end", `${repairsOf(node)} repairs on ${node.id}`);
+        this.#world.fail("watch lists stop needing repairs", `${repairsOf(node)} repairs on ${node.id}`);
     }
     const needed = new Map<NodeId, number>();
     for (const node of this.#world.present) {
@@ -58,7 +58,7 @@ export class MonitorsDoNotLeak implements Invariant {
     // ends.
     const mayBeRepairedLater = counter === "watchesHeld" && kept > expected && !this.#isLossless;
     if (kept !== expected && !mayBeRepairedLater)
-      this.#world.fail("nothing is watched for nobody", `${kept} ${counter} on ${node.id}, not ${expected}`);
+      this.#world.fail("no monitor or watch leaks", `${kept} ${counter} on ${node.id}, not ${expected}`);
   }
 
   #stateOf(node: SimNode): Map<number, Pid | undefined> {

@@ -49,7 +49,7 @@ export class MonitorsFire implements Invariant {
   #onDown(node: SimNode, monitor: number, down: Down): void {
     const watch = this.#stateOf(node).get(monitor);
     const world: World = this.#world;
-    if (watch === undefined) world.fail("a down is for a monitor", `${monitor} on ${node.id}`);
+    if (watch === undefined) world.fail("a down event belongs to a monitor", `${monitor} on ${node.id}`);
     if (watch.state !== "open")
       world.fail(
         "one down for each monitor",
@@ -58,7 +58,7 @@ export class MonitorsFire implements Invariant {
     watch.state = "fired";
     const owner = "pid" in watch.target ? nodeOfPid(watch.target.pid) : watch.target.node;
     if (down.node !== owner)
-      world.fail("a down is about what is watched", `${down.node} for ${nameOf(watch)}`);
+      world.fail("a down event names the monitored target", `${down.node} for ${nameOf(watch)}`);
     if ("pid" in watch.target) this.#checkHoldsNothing(node, watch.target.pid);
     if (this.#isTargetDead(watch)) {
       world.cover(`a monitor fires: ${down.reason.kind}`);
@@ -72,9 +72,12 @@ export class MonitorsFire implements Invariant {
     // A watcher that has never seen the target's node can only report `noSuchProcess`.
     const isUnknown = down.reason.kind === "noSuchProcess" && !node.machine.isUp(owner);
     if (!mayBeUnreachable || (down.reason.kind !== "nodeDown" && !isUnknown)) {
-      world.fail("no down before a cause", `${nameOf(watch)} runs; ${node.id} says ${down.reason.kind}`);
+      world.fail(
+        "no down event without a cause",
+        `${nameOf(watch)} runs; ${node.id} says ${down.reason.kind}`,
+      );
     }
-    world.cover("a monitor fires for a node out of reach");
+    world.cover("a monitor fires for an unreachable node");
   }
 
   #checkHoldsNothing(node: SimNode, pid: Pid): void {
@@ -82,7 +85,7 @@ export class MonitorsFire implements Invariant {
     const groups = node.machine.groups(DEFAULT_SCOPE)?.groupsOf(pid) ?? [];
     if (names.length + groups.length > 0)
       this.#world.fail(
-        "whoever is down holds nothing any more",
+        "a process that is down has no names or groups",
         `${[...names, ...groups].join()} of ${pid} on ${node.id}`,
       );
   }

@@ -45,7 +45,8 @@ export class NameEventsAreConsistent implements Invariant {
         this.#onRegistered(node, effect.request, effect.answer.registration);
     }
     for (const owner of owners) {
-      if (!node.machine.isUp(owner)) this.#world.fail("who is not up owns nothing", `${owner} on ${node.id}`);
+      if (!node.machine.isUp(owner))
+        this.#world.fail("only nodes that are up own names or members", `${owner} on ${node.id}`);
     }
   }
 
@@ -64,7 +65,7 @@ export class NameEventsAreConsistent implements Invariant {
     seen.shown.add(`${name} ${pid}`);
     // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
     if (this.#isLossless && sequence <= (seen.ended.get(key) ?? 0) && !this.#hasNodeJustExited())
-      this.#world.fail("what is over does not come back", `${name} of ${pid}, on ${node.id}`);
+      this.#world.fail("an ended registration does not reappear", `${name} of ${pid}, on ${node.id}`);
   }
 
   /** After a successful registration, the caller's node shows the name, or has shown it and seen it end. */

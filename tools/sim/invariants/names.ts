@@ -48,7 +48,7 @@ export class NameGuaranteesHold implements Invariant {
     // During a handover, readers never see the name without a holder, unless the new holder has already exited.
     if (this.#isLossless && before?.kind === "unregistered" && this.#isHandover(before))
       this.#world.fail(
-        "a name that is handed on is never without a holder",
+        "a name always has a holder during a handover",
         `${before.registration.name} on ${node.id}`,
       );
   }
@@ -61,11 +61,11 @@ export class NameGuaranteesHold implements Invariant {
       case "released":
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
         if (this.#releaseRequests.get(name) === undefined && !this.#hasFailedRegistration(name))
-          world.fail("nobody's name is released unasked", `${name} of ${pid}`);
+          world.fail("no name is released without a request", `${name} of ${pid}`);
         if (this.#releaseRequests.get(name) === undefined && this.#wasAcknowledged(name, pid))
           world.fail(
-            "nobody's name is released unasked",
-            `${name} of ${pid}, which one was told that it has`,
+            "no name is released without a request",
+            `${name} of ${pid}, whose registration was acknowledged`,
           );
         return;
       case "takenOver":
@@ -101,7 +101,7 @@ export class NameGuaranteesHold implements Invariant {
       ({ node, command, answer }) =>
         command.kind === "register" &&
         command.name === name &&
-        (!node.isAlive || answer === "gave up" || answer?.kind === "error"),
+        (!node.isAlive || answer === "cancelled" || answer?.kind === "error"),
     );
   }
 
@@ -118,7 +118,7 @@ export class NameGuaranteesHold implements Invariant {
         command.pid === pid &&
         node.isAlive &&
         answer !== undefined &&
-        answer !== "gave up" &&
+        answer !== "cancelled" &&
         answer.kind === "registration",
     );
     return isAnswered && !resolverCalls.some(({ clash }) => clash.name === name);

@@ -38,7 +38,8 @@ export class NodeDownWaitsForTimeout implements Invariant {
     if (event.kind === "up") {
       const known = this.#stateOf(node, event.node.id);
       known.heardAtMs = this.#world.nowMs;
-      if (known.hasLeft) this.#world.fail("who has left stays away", `${event.node.id} on ${node.id}`);
+      if (known.hasLeft)
+        this.#world.fail("a node that has left does not come up again", `${event.node.id} on ${node.id}`);
     }
     if (event.kind !== "down" || event.reason.kind !== "nodeDown") return;
     const { cause } = event.reason;
@@ -53,13 +54,16 @@ export class NodeDownWaitsForTimeout implements Invariant {
     const silentMs = this.#world.nowMs - known.heardAtMs;
     if (silentMs < timeoutMs * FASTEST_CLOCK_FACTOR) {
       const detail = `${event.node.id} by ${node.id}: ${cause} for ${silentMs.toFixed(1)} ms`;
-      this.#world.fail("a node is given up only after its time", detail);
+      this.#world.fail("a node is declared down only after its timeout", detail);
     }
   }
 
   #onDown(node: SimNode, reason: Extract<NodeEffect, { kind: "down" }>["down"]["reason"]): void {
     if (reason.kind === "nodeDown" && node.machine.isUp(reason.node))
-      this.#world.fail("a node is down only to whom it is not up", `${reason.node} on ${node.id}`);
+      this.#world.fail(
+        "monitors report nodeDown only for nodes that are down",
+        `${reason.node} on ${node.id}`,
+      );
   }
 
   #stateOf(node: SimNode, peer: NodeId): PeerState {

@@ -19,7 +19,7 @@ export class NodeEventsAreValid implements Invariant {
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
-        this.#world.fail("no node has to close", `${node.id}: ${effect.error.message}`);
+        this.#world.fail("no node has a fatal error", `${node.id}: ${effect.error.message}`);
     }
   }
 
@@ -29,16 +29,18 @@ export class NodeEventsAreValid implements Invariant {
     const seen = this.#stateOf(node);
     const { id } = event.node;
     const world: World = this.#world;
-    if (!seen.delete(id)) world.fail("only who was up goes down", `${id} on ${node.id}`);
+    if (!seen.delete(id)) world.fail("a node goes down only after it was up", `${id} on ${node.id}`);
     const peer = world.nodeOf(id);
     if (peer === undefined || !peer.isAlive) {
-      world.cover(`a dead node is given up: ${event.reason.kind === "nodeDown" ? event.reason.cause : "?"}`);
+      world.cover(
+        `a dead node is declared down: ${event.reason.kind === "nodeDown" ? event.reason.cause : "?"}`,
+      );
       return;
     }
     if (!world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [peer.place, node.place])) {
-      world.fail("nobody who is well is given up", `${id} by ${node.id}: ${JSON.stringify(event.reason)}`);
+      world.fail("no healthy node is declared down", `${id} by ${node.id}: ${JSON.stringify(event.reason)}`);
     }
-    world.cover("a living node is given up");
+    world.cover("a live node is declared down");
   }
 
   #stateOf(node: SimNode): Set<NodeId> {

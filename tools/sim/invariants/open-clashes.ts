@@ -91,7 +91,7 @@ export class OpenClashesShowSameHolder implements Invariant {
     const shown = world.present
       .filter(({ isReady }) => isReady)
       .map((node) => ({ node, pid: node.machine.names(DEFAULT_SCOPE)?.whereis(clash.name)?.pid }));
-    world.cover("an open clash is looked at");
+    world.cover("an unresolved clash is checked");
     const other = shown.find(({ pid }) => pid !== shown[0]?.pid);
     if (other !== undefined)
       world.fail(

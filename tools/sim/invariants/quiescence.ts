@@ -24,15 +24,15 @@ export class NoWorkLeftAtQuiescence implements Invariant {
     for (const node of world.present) {
       const { counters } = node;
       const [left] = listUnfinishedWork(counters);
-      if (left !== undefined) world.fail("nothing is left half done", `${left} on ${node.id}`);
+      if (left !== undefined) world.fail("no work is left unfinished", `${left} on ${node.id}`);
       for (const counter of REPAIR_COUNTERS) {
         if ((counters[counter] ?? 0) === 0) continue;
         if (lossFree)
           world.fail(
-            "nothing is mended that was not broken",
+            "no repair runs without message loss",
             `${counter} is ${counters[counter]} on ${node.id}`,
           );
-        world.cover(`mended: ${counter}`);
+        world.cover(`repaired: ${counter}`);
       }
       if ((counters["tables.snapshots"] ?? 0) > 0) world.cover("a snapshot was taken");
     }

@@ -145,12 +145,12 @@ export class ReadMethodsAgree implements Invariant {
     ];
     if (left.length > 0)
       this.#world.fail(
-        "nothing is left of who is down",
-        `${node.id} has given up ${gone}, and still shows ${left.join(" and ")} there`,
+        "a node that is down has no names or members",
+        `${node.id} has declared ${gone} down, but still shows ${left.join(" and ")} there`,
       );
   }
 
   #failMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
-    this.#world.fail("all ways to read say the same", `${read} is ${seen} on ${node.id}, not ${expected}`);
+    this.#world.fail("all read methods agree", `${read} is ${seen} on ${node.id}, not ${expected}`);
   }
 }

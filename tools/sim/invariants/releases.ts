@@ -39,9 +39,9 @@ export class ReleasesWereRequested implements Invariant {
       ({ command, answer }) =>
         (command.kind === "unregister" &&
           (command.pid === undefined || command.pid === pid) &&
-          (answer === undefined || answer === "gave up")) ||
+          (answer === undefined || answer === "cancelled")) ||
         // Cancelling a registration rolls it back, which releases the name.
-        (command.kind === "register" && command.pid === pid && answer === "gave up"),
+        (command.kind === "register" && command.pid === pid && answer === "cancelled"),
     );
     // If another node took the name over and released it, this node reports a release too, whichever process held it
     // here.
@@ -49,7 +49,7 @@ export class ReleasesWereRequested implements Invariant {
       if (command.kind === "transfer") return nodeOfPid(command.to) !== node.id;
       return command.kind === "register" && command.takeover && nodeOfPid(command.pid) !== node.id;
     });
-    if (wasRequested) this.#world.cover("a release that somebody waits for");
-    else if (!movedToOtherNode) this.#world.fail("a release is of what was asked for", `${name} of ${pid}`);
+    if (wasRequested) this.#world.cover("a release has a pending request");
+    else if (!movedToOtherNode) this.#world.fail("a release matches a pending request", `${name} of ${pid}`);
   }
 }

@@ -34,7 +34,7 @@ export class FormerHoldersAreNotified implements Invariant {
           other.notice.name === name,
       );
       if (mustBeNotified && !isNotified)
-        this.#world.fail("who is taken over is told", `${name} of ${pid}: ${reason.kind}`);
+        this.#world.fail("a former holder is notified of a takeover", `${name} of ${pid}: ${reason.kind}`);
     }
   }
 
@@ -56,7 +56,7 @@ export class FormerHoldersAreNotified implements Invariant {
           command.name === name &&
           (command.kind === "unregister" ||
             (command.kind === "register" &&
-              (!node.isAlive || answer === "gave up" || answer?.kind === "error"))),
+              (!node.isAlive || answer === "cancelled" || answer?.kind === "error"))),
       );
   }
 }

@@ -24,7 +24,7 @@ export class TimestampsAreCausal implements Invariant {
   sent(node: SimNode, stamp: Stamp): void {
     const latest = this.#latest.get(node);
     if (latest !== undefined && stamp <= latest)
-      this.#world.fail("stamps follow cause", `${stamp} after ${latest} on ${node.id}`);
+      this.#world.fail("timestamps respect causality", `${stamp} after ${latest} on ${node.id}`);
     this.#recordStamp(node, stamp);
   }
 

@@ -32,11 +32,11 @@ export class VerdictsAreApplied implements Invariant {
       if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
       if (winner !== undefined) allowed.add(winner);
       if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);
-      if (winner === undefined) world.cover("the oldest stays where a resolver fails");
+      if (winner === undefined) world.cover("the oldest contender wins after a resolver fails");
     }
     if (!allowed.has(verdict.keep))
       world.fail(
-        "a verdict is carried out",
+        "a verdict is applied",
         `${name} on ${node.id}: ${verdict.keep}, not ${[...allowed].join(" or ")}`,
       );
   }

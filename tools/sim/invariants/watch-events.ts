@@ -7,7 +7,7 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-const RULE = "what watchers are told adds up";
+const RULE = "watch events match the tables";
 
 /** The state that a watcher builds from its events. */
 interface View {
@@ -68,7 +68,10 @@ export class WatchEventsMatchTables implements Invariant {
     if (event.kind !== "joined" && event.kind !== "updated" && event.kind !== "left") return;
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
-      this.#world.fail(RULE, `${key} ${event.kind} on ${node.id}: it was told already, or never`);
+      this.#world.fail(
+        RULE,
+        `${key} ${event.kind} on ${node.id}: a duplicate event, or one for an unknown member`,
+      );
     const known = members.get(key);
     if (event.kind === "updated" && known?.joins === event.member.joins && known.meta === event.member.meta)
       this.#world.fail(RULE, `${key} updated on ${node.id}: nothing of it has changed`);
@@ -86,11 +89,11 @@ export class WatchEventsMatchTables implements Invariant {
       if (reported?.pid !== pid || reported.meta !== meta)
         world.fail(
           RULE,
-          `${name} is ${pid} with ${meta} on ${node.id}, told ${reported?.pid} with ${reported?.meta}`,
+          `${name} is ${pid} with ${meta} on ${node.id}, but events give ${reported?.pid} with ${reported?.meta}`,
         );
     }
     if (shown !== view.names.size)
-      world.fail(RULE, `${shown} names on ${node.id}, told of ${view.names.size}`);
+      world.fail(RULE, `${shown} names on ${node.id}, but events give ${view.names.size}`);
     const groups = node.machine.groups(DEFAULT_SCOPE);
     shown = 0;
     for (const group of groups?.list() ?? []) {
@@ -100,11 +103,11 @@ export class WatchEventsMatchTables implements Invariant {
         if (reported?.joins !== joins || reported.meta !== meta)
           world.fail(
             RULE,
-            `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, told ${reported?.joins}, ${reported?.meta}`,
+            `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, but events give ${reported?.joins}, ${reported?.meta}`,
           );
       }
     }
     if (shown !== view.members.size)
-      world.fail(RULE, `${shown} members on ${node.id}, told of ${view.members.size}`);
+      world.fail(RULE, `${shown} members on ${node.id}, but events give ${view.members.size}`);
   }
 }

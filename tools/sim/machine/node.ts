@@ -18,7 +18,7 @@ export interface TrackedRequest {
   readonly request: number;
   readonly command: Extract<NodeInput, { request: number }>;
   readonly askedAtMs: number;
-  answer: Answer | "gave up" | undefined;
+  answer: Answer | "cancelled" | undefined;
   /** When the request succeeded, or Infinity. A request that failed or was cancelled may still be executed later. */
   doneAtMs: number;
 }
@@ -288,7 +288,7 @@ export class SimNode implements NetworkEndpoint {
       this.#overdueTimers.push(() => this.#cancelRequest(tracked));
       return;
     }
-    tracked.answer = "gave up";
+    tracked.answer = "cancelled";
     this.feed({ kind: "abandon", request: tracked.request });
   }
 
@@ -296,7 +296,7 @@ export class SimNode implements NetworkEndpoint {
     switch (effect.kind) {
       case "send":
         // A node ignores its own frames, so a message to itself would be lost.
-        if (effect.to === this.id) this.#world.fail("no node writes to itself", effect.message.kind);
+        if (effect.to === this.id) this.#world.fail("no node sends to itself", effect.message.kind);
         this.#append(effect.to, undefined, effect.message);
         return;
       case "broadcast":

@@ -243,7 +243,7 @@ export class World {
     const roll = fraction(this.#userRandom);
     const decided =
       this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
-    this.cover(`clash shown to a resolver that is ${resolver}`);
+    this.cover(`a resolver runs: ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
     this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
     if (decided === undefined) return;

@@ -199,7 +199,7 @@ export class ResolverChecker {
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);
     record.observe(member.name, `judges ${clash.name}: ${pids.join()}`);
-    record.cover(`clash shown to a resolver that is ${record.plan.resolver}`);
+    record.cover(`a resolver runs: ${record.plan.resolver}`);
     record.cover(`a clash of ${Math.min(pids.length, 3)}`);
     for (const pid of pids) this.#contenderPids.add(pid);
     if (isPartitionFreePlan(record.plan))
@@ -215,7 +215,7 @@ export class ResolverChecker {
       !this.#isRunning(previous.winner) ||
       record.wasDisturbed(previous.atMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
-    if (isJustified) record.cover("a clash judged again, with cause");
-    else record.fail("a clash is judged once", `${key}: at ${previous.atMs.toFixed(1)} ms, and again`);
+    if (isJustified) record.cover("a clash is resolved again for a valid reason");
+    else record.fail("a clash is resolved once", `${key}: at ${previous.atMs.toFixed(1)} ms, and again`);
   }
 }

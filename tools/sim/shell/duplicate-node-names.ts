@@ -17,7 +17,7 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
   world.startNamesake(member.name).then(
     (duplicate) => {
       if (!mayBeUnreachable())
-        record.fail("one node has a name", `${duplicate.id} has started beside ${node.id}`);
+        record.fail("node names are unique", `${duplicate.id} has started beside ${node.id}`);
       void duplicate.stop().then(end);
     },
     (error: unknown) => {
@@ -28,7 +28,7 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
       const isExpectedError = error instanceof DuplicateNodeError && error.other === node.id;
       if (!isExpectedError || world.nowMs - atMs > REJECTION_MS)
         record.fail(
-          "one node has a name",
+          "node names are unique",
           `beside ${node.id}, after ${world.nowMs - atMs} ms: ${String(error)}`,
         );
     },

@@ -134,7 +134,7 @@ export class FaultInjector {
     const { world } = this.#record;
     const member = world.at(name);
     if (member !== undefined && this.#programs.promises.hasPendingRequest(member))
-      this.#record.cover("the bus goes while an answer is awaited");
+      this.#record.cover("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }
 

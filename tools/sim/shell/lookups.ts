@@ -52,7 +52,7 @@ export class LookupChecker {
       groups.count(group) !== pids.length ||
       groups.count(group, { node: id }) !== here.length
     )
-      this.#record.fail("all ways to read say the same", `members of ${group} on ${program.member.name}`);
+      this.#record.fail("all read methods agree", `members of ${group} on ${program.member.name}`);
     this.#checkPick(program, group, "nearest", here.length > 0 ? here : pids);
     this.#checkPick(program, group, "random", pids);
     const roundRobinPicks = pids.map(() => this.#checkPick(program, group, "roundRobin", pids));

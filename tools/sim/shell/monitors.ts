@@ -96,7 +96,7 @@ export class MonitorChecker {
     void monitor.down.then(({ reason }) => {
       this.#record.cover("a name that nobody holds is monitored");
       if (reason.kind !== "noSuchProcess")
-        this.#record.fail("no down before a cause", `${name} on ${member.name}: ${reason.kind}`);
+        this.#record.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
     });
   }
 
@@ -132,12 +132,15 @@ export class MonitorChecker {
       const held = scopes.flatMap(({ names, groups }) => [...names.namesOf(pid), ...groups.groupsOf(pid)]);
       if (held.length > 0)
         record.fail(
-          "whoever is down holds nothing any more",
+          "a process that is down has no names or groups",
           `${held.join()} on ${program.member.name}, ${formatTarget(target)}`,
         );
     }
     if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
-      record.fail("a down is about what is watched", `${down.pid ?? down.node} for ${formatTarget(target)}`);
+      record.fail(
+        "a down event names the monitored target",
+        `${down.pid ?? down.node} for ${formatTarget(target)}`,
+      );
     record.cover(`a monitor fires: ${down.reason.kind}`);
     if ("pid" in target) this.#checkReason(watch, target.pid, down);
     if (this.#programs.isOver(target)) return;
@@ -146,7 +149,7 @@ export class MonitorChecker {
     const isPlausible =
       down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
     if (!isPlausible || !record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names))
-      record.fail("no down before a cause", `${formatTarget(target)} runs: ${down.reason.kind}`);
+      record.fail("no down event without a cause", `${formatTarget(target)} runs: ${down.reason.kind}`);
   }
 }
 

@@ -91,7 +91,7 @@ export class NameClaimChecker {
           other.pid === pid && other.operation.name === operation.name && other.state !== "cancelled",
       );
       if (found?.pid === pid && !isWanted)
-        this.#record.fail("what was given up does not stand", `${operation.name} of ${pid}`);
+        this.#record.fail("a cancelled registration is rolled back", `${operation.name} of ${pid}`);
     }
   }
 

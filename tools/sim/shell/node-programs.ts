@@ -97,7 +97,7 @@ export class NodePrograms {
   start(nodeIndex: number): NodeInstance {
     const record = this.#record;
     const { plan, world } = record;
-    if (this.promises.hasPendingRequest()) record.cover("a node comes while names are asked for");
+    if (this.promises.hasPendingRequest()) record.cover("a node joins while name requests are pending");
     const resolve = this.resolverChecker.resolver(() => member);
     const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
       resolve,
@@ -119,7 +119,7 @@ export class NodePrograms {
       concurrency,
       onNotice: (notice) => {
         this.#record.observe(process.pid, `notice ${notice.kind}`);
-        this.#record.cover(`a process is told: ${notice.kind}`);
+        this.#record.cover(`a process is notified: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
         const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
@@ -192,7 +192,7 @@ export class NodePrograms {
   async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#record;
     const begunMs = record.world.nowMs;
-    if (this.promises.hasPendingRequest()) record.cover("a node leaves while names are asked for");
+    if (this.promises.hasPendingRequest()) record.cover("a node leaves while name requests are pending");
     if (drains) record.cover("a node drains");
     await record.world.stop(member, drains);
     this.promises.stopped(member);
@@ -259,7 +259,8 @@ export class NodePrograms {
         },
       );
     void node.closed.then(({ kind, error }) => {
-      if (kind !== "stopped") record.fail("no node has to close", `${node.id}: ${kind}, ${error?.message}`);
+      if (kind !== "stopped")
+        record.fail("no node has a fatal error", `${node.id}: ${kind}, ${error?.message}`);
     });
   }
 
@@ -271,10 +272,10 @@ export class NodePrograms {
     if (this.exitReasons.hasExpectedReason(process.pid)) return;
     if (reason.kind === "shutdown" && program.member.state !== "running") return;
     if (reason.kind !== "nameClash")
-      record.fail("no process is ended but by a clash", `${process.pid}: ${reason.kind}`);
+      record.fail("only a clash terminates a process", `${process.pid}: ${reason.kind}`);
     else if (!this.resolverChecker.wasContender(process.pid))
-      record.fail("nobody is ended without having been heard", process.pid);
-    record.cover("a loser is ended");
+      record.fail("only contenders shown to a resolver are terminated", process.pid);
+    record.cover("a clash loser is terminated");
     const index = program.processes.indexOf(process);
     if (index >= 0 && program.member.state === "running") this.spawn(program, index);
   }
@@ -311,22 +312,25 @@ export class NodePrograms {
     this.timedCalls.nodeDown(member, event.node.id);
     const names = this.#running.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
-      record.fail("whoever is down holds nothing any more", `names of ${event.node.id} on ${member.name}`);
+      record.fail(
+        "a process that is down has no names or groups",
+        `names of ${event.node.id} on ${member.name}`,
+      );
     const peer = record.members.get(event.node.id);
     if (peer === undefined || !isAlive(peer)) {
       record.cover(
-        `a dead node is given up: ${"cause" in event.reason ? event.reason.cause : event.reason.kind}`,
+        `a dead node is declared down: ${"cause" in event.reason ? event.reason.cause : event.reason.kind}`,
       );
       return;
     }
     const { nowMs } = record.world;
     const worst = record.worstFault(nowMs - FAULT_EFFECT_MS, [member.name, peer.name]);
-    if (worst === "fault") record.cover("a living node is given up");
+    if (worst === "fault") record.cover("a live node is declared down");
     else
       record.fail(
         worst === "survivable"
           ? "a short fault of a link between servers downs no node"
-          : "nobody who is well is given up",
+          : "no healthy node is declared down",
         `${event.node.id} by ${member.name}: ${JSON.stringify(event.reason)}`,
       );
   }

@@ -13,9 +13,9 @@ const COVERAGE_BY_COUNTER = [
   ["tables.refused", "an arbiter refuses"],
   ["tables.pins", "a winner is pinned"],
   ["tables.snapshots", "a snapshot was taken"],
-  ["tables.gaps", "mended: tables.gaps"],
-  ["tables.repairs", "mended: tables.repairs"],
-  ["monitors.repairs", "mended: monitors.repairs"],
+  ["tables.gaps", "repaired: tables.gaps"],
+  ["tables.repairs", "repaired: tables.repairs"],
+  ["monitors.repairs", "repaired: monitors.repairs"],
   ["membership.rejoins", "a node was met again"],
   ["membership.refutations", "a suspicion was refuted"],
 ] as const;
@@ -44,7 +44,7 @@ export function checkQuiescentState(record: RunRecord, programs: NodePrograms): 
     checkEqual(record, "all nodes list the same presences", first, here, other, there);
   }
   for (const { name, pid } of first.node.names.list()) {
-    if (!programs.isRunning(pid)) record.fail("no name is held by the dead", `${name} by ${pid}`);
+    if (!programs.isRunning(pid)) record.fail("no dead process holds a name", `${name} by ${pid}`);
   }
   checkGroupsMatchLocalMembers(record, programs, groups);
   programs.resolverChecker.atQuiescence(first.node.names);
@@ -69,7 +69,8 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
       tablesOf(scope),
     );
   for (const { name, pid } of first.scope.names.list())
-    if (!programs.isRunning(pid)) record.fail("no name is held by the dead", `${name} by ${pid}, in a scope`);
+    if (!programs.isRunning(pid))
+      record.fail("no dead process holds a name", `${name} by ${pid}, in a scope`);
   if (expected.size > 0 && others.length > 0) record.cover("a scope is shared");
 }
 
@@ -110,7 +111,7 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
     count === 0 ? [] : [`${key} is ${count}`],
   );
   for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
-    record.fail("nothing is left half done", `${what} on ${node.id}`);
+    record.fail("no work is left unfinished", `${what} on ${node.id}`);
   for (const [counter, point] of COVERAGE_BY_COUNTER)
     if ((stats.cluster[counter] ?? 0) > 0) record.cover(point);
   if (stats.frames.dropped.replayed > 0) record.cover("a copy of a frame was dropped");
@@ -155,7 +156,7 @@ function checkGroupsMatchLocalMembers(
   const differing = firstDifference(seen, localEntries);
   if (differing === undefined) return;
   const { key, left, right } = differing;
-  record.fail("groups are the union of what their nodes say", `${key}: ${left}, in truth ${right}`);
+  record.fail("groups are the union of each node's local members", `${key}: ${left}, in truth ${right}`);
 }
 
 function namesOf({ node }: NodeProgram): ReadonlyMap<string, string> {

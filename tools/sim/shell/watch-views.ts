@@ -214,7 +214,7 @@ export class WatchViews {
         return;
       }
       case "clash":
-        this.#record.cover(`a verdict is told: ${describeVerdict(event.verdict)}`);
+        this.#record.cover(`a verdict is reported: ${describeVerdict(event.verdict)}`);
         return;
     }
   }

@@ -17,7 +17,7 @@ const MAIN = new URL("../../examples/ap-and-cp/main.ts", import.meta.url);
 const AS_SCRIPT = ["node_modules/tsx/dist/cli.mjs", ...COMMAND];
 
 /** A temporary folder for `--out`. */
-class Out implements Disposable {
+class OutputFolder implements Disposable {
   readonly path = mkdtempSync(join(tmpdir(), "ap-and-cp-"));
 
   /** The timelines of the available (AP) and the strict (CP) name. */
@@ -40,7 +40,7 @@ describe.concurrent("the example ap-and-cp", () => {
   });
 
   test("the ap-and-cp example with --once prints and saves both timelines of one partition", async () => {
-    using out = new Out();
+    using out = new OutputFolder();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
     const [, available = "", strict = ""] = example.output.split(/^(?:Available|Strict) names \(/m);
@@ -65,7 +65,7 @@ describe.concurrent("the example ap-and-cp", () => {
   });
 
   test("the ap-and-cp example continues with a holder on the majority side, until Ctrl-C", async () => {
-    using out = new Out();
+    using out = new OutputFolder();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");
     const [ap, cp] = out.records;

@@ -56,7 +56,7 @@ ${part}}
 `;
 }
 
-function isTold(name: string, text: string): boolean {
+function isDocumented(name: string, text: string): boolean {
   return new RegExp(`\`(node\\.)?${name}[\`(<]`).test(text);
 }
 
@@ -158,15 +158,15 @@ describe("the API reference", () => {
     );
     expect(methods.length).toBeGreaterThan(35);
     const names = [...Object.keys(rollcall).filter((name) => name !== "RollcallError"), ...methods];
-    expect(names.filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
+    expect(names.filter((name) => !isDocumented(name, USERS_PAGES))).toEqual([]);
   });
 
   test("the API reference covers every method, option and statistic of strict names", () => {
     const strictNames = section("Strict names");
-    const told = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
-    expect(told.filter((name) => !isTold(name, strictNames))).toEqual([]);
+    const documented = [...Object.keys(LEASE), ...Object.keys(STRICT_REGISTER)];
+    expect(documented.filter((name) => !isDocumented(name, strictNames))).toEqual([]);
     expect(Object.keys(HOLDER).filter((name) => !isField(name, strictNames))).toEqual([]);
-    expect(Object.keys(NO_LEASES).filter((name) => !isTold(name, USERS_PAGES))).toEqual([]);
+    expect(Object.keys(NO_LEASES).filter((name) => !isDocumented(name, USERS_PAGES))).toEqual([]);
   });
 
   test("the API reference covers every export, type and option of `rollcall/testing`", () => {
@@ -174,13 +174,13 @@ describe("the API reference", () => {
     const exported = readFileSync("src/testing.ts", "utf8").matchAll(/\{([^}]+)\}/g);
     const names = [...exported].flatMap(([, list = ""]) => list.match(/\w+/g) ?? []);
     expect(names).toEqual(expect.arrayContaining([...Object.keys(testing), "SimulateOptions", "Simulation"]));
-    const told = [
+    const documented = [
       ...names.filter((name) => name !== "type"),
       ...Object.keys(SIMULATE_OPTIONS),
       ...Object.getOwnPropertyNames(Simulation.prototype).filter((name) => name !== "constructor"),
     ];
-    expect(told.length).toBeGreaterThan(30);
-    expect(told.filter((name) => !isTold(name, ofTesting))).toEqual([]);
+    expect(documented.length).toBeGreaterThan(30);
+    expect(documented.filter((name) => !isDocumented(name, ofTesting))).toEqual([]);
     const fields = [...Object.keys(REPORT), ...Object.keys(LINE)];
     expect(fields.filter((name) => !isField(name, ofTesting))).toEqual([]);
   });

@@ -14,20 +14,20 @@ const node = {
   failureDetection: { busGraceMs: 120_000, arbiterTimeoutMs: 120_000 },
 } as const;
 /** How many names each node registers before and after the outage: enough to have writes in flight. */
-const BUSY = 60;
+const NAMES_PER_NODE = 60;
 
 /** Keeps the nodes registering names and joining groups while `outage` runs. */
-async function goThrough(workers: readonly Worker[], outage: () => Promise<void>): Promise<LoadReport[]> {
-  await Promise.all(workers.map(watchEverybodyElse(workers)));
+async function writeDuring(workers: readonly Worker[], outage: () => Promise<void>): Promise<LoadReport[]> {
+  await Promise.all(workers.map(monitorOtherNodes(workers)));
   await beginLoads(workers);
-  await progress(workers, BUSY);
+  await progress(workers, NAMES_PER_NODE);
   await outage();
-  await progress(workers, BUSY);
+  await progress(workers, NAMES_PER_NODE);
   return endLoads(workers);
 }
 
 /** Monitors a process of each other node and the node itself, and watches the nodes. */
-function watchEverybodyElse(workers: readonly Worker[]): (worker: Worker) => Promise<void> {
+function monitorOtherNodes(workers: readonly Worker[]): (worker: Worker) => Promise<void> {
   const anchors = Promise.all(workers.map(async (each) => ({ each, pid: await each.node.spawn() })));
   return async (worker) => {
     await worker.node.watchNodes();
@@ -40,7 +40,7 @@ function watchEverybodyElse(workers: readonly Worker[]): (worker: Worker) => Pro
 }
 
 /** Defines the tests that apply to every bus outage that is not a partition. */
-function nothingIsLost(workers: () => readonly Worker[], reports: () => readonly LoadReport[]): void {
+function testNothingIsLost(workers: () => readonly Worker[], reports: () => readonly LoadReport[]): void {
   test("a bus outage fires no monitor and marks no node as down", () => {
     for (const worker of workers()) {
       expect(worker.seen("node").map(({ event }) => event.kind)).toContain("state");
@@ -68,7 +68,7 @@ describe.concurrent("the only NATS server is killed and restarted", () => {
 
   beforeAll(async () => {
     cluster = await WorkerCluster.start(3, { node });
-    reports = await goThrough(cluster.workers, async () => {
+    reports = await writeDuring(cluster.workers, async () => {
       await cluster.server.kill();
       await pause(DOWN_MS);
       await cluster.server.run();
@@ -77,7 +77,7 @@ describe.concurrent("the only NATS server is killed and restarted", () => {
   });
   afterAll(() => cluster[Symbol.asyncDispose]());
 
-  nothingIsLost(
+  testNothingIsLost(
     () => cluster.workers,
     () => reports,
   );
@@ -93,7 +93,7 @@ describe.concurrent("one of three clustered NATS servers is killed", () => {
     servers = await startNatsCluster({ size: 3, config: 'http: "127.0.0.1:-1"' });
     const urls = servers.servers.map((server) => server.url);
     cluster = await WorkerCluster.start(3, { node, servers: [urls, urls, urls] });
-    reports = await goThrough(cluster.workers, async () => {
+    reports = await writeDuring(cluster.workers, async () => {
       const clients = await Promise.all(servers.servers.map((server) => clientsOf(server.log)));
       const victim = clients.findIndex((names) => names.length > 0);
       moved = cluster.workers.filter((worker) => clients[victim]?.includes(cluster.id(worker)));
@@ -113,7 +113,7 @@ describe.concurrent("one of three clustered NATS servers is killed", () => {
   test("nodes on a killed NATS server move to the other servers", () =>
     expect(moved.length).toBeGreaterThan(0));
 
-  nothingIsLost(
+  testNothingIsLost(
     () => cluster.workers,
     () => reports,
   );

@@ -11,7 +11,7 @@ const CLASHES = 40;
 const BUSY = 40;
 const names = Array.from({ length: CLASHES }, (_, index) => `clash-${index}`);
 
-interface Story {
+interface PartitionResult {
   readonly cluster: WorkerCluster<3>;
   readonly reports: readonly LoadReport[];
   /** For each name, the processes that registered it, in order of registration. */
@@ -77,9 +77,9 @@ async function oneHolderEach(
   );
 }
 
-function whatHoldsAfterwards(story: () => Story): void {
+function testHealedCluster(result: () => PartitionResult): void {
   test("after a partition heals, every node has the names from all sides", async () => {
-    const { cluster, reports } = story();
+    const { cluster, reports } = result();
     const clashed = Object.fromEntries(
       (await holders(cluster.workers[0])).map((pid, index) => [names[index], pid]),
     );
@@ -87,12 +87,12 @@ function whatHoldsAfterwards(story: () => Story): void {
   });
 
   test("after a partition heals, every group has exactly the members from all sides", async () => {
-    const { cluster, reports } = story();
+    const { cluster, reports } = result();
     await expectUnions(cluster.workers, reports);
   });
 
   test("after a partition heals, each conflicting name has one holder, and the losers exit with the reason", async () => {
-    const { cluster, contenders } = story();
+    const { cluster, contenders } = result();
     const winners = await holders(cluster.workers[1]);
     const exits = cluster.workers.flatMap((worker) => worker.seen("exited"));
     const ended = new Map(exits.map(({ pid, reason }) => [pid, reason]));
@@ -113,41 +113,41 @@ describe.concurrent.each<[string, NodeSetup]>([
   ["with shortened times", { failureDetection: QUICK }],
   ["with the default times", {}],
 ])("three nodes are partitioned into two sides, and healed (%s)", (_times, setup) => {
-  let story: Story;
+  let result: PartitionResult;
 
   beforeAll(async () => {
-    story = await cutAndHeal(setup, ([a, b, c]) => [[a, b], [c]]);
+    result = await cutAndHeal(setup, ([a, b, c]) => [[a, b], [c]]);
   });
-  afterAll(() => story?.cluster[Symbol.asyncDispose]());
+  afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
   test("the resolver runs once per name conflict in the cluster, with both contenders, oldest first", () => {
-    for (const [name, runs] of story.runs) {
+    for (const [name, runs] of result.runs) {
       expect(runs.map(({ contenders }) => contenders.map(({ pid }) => pid))).toEqual([
-        story.contenders.get(name),
+        result.contenders.get(name),
       ]);
     }
   });
 
-  whatHoldsAfterwards(() => story);
+  testHealedCluster(() => result);
 });
 
 describe.concurrent("three nodes are partitioned into three sides, and healed", () => {
-  let story: Story;
+  let result: PartitionResult;
 
   beforeAll(async () => {
-    story = await cutAndHeal({ failureDetection: QUICK }, ([a, b, c]) => [[a], [b], [c]]);
+    result = await cutAndHeal({ failureDetection: QUICK }, ([a, b, c]) => [[a], [b], [c]]);
   });
-  afterAll(() => story?.cluster[Symbol.asyncDispose]());
+  afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
   test("after a three-way partition, every contender reaches a resolver, and no conflict is resolved twice", () => {
-    for (const [name, runs] of story.runs) {
+    for (const [name, runs] of result.runs) {
       const shown = runs.map(({ contenders }) => contenders.map(({ pid }) => pid));
-      expect(new Set(shown.flat())).toEqual(new Set(story.contenders.get(name)));
+      expect(new Set(shown.flat())).toEqual(new Set(result.contenders.get(name)));
       const sets = shown.map((pids) => [...pids].sort().join());
       expect(new Set(sets).size).toBe(sets.length);
       expect(sets.length).toBeLessThan(3);
     }
   });
 
-  whatHoldsAfterwards(() => story);
+  testHealedCluster(() => result);
 });

@@ -69,9 +69,9 @@ const FIRST = "data:text/javascript,Object.prototype.extend = function () { retu
 
 // Runs concurrently, because each case mostly waits for its nodes to find each other.
 test.concurrent.each<[string, string, readonly string[]]>([
-  ["nothing is changed", "none", []],
-  ["somebody gave methods to all objects", "added", []],
-  ["somebody gave one to all objects before anything was loaded", "none", ["--import", FIRST]],
+  ["built-in prototypes are unchanged", "none", []],
+  ["Object.prototype has extra methods", "added", []],
+  ["Object.prototype was extended before any import", "none", ["--import", FIRST]],
   ["the common prototypes are frozen", "frozen", []],
   ["Node was started with --frozen-intrinsics", "none", ["--frozen-intrinsics"]],
   ["Node was started with --disable-proto=throw", "none", ["--disable-proto=throw"]],

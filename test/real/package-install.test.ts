@@ -12,7 +12,7 @@ import { PackedArchive } from "../support/packed-archive.ts";
 
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
-/** Ends a program that hangs, before the test runner gives up and leaves it behind. */
+/** Kills a hung program before the test runner times out and leaks it. */
 const LIMITED = { timeout: 300_000, killSignal: "SIGKILL" } as const;
 
 let archive: PackedArchive;
@@ -31,7 +31,7 @@ beforeAll(async () => {
   return () => archive.remove();
 });
 
-test("the archive has the changelog", () => {
+test("the npm archive contains the changelog", () => {
   expect(files).toContain("CHANGELOG.md");
 });
 
@@ -47,7 +47,7 @@ test("source maps name files of the repository by relative paths, and embed no s
   }
 });
 
-test("a chunk is named after a folder that its modules come from", async () => {
+test("each bundle chunk is named after a source folder of its modules", async () => {
   const maps = files.filter((file) => /^dist.chunks.*\.map$/.test(file));
   expect(maps.length).toBeGreaterThan(20);
   for (const file of maps) {
@@ -68,7 +68,7 @@ test("the archive has exactly the declaration files that the entry points reach"
 });
 
 test("npm builds the package when it installs from git, and finds no install script in the archive", async () => {
-  // The manifest's scripts around a stand-in for the build, whose tools would need a registry.
+  // Uses the real manifest's scripts with a fake build, because the build tools would need a registry.
   const [clone, user] = [await archive.newFolder(), await archive.newFolder()];
   const { name, scripts, type, version } = manifest;
   const devDependencies = { typescript: "file:compiler" };
@@ -102,7 +102,7 @@ test("npm builds the package when it installs from git, and finds no install scr
   expect(Object.keys(packed.scripts).filter((key) => /^((pre|post)?install|prepare)$/.test(key))).toEqual([]);
 });
 
-/** Tests of what depends on how a version of Node.js loads modules. */
+/** Defines the tests that depend on how a version of Node.js loads modules. */
 function testLoading(node: string): void {
   const evaluate = async (cwd: string, source: string, ...flags: readonly string[]) =>
     (await run(node, [...flags, "-e", source], { cwd, ...LIMITED })).stdout;
@@ -117,7 +117,7 @@ function testLoading(node: string): void {
     expect(lines[Number(line) - 1]).toContain("parseOptions(");
   });
 
-  test("every sub-path can be required", async () => {
+  test("every sub-path of the package can be loaded with require()", async () => {
     const names = Object.keys(manifest.exports).map((path) => `rollcall${path.slice(1)}`);
     const source = `console.log(${JSON.stringify(names)}.map(require).length)`;
     expect(await evaluate(project, source)).toBe(`${names.length}\n`);
@@ -148,7 +148,7 @@ describeWith("node", "on the newest LTS release of Node.js", (node) => {
 
   testLoading(node);
 
-  test("the command runs the simulator", async () => {
+  test("the installed command runs the simulator on the newest Node.js LTS release", async () => {
     const words = [join(installed, "dist/cli/main.js"), "sim", "--seeds", "1", "--jobs", "1", "--json"];
     expect(JSON.parse((await run(node, words, LIMITED)).stdout)).toMatchObject({ seeds: 1, violations: [] });
   });

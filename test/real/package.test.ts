@@ -25,14 +25,14 @@ const ROOT = fileURLToPath(new URL("../../", import.meta.url));
 const BIN = join(ROOT, "node_modules", ".bin");
 
 let archive: PackedArchive;
-/** Somebody's program, with the package and all that it depends on. */
+/** The folder of a user's project, with the package and all its dependencies installed. */
 let program: string;
 let nats: NatsServer;
 let redis: RedisServer;
 let postgres: PostgresServer;
 let weed: WeedServer | undefined;
 
-// Before all else, so that the other tests run while SeaweedFS warms up.
+// Starts first, so that the other tests run while SeaweedFS warms up.
 beforeAll(async () => {
   const command = findProgram("weed");
   [nats, redis, postgres, weed] = await Promise.all([
@@ -70,7 +70,7 @@ const rollcall = (folder: string, ...words: readonly string[]) =>
     (error) => error,
   );
 
-test("the package has what is run and read, and nothing else", async () => {
+test("the npm archive contains only runtime files and documentation", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
   for (const page of ["api.md", "live-page.png", join("guides", "deploy.md")])
     expect(files).toContain(join("docs", page));
@@ -79,14 +79,14 @@ test("the package has what is run and read, and nothing else", async () => {
   ).toStrictEqual([]);
 });
 
-/** The extension of imports, and keywords of the code for `using` and for parameter properties. */
+/** Words that the compiler adds: the import extension, and keywords in the code for `using` and parameter properties. */
 const GENERATED = "js export this const try catch finally void true false if await".split(" ");
 
-// TypeScript 7.0.2 turns the property in `{ Bucket: name }` into `_a` if it stands in a private method of `class Bucket`. Other tests
-// run the sources through another compiler.
-test("the compiled code has no name that its source lacks", async () => {
+// TypeScript 7.0.2 turns the property in `{ Bucket: name }` into `_a` inside a private method of `class Bucket`. Other
+// tests would miss that, because they use another compiler.
+test("the compiled code contains no identifier that is missing from its source", async () => {
   const namesIn = (code: string): readonly string[] => code.match(/\b[A-Za-z_]\w*/g) ?? [];
-  // The build writes other files into this one.
+  // The build embeds other files into this one.
   const isCompiled = (file: string): boolean =>
     /(?<!\.d)\.ts$/.test(file) && file !== join("addons", "http", "files.ts");
   const files = (await readdir(join(ROOT, "src"), { recursive: true })).filter(isCompiled);
@@ -112,7 +112,7 @@ test("the compiled code has no name that its source lacks", async () => {
 test.each([
   ["import", "program.mjs", 'import { startNode } from "rollcall";'],
   ["require", "program.cjs", 'const { startNode } = require("rollcall");'],
-])("a program can %s it", async (_, name, line) => {
+])("a program can %s the installed package", async (_, name, line) => {
   await writeFile(join(program, name), `${line}\nconsole.log(typeof startNode);\n`);
   const { stdout } = await run(process.execPath, [join(program, name)]);
   expect(stdout).toBe("function\n");
@@ -127,7 +127,7 @@ console.log(typeof startNode, missing);`;
   expect(stdout).toMatch(/^function Cannot find package 'socket.io-adapter'/);
 });
 
-test("importing the package loads few files, and neither zod nor the client of nats", async () => {
+test("importing the package loads few files, and neither zod nor the nats client", async () => {
   const { stdout } = await run(process.execPath, ["loaded.mjs"], { cwd: program });
   const files = (JSON.parse(stdout) as string[]).map((url) => url.split("/node_modules/").at(-1) ?? "");
   const filesOf = (name: string) => files.filter((file) => file.startsWith(`${name}/`));
@@ -135,7 +135,7 @@ test("importing the package loads few files, and neither zod nor the client of n
   expect(filesOf("rollcall").length).toBeLessThan(60);
   expect(filesOf("nats").length).toBeLessThan(10);
   const others = files.filter((file) => !/^(rollcall|nats|nkeys\.js|tweetnacl)\//.test(file));
-  // msgpackr, and what finds its native addon.
+  // Only msgpackr and the loaders of its native addon may remain.
   expect(others.filter((file) => !/msgpackr|^node-gyp-build|^detect-libc/.test(file))).toEqual([]);
 });
 
@@ -148,7 +148,7 @@ console.log(JSON.stringify({ renamed, stack }));`;
   expect(JSON.parse(stdout)).toEqual({ renamed: [], stack: expect.stringContaining("at parseOptions ") });
 });
 
-test("in production, who forgot the bus is told in one line what to write", async () => {
+test("startNode without a bus in production prints a one-line warning with the fix", async () => {
   const source = `import { startNode } from "rollcall";
 const node = await startNode({ cluster: "forgotten" });
 await node.stop();
@@ -164,12 +164,12 @@ await node.stop();
 });
 
 describe("the command", () => {
-  test("the command is found by npx", async () => {
+  test("npx finds the installed rollcall command", async () => {
     const { stdout } = await run("npx", ["rollcall", "--help"], { cwd: program });
     expect(stdout).toContain("Usage: rollcall");
   });
 
-  test("the command runs the simulator and the demo", async () => {
+  test("the installed command runs the simulator and the demo", async () => {
     const sim = await rollcall(program, "sim", "--seeds", "1", "--jobs", "1", "--json");
     expect(JSON.parse(sim.stdout)).toMatchObject({ seeds: 1, violations: [] });
     expect(await rollcall(program, "demo", "--help")).toMatchObject({
@@ -177,7 +177,7 @@ describe("the command", () => {
     });
   });
 
-  test("the command loads what a command needs when that is run, and not for help, its version and typing errors", async () => {
+  test("the command line loads subcommands lazily, and not for help, --version or typos", async () => {
     const bare = await archive.install(["commander", "picocolors"]);
     expect(await rollcall(bare, "--version")).toMatchObject({ stdout: `${manifest.version}\n` });
     expect(await rollcall(bare, "serve", "--help")).toMatchObject({
@@ -198,7 +198,7 @@ describe("the command", () => {
   });
 });
 
-describe("its types", () => {
+describe("type declarations", () => {
   const USES = `
 import { createServer } from "node:http";
 import { Pool } from "pg";
@@ -244,7 +244,7 @@ export async function typed(node: ClusterNode): Promise<string> {
 `;
 
   test.each(["node16", "nodenext", "preserve"])(
-    "the types of the package are found under module %s, and whole",
+    "the package's type declarations resolve and compile with the module setting %s",
     async (module) => {
       const file = join(program, `${module}.mts`);
       await writeFile(file, USES);
@@ -260,11 +260,11 @@ export async function typed(node: ClusterNode): Promise<string> {
     },
   );
 
-  test("and its manifest are as those who look after packages want them", async () => {
+  test("the package manifest passes publint and Are the Types Wrong", async () => {
     const own = join(program, "node_modules", "rollcall");
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);
     expect(stdout).toContain("All good!");
-    // Whoever requires it gets an ES module: Node.js can do that, older versions of TypeScript do not know.
+    // `require` gets an ES module. Node.js supports that, but older versions of TypeScript do not.
     await run(process.execPath, [...CROWDED, join(BIN, "attw"), archive.file, "--profile", "esm-only"]);
   });
 });
@@ -320,11 +320,11 @@ describe("channels in a browser", () => {
     return () => browser.close().then(() => vite.close());
   });
 
-  test("both programs compile, and misuses do not", () => {
+  test("the channel examples compile against the installed package, and misuses do not", () => {
     expect(compiled).toBe("");
   });
 
-  test("the client's types need no other package", async () => {
+  test("the channel client's type declarations need no other package", async () => {
     await writeFile(join(folder, "alone.ts"), 'export { connect } from "rollcall/channels/client";');
     const files = (await tsc("--noEmit", "--listFiles", "--lib", "es2020", "alone.ts")).trim().split("\n");
     expect(
@@ -332,7 +332,7 @@ describe("channels in a browser", () => {
     ).toEqual([]);
   });
 
-  test("the chat runs", async () => {
+  test("the chat example runs in a browser with the installed package", async () => {
     await using _server = await serve("chat.js");
     const { page, complaints } = await open("chat");
     await page.mouse.click(1, 1);
@@ -340,7 +340,7 @@ describe("channels in a browser", () => {
     expect(complaints.filter((text) => !text.includes("WebSocket connection"))).toEqual([]);
   });
 
-  test("the todo list survives a restart, also in React and by long polling", async () => {
+  test("the todo list example survives a restart, also with React and long polling", async () => {
     await using first = await serve("todos.js");
     const [{ page: plain }, { page: react }] = await Promise.all([open("todos"), open("react")]);
     await says(react, "body", "live:");
@@ -362,14 +362,14 @@ describe("channels in a browser", () => {
   });
 });
 
-describe.concurrent("in use", () => {
-  /** Ends a program that hangs, before the test runner gives up and leaves it behind. */
+describe.concurrent("programs that use the installed package", () => {
+  /** Kills a hung program before the test runner times out and leaks it. */
   const PROGRAM_MS = 300_000;
   const STORED = { items: ["milk", "tea"], alarms: ["home"] };
 
   /** Runs a command in the folder of the installed package, and parses what it prints. */
   async function resultOf(command: string, ...words: readonly string[]): Promise<unknown> {
-    // Bun and Deno are to report nothing, look for no updates, and keep their caches here.
+    // Disables telemetry and update checks in Bun and Deno, and keeps their caches in this folder.
     const quiet = { DO_NOT_TRACK: "1", DENO_NO_UPDATE_CHECK: "1", BUN_RUNTIME_TRANSPILER_CACHE_PATH: "0" };
     const env = { ...process.env, ...quiet, DENO_DIR: join(program, ".deno") };
     const options = { cwd: program, env, timeout: PROGRAM_MS, killSignal: "SIGKILL" } as const;
@@ -377,7 +377,7 @@ describe.concurrent("in use", () => {
   }
   const node = (...words: readonly string[]) => resultOf(process.execPath, ...SHORT_LIVED, ...words);
 
-  test("every sub-path is imported by one of these programs", async () => {
+  test("every sub-path of the package is imported by a test program", async () => {
     const names = await readdir(new URL("package", import.meta.url));
     const code = (await Promise.all(names.map((name) => readFile(join(program, name), "utf8")))).join();
     const paths = Object.keys(manifest.exports).filter((path) => path !== "./package.json");
@@ -389,12 +389,12 @@ describe.concurrent("in use", () => {
     ["files", () => join(program, "states")],
     ["redis", () => redis.url],
     ["postgres", () => postgres.url],
-  ])("an object is saved, moved and read: %s", async (kind, address) => {
+  ])("the installed package saves, moves and reads an object with the %s store", async (kind, address) => {
     expect(await node("stores.mjs", nats.url, kind, address())).toEqual(STORED);
   });
 
   describeWith("weed", "with SeaweedFS", () => {
-    test("an object is saved, moved and read: s3", async () => {
+    test("the installed package saves, moves and reads an object with the S3 store", async () => {
       const address = JSON.stringify({ ...weed?.clientSettings, bucket: weed?.bucket });
       expect(await node("stores.mjs", nats.url, "s3", address)).toEqual(STORED);
     });
@@ -403,12 +403,15 @@ describe.concurrent("in use", () => {
   test.each([
     ["redis", () => redis.url],
     ["jetstream", () => nats.url],
-  ])("a strict name has one holder, and the next has a higher token: %s", async (kind, address) => {
-    const result = await node("leases.mjs", nats.url, kind, address());
-    expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });
-  });
+  ])(
+    "the installed package grants a strict name to one holder at a time, with increasing tokens: %s",
+    async (kind, address) => {
+      const result = await node("leases.mjs", nats.url, kind, address());
+      expect(result).toEqual({ whileHeld: "NAME_TAKEN", isTokenHigher: true });
+    },
+  );
 
-  test("handlers run in no request's async context, even if a request imported the package", async () => {
+  test("message handlers inherit no request's async context, even if a request imported the package", async () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);
   });
 
@@ -428,7 +431,7 @@ describe.concurrent("in use", () => {
     expect(await node("channels.mjs", nats.url)).toEqual({ line: "ann: hi", code: 1012 });
   });
 
-  test("rollcall/channels/client loads without a page", async () => {
+  test("rollcall/channels/client loads outside a browser", async () => {
     expect(await node("channels-client.mjs")).toEqual({ status: "stale" });
   });
 

@@ -129,9 +129,9 @@ test("the simulator exits with 2 and no stack trace on bad arguments or an inval
 });
 
 test.each<[what: string, text: string, message: RegExp]>([
-  ["is no JSON", "{ faults: ]", /JSON/],
-  ["is another thing", "[]", /expected object/],
-  ["is of a later format", JSON.stringify({ ...TOO_LATE, format: 2 }), /expected 1[\s\S]*at format/],
+  ["is not JSON", "{ faults: ]", /JSON/],
+  ["is not a plan", "[]", /expected object/],
+  ["has a newer format", JSON.stringify({ ...TOO_LATE, format: 2 }), /expected 1[\s\S]*at format/],
   [
     "has an unknown fault",
     JSON.stringify({ ...TOO_LATE, faults: [{ kind: "flood", atMs: 1 }] }),

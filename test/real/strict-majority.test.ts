@@ -9,7 +9,7 @@ import type { Worker } from "../support/worker-client.ts";
 const LONG_MS = 600_000;
 
 /** The lease server counts that nodes report. */
-interface Reach {
+interface ServerCounts {
   readonly servers: number;
   readonly needed: number;
   /** The reachable count when two of three servers are down. */
@@ -18,9 +18,9 @@ interface Reach {
   readonly reachedWithTwo: number;
 }
 
-const REDIS: Reach = { servers: 3, needed: 2, reachedWithOne: 1, reachedWithTwo: 2 };
+const REDIS: ServerCounts = { servers: 3, needed: 2, reachedWithOne: 1, reachedWithTwo: 2 };
 /** A JetStream stream counts as one lease server, however many replicas it has. */
-const JETSTREAM: Reach = { servers: 1, needed: 1, reachedWithOne: 0, reachedWithTwo: 1 };
+const JETSTREAM: ServerCounts = { servers: 1, needed: 1, reachedWithOne: 0, reachedWithTwo: 1 };
 
 type Start = () => Promise<LeaseStage>;
 const onRedis: Start = () => StrictCluster.start(2, 3_000);
@@ -30,7 +30,7 @@ const onJetstream: Start = () => JetstreamCluster.start(2, 15_000);
  * Checks that every request is refused with the number of reachable servers. `test/unit/lease/no-quorum.test.ts` checks
  * the timing in virtual time.
  */
-async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Reach): Promise<void> {
+async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: ServerCounts): Promise<void> {
   const asked = [
     node.strictRegister("free", undefined, { timeoutMs: LONG_MS }),
     // This name was held before the outage.
@@ -45,7 +45,7 @@ async function expectRefusals({ node }: Worker, { needed, reachedWithOne }: Reac
   expect(outcomes).toMatchObject(asked.map(() => refusal));
 }
 
-type Harm = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
+type FaultSignals = readonly ["SIGSTOP" | "SIGKILL", "SIGSTOP" | "SIGKILL"];
 
 describe("loss of the lease server majority", () => {
   test.concurrent.each([
@@ -54,7 +54,7 @@ describe("loss of the lease server majority", () => {
     ["Redis: one stopped and one killed", onRedis, REDIS, ["SIGSTOP", "SIGKILL"]],
     // The first comes back with its data.
     ["JetStream: both killed", onJetstream, JETSTREAM, ["SIGKILL", "SIGKILL"]],
-  ] as const satisfies readonly (readonly [string, Start, Reach, Harm])[])(
+  ] as const satisfies readonly (readonly [string, Start, ServerCounts, FaultSignals])[])(
     "C3, C4: losing two of three lease servers ends leases and grants none, until one returns (%s)",
     async (_what, start, reach, signals) => {
       await using stage = await start();
@@ -92,7 +92,7 @@ describe("loss of the lease server majority", () => {
   );
 });
 
-async function bringBack(server: ServerProcess, from: Harm[number]): Promise<void> {
+async function bringBack(server: ServerProcess, from: FaultSignals[number]): Promise<void> {
   if (from === "SIGSTOP") server.signal("SIGCONT");
   else await server.run();
 }

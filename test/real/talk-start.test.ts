@@ -5,21 +5,21 @@ import { NatsServer } from "../support/nats-server.ts";
 import { Talk } from "../support/talk.ts";
 
 /** A server that occupies a port and closes every connection. */
-let stranger: Server;
+let portBlocker: Server;
 let taken: number;
 let nats: NatsServer;
 
 beforeAll(async () => {
   taken = await freePort();
-  stranger = createServer((socket) =>
+  portBlocker = createServer((socket) =>
     socket.on("error", () => undefined).end("HTTP/1.1 400 Bad Request\r\n\r\n"),
   );
-  await new Promise<void>((resolve) => stranger.listen(taken, "127.0.0.1", resolve));
+  await new Promise<void>((resolve) => portBlocker.listen(taken, "127.0.0.1", resolve));
   nats = await NatsServer.start();
 });
 
 afterAll(async () => {
-  await new Promise((resolve) => stranger.close(resolve));
+  await new Promise((resolve) => portBlocker.close(resolve));
   await nats[Symbol.asyncDispose]();
 });
 

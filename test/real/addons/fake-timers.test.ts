@@ -5,9 +5,9 @@ import { ChannelsStage } from "../../support/channels-stage.ts";
 import { eventually } from "../../support/eventually.ts";
 import { RawSocket } from "../../support/raw-socket.ts";
 import { ServiceStage } from "../../support/service-stage.ts";
-import { stagePerTest } from "./socket-io/stage.ts";
+import { fixturePerTest } from "./socket-io/fixture.ts";
 
-const socketIo = stagePerTest();
+const socketIo = fixturePerTest();
 
 afterEach(() => void vi.useRealTimers());
 

@@ -24,7 +24,7 @@ const SUBSCRIBED = [
 const PUBLISHED = ["a>b.c", "a.>b", "a*b", "a.b", "a..b", ".a", "a.", "a.*", "a.>", "*", ">"];
 
 /** Subscribes and publishes to all test subjects, and returns the broker's output after its greeting. */
-function converse(port: number, pedantic: boolean): Promise<readonly string[]> {
+function brokerOutput(port: number, pedantic: boolean): Promise<readonly string[]> {
   const commands = [
     `CONNECT ${JSON.stringify({ verbose: false, pedantic })}`,
     ...SUBSCRIBED.map((subject, sid) => `SUB ${subject} ${sid}`),
@@ -52,8 +52,8 @@ test("the embedded broker accepts the same subjects as nats-server", async () =>
   const host = await BusPeer.connect(embeddedBus({ port }), "host@1");
   try {
     for (const pedantic of [false, true]) {
-      const said = await converse(port, pedantic);
-      expect(said).toEqual(await converse(server.port, pedantic));
+      const said = await brokerOutput(port, pedantic);
+      expect(said).toEqual(await brokerOutput(server.port, pedantic));
       expect(said).toContain("MSG a>b.c 0 0");
     }
   } finally {

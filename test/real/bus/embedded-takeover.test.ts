@@ -151,7 +151,7 @@ test("nodes in one OS process share an embedded broker, and close independently"
 
 describe("an embedded bus port that is in use", () => {
   test.each([
-    ["says nothing", {}, /did not answer within 2000 ms/],
+    ["is silent", {}, /did not answer within 2000 ms/],
     ["is another program", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
     "embedded bus error names the port and the option if the port's listener %s",

@@ -29,7 +29,7 @@ async function connectPeer(...parameters: Parameters<typeof BusPeer.connect>): P
 }
 
 /** Checks that the bus works by sending one message between two peers. */
-async function proveItCarries(bus: ReturnType<typeof natsBus>): Promise<void> {
+async function expectDelivery(bus: ReturnType<typeof natsBus>): Promise<void> {
   const [a, b] = [await connectPeer(bus, "a"), await connectPeer(bus, "b")];
   await b.listen("t.x");
   a.publish("t.x", "through");
@@ -170,14 +170,14 @@ describe("credentials", () => {
       const failure = BusPeer.connect(natsBus({ servers: server.url, ...options }), "a");
       await expect(failure).rejects.toMatchObject({ code: "UNAUTHORIZED", cause: expect.any(Error) });
     }
-    await proveItCarries(natsBus({ servers: server.url, user: "shop", pass: "s3cret" }));
-    await proveItCarries(natsBus({ servers: `nats://shop:s3cret@127.0.0.1:${server.port}` }));
+    await expectDelivery(natsBus({ servers: server.url, user: "shop", pass: "s3cret" }));
+    await expectDelivery(natsBus({ servers: `nats://shop:s3cret@127.0.0.1:${server.port}` }));
   });
 
   test("a NATS token works as an option or in the URL", async () => {
     const server = await startServer({ config: "authorization { token: t0ken }" });
-    await proveItCarries(natsBus({ servers: server.url, token: "t0ken" }));
-    await proveItCarries(natsBus({ servers: `nats://t0ken@127.0.0.1:${server.port}` }));
+    await expectDelivery(natsBus({ servers: server.url, token: "t0ken" }));
+    await expectDelivery(natsBus({ servers: `nats://t0ken@127.0.0.1:${server.port}` }));
     const failure = BusPeer.connect(natsBus({ servers: server.url, token: "wrong" }), "a");
     await expect(failure).rejects.toMatchObject({ code: "UNAUTHORIZED" });
   });
@@ -191,7 +191,7 @@ describe("credentials", () => {
     });
     const nkeySeed = new TextDecoder().decode(pair.getSeed());
     const bus = natsBus({ servers: server.url, nkeySeed, inboxPrefix: "_INBOX_shop" });
-    await proveItCarries(bus);
+    await expectDelivery(bus);
     const peer = await connectPeer(bus, "c");
     peer.connection.probe("t.nobody");
     await eventually(() => peer.noResponders.includes("t.nobody"));
@@ -205,8 +205,8 @@ describe("credentials", () => {
     const server = await startServer({ config: setup.serverConfig });
     const path = join(server.directory, "user.creds");
     writeFileSync(path, setup.creds);
-    await proveItCarries(natsBus({ servers: server.url, credentials: setup.creds }));
-    await proveItCarries(natsBus({ servers: server.url, credentialsFile: path }));
+    await expectDelivery(natsBus({ servers: server.url, credentials: setup.creds }));
+    await expectDelivery(natsBus({ servers: server.url, credentialsFile: path }));
   });
 });
 
@@ -218,7 +218,7 @@ describe("TLS", () => {
     await server.kill();
     await server.configure(`tls { cert_file: "${files.cert}", key_file: "${files.key}" }`);
     await server.run();
-    await proveItCarries(natsBus({ servers: `tls://localhost:${server.port}`, tls: { caFile: files.ca } }));
+    await expectDelivery(natsBus({ servers: `tls://localhost:${server.port}`, tls: { caFile: files.ca } }));
     const failure = BusPeer.connect(natsBus({ servers: `tls://localhost:${server.port}` }), "a");
     await expect(failure).rejects.toMatchObject({ code: "BUS_CLOSED", cause: expect.any(Error) });
     await expect(failure).rejects.toThrow(/certificate/);

@@ -40,9 +40,9 @@ async function connectPeer(bus: Bus): Promise<BusPeer> {
 describe("wall clock set back by an hour", () => {
   const userOptions = { maxReconnectAttempts: -1, reconnectTimeWait: 100 };
   test.each<[string, (servers: string) => Promise<Bus>]>([
-    ["with servers", async (servers) => natsBus({ servers })],
+    ["given server URLs", async (servers) => natsBus({ servers })],
     [
-      "with a connection of nats 2",
+      "given a nats 2 connection",
       async (servers) => {
         const connection = await connectV2({ servers, ...userOptions });
         keep({ [Symbol.asyncDispose]: () => connection.close() });
@@ -50,7 +50,7 @@ describe("wall clock set back by an hour", () => {
       },
     ],
     [
-      "with a connection of nats 3",
+      "given a nats 3 connection",
       async (servers) => {
         const connection = await connectV3({ servers, ...userOptions });
         keep({ [Symbol.asyncDispose]: () => connection.close() });

@@ -34,7 +34,7 @@ async function restart(server: NatsServer): Promise<void> {
 }
 
 /** A clock on which a minute takes three real seconds. */
-class HurriedClock extends RealClock {
+class FastClock extends RealClock {
   override now() {
     const { monotonicMs, wallMs } = super.now();
     return { monotonicMs: monotonicMs * 20, wallMs };
@@ -80,7 +80,7 @@ describe("temporary authentication failures", () => {
 
   test("a minute of continuous authentication failures closes the connection as unauthorized", async () => {
     const server = await startServer(PASSWORD);
-    const peer = await connectPeer({ servers: server.url, user: "u", pass: "right" }, new HurriedClock());
+    const peer = await connectPeer({ servers: server.url, user: "u", pass: "right" }, new FastClock());
     await server.configure("authorization { user: u, password: changed }");
     server.signal("SIGHUP");
     await eventually(() => peer.statusKinds.includes("closed"));

@@ -199,21 +199,21 @@ test("`top --once` prints a cluster overview, and `top --json` prints one per li
 
 test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   [
-    "a bus that is not there",
+    "an unreachable bus",
     ["nodes"],
     { NATS_URL: "nats://127.0.0.1:1" },
     4,
     /Cannot connect to NATS at 127\.0\.0\.1:1/,
   ],
   [
-    "a wrong variable",
+    "an invalid environment variable",
     ["nodes"],
     { ROLLCALL_SECRET: "short" },
     2,
     /^rollcall: ROLLCALL_SECRET is a string of \d+ characters\. It must be/,
   ],
   [
-    "lease servers that are not there",
+    "unreachable lease servers",
     ["whereis", "x", "--strict"],
     { REDIS_URLS: "redis://127.0.0.1:1" },
     4,
@@ -221,17 +221,17 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   ],
   ["an unknown flag", ["names", "--jason"], {}, 2, /unknown option '--jason'/],
   ["an unknown command", ["nmaes"], {}, 2, /unknown command 'nmaes'/],
-  ["metadata that is no JSON", ["join", "room", "--meta", "{"], {}, 2, /--meta must be valid JSON/],
+  ["metadata that is not JSON", ["join", "room", "--meta", "{"], {}, 2, /--meta must be valid JSON/],
   [
-    "a number that is none",
+    "an invalid number",
     ["call", "a", "b", "--timeout-ms", "soon"],
     {},
     2,
     /--timeout-ms is "soon"\. It must be/,
   ],
-  ["a key where there is none", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
-  ["a name that is none", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
-  ["a command to run that is missing", ["register", "x"], {}, 2, /missing required argument 'command'/],
+  ["an unexpected key", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
+  ["an invalid name", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
+  ["a missing command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
 ])("the command line reports %s in one line with advice", async (_what, words, variables, code, says) => {
   const ended = await rollcallHere(words, {
     ROLLCALL_BUS_PORT: String(await freePort()),

@@ -36,7 +36,7 @@ async function piped(input: string | Buffer) {
 
 test.each<[string, string | Buffer, string]>([
   ["JSON", '{"name":\n"café"}\n', '{\n  "name": "café"\n}\n'],
-  ["text, without the end of its line", "hello\r\n", '"hello"\n'],
+  ["text with a trailing newline", "hello\r\n", '"hello"\n'],
   ["JSON as PowerShell writes it", Buffer.from('\ufeff["é"]\r\n', "utf16le"), '[\n  "é"\n]\n'],
 ])("the command line accepts %s on standard input", async (_what, input, said) => {
   expect(await piped(input)).toEqual({ code: 0, said });
@@ -45,7 +45,11 @@ test.each<[string, string | Buffer, string]>([
 test.each<[string, string | Buffer, RegExp]>([
   ["that is empty", "", /Standard input is empty/],
   ["in another encoding", Buffer.from('"café"', "latin1"), /must be UTF-8 or UTF-16/],
-  ["that would arrive changed", '{"id":1234567890123456789}', /message\.id is a number that loses digits/],
+  [
+    "that cannot be parsed losslessly",
+    '{"id":1234567890123456789}',
+    /message\.id is a number that loses digits/,
+  ],
 ])("the command line rejects standard input %s", async (_what, input, why) => {
   expect(await piped(input)).toEqual({ code: 2, said: expect.stringMatching(why) });
 });

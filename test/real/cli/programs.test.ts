@@ -18,7 +18,7 @@ class LongSimulation extends OsProcess {
    * Waits until the command forwards signals. It installs all handlers at once, and no other program of ours catches
    * SIGCONT.
    */
-  async handsOn(): Promise<void> {
+  async untilForwardingSignals(): Promise<void> {
     const { SIGCONT } = constants.signals;
     await eventually(() => {
       const status = readFileSync(`/proc/${this.pid}/status`, "utf8");
@@ -48,14 +48,14 @@ class LongSimulation extends OsProcess {
 }
 
 test.each([
-  ["it alone", []],
-  ["its whole group", STDERR_AS_TERMINAL],
+  ["the main process", []],
+  ["the process group", STDERR_AS_TERMINAL],
 ] as const)(
   "SIGINT to %s stops `rollcall sim` cleanly, and it prints its results once",
   async (to, flags) => {
     await using simulation = new LongSimulation(flags);
     await simulation.runs();
-    if (to === "it alone") simulation.signal("SIGINT");
+    if (to === "the main process") simulation.signal("SIGINT");
     else simulation.signalGroup("SIGINT");
     expect(await simulation.ended()).toBe(130);
     const summary = JSON.parse(simulation.stdout) as Summary;
@@ -70,7 +70,7 @@ test.each([
   ["SIGQUIT", 131],
 ] as const)("%s to the `rollcall sim` process also stops its simulator child", async (signal, code) => {
   await using simulation = new LongSimulation();
-  await simulation.handsOn();
+  await simulation.untilForwardingSignals();
   simulation.signal(signal);
   expect(await simulation.ended()).toBe(code);
 });

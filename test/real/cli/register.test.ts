@@ -73,17 +73,22 @@ test("child processes of a command under `rollcall register` exit when either of
 });
 
 test.each<[string, readonly string[], number, string]>([
-  ["ends with the exit code of its command", ["sh", "-c", "exit 42"], 42, ""],
-  ["ends with 128 and the signal that ended it", ["sh", "-c", "kill -9 $$"], 137, ""],
-  ["ends with 127 when there is no such command", ["no-such-command-here"], 127, "not found"],
-  ["ends with 126 when it cannot be run", ["/etc/passwd"], 126, "denied"],
+  ["exits with the exit code of its command", ["sh", "-c", "exit 42"], 42, ""],
+  ["exits with 128 plus the signal that killed its command", ["sh", "-c", "kill -9 $$"], 137, ""],
+  ["exits with 127 if its command is not found", ["no-such-command-here"], 127, "not found"],
+  ["exits with 126 if its command is not executable", ["/etc/passwd"], 126, "denied"],
   [
-    "gives it the name, and no token",
+    "passes the name, but no token, to its command",
     ["sh", "-c", 'echo "$ROLLCALL_NAME/$ROLLCALL_FENCING_TOKEN"'],
     0,
     "a b/\n",
   ],
-  ["gives it words as they are", ["printf", "%s|", "a b", "$HOME", "--json", ";"], 0, "a b|$HOME|--json|;|"],
+  [
+    "passes arguments to its command unchanged",
+    ["printf", "%s|", "a b", "$HOME", "--json", ";"],
+    0,
+    "a b|$HOME|--json|;|",
+  ],
 ])("rollcall register %s", async (_what, command, code, words) => {
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_FENCING_TOKEN: "stale" };
   const ended = await rollcall(["register", "a b", "--", ...command], variables);

@@ -6,7 +6,7 @@ import type { Refusal, Worker } from "../../support/worker-client.ts";
 import { agree, WorkerCluster } from "../../support/worker-cluster.ts";
 
 /** Short timeouts, so that many partitions, crashes and restarts fit in. False failure detections are harmless here. */
-const HASTY = {
+const SHORT_TIMEOUTS = {
   heartbeatMs: 200,
   suspectAfterMs: 700,
   deadAfterMs: 1_500,
@@ -32,7 +32,7 @@ const MAY_BE_REFUSED = new Set([
 
 let cluster: WorkerCluster<3>;
 beforeAll(async () => {
-  cluster = await WorkerCluster.startSplittable(3, { node: { failureDetection: HASTY } });
+  cluster = await WorkerCluster.startSplittable(3, { node: { failureDetection: SHORT_TIMEOUTS } });
 });
 afterAll(() => cluster[Symbol.asyncDispose]());
 
@@ -65,7 +65,7 @@ async function expectSameTables(workers: readonly Worker[]): Promise<void> {
   let flaws: readonly string[] = [];
   await eventually(
     async () => {
-      flaws = [...(await flawsOfNames(workers)), ...(await flawsOfGroups(workers))];
+      flaws = [...(await nameMismatches(workers)), ...(await groupMismatches(workers))];
       return flaws.length === 0;
     },
     { what: () => flaws.join("\n") },
@@ -73,7 +73,7 @@ async function expectSameTables(workers: readonly Worker[]): Promise<void> {
   expect(await workers[0]?.node.count(), "empty tables agree too easily").toBeGreaterThan(2);
 }
 
-async function flawsOfNames(workers: readonly Worker[]): Promise<readonly string[]> {
+async function nameMismatches(workers: readonly Worker[]): Promise<readonly string[]> {
   const flaws: string[] = [];
   const tables = await Promise.all(workers.map((worker) => worker.node.list()));
   const sorted = tables.map((table) => JSON.stringify(table.map((entry) => JSON.stringify(entry)).sort()));
@@ -87,7 +87,7 @@ async function flawsOfNames(workers: readonly Worker[]): Promise<readonly string
 }
 
 /** Each node is authoritative for its own members, and all nodes must have the union of them. */
-async function flawsOfGroups(workers: readonly Worker[]): Promise<readonly string[]> {
+async function groupMismatches(workers: readonly Worker[]): Promise<readonly string[]> {
   const flaws: string[] = [];
   for (const group of GROUPS) {
     const own = await Promise.all(workers.map((worker) => worker.node.localMembers(group)));
@@ -177,7 +177,7 @@ class Storm {
   async #freeze(worker: Worker): Promise<void> {
     this.#away.add(worker);
     worker.signal("SIGSTOP");
-    await pause(this.#below(2 * HASTY.deadAfterMs));
+    await pause(this.#below(2 * SHORT_TIMEOUTS.deadAfterMs));
     worker.signal("SIGCONT");
     this.#away.delete(worker);
   }

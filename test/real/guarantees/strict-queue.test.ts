@@ -18,7 +18,7 @@ beforeAll(async () => {
 afterAll(() => strict[Symbol.asyncDispose]());
 
 /** Waits until every server has this many waiters queued, so that later waiters are behind them on all servers. */
-async function standInLine(name: string, count: number): Promise<void> {
+async function untilQueued(name: string, count: number): Promise<void> {
   let last: readonly number[] = [];
   const areThere = async (): Promise<boolean> => {
     last = await strict.inLine(name);
@@ -50,7 +50,7 @@ test("C1, C5: 16 contenders for a strict name in 4 processes are served one at a
   // Starts four contenders at once, one per process, and the next four once these are queued.
   for (let burst = 0; burst < 4; burst += 1) {
     for (const worker of workers) contending.push(contend(worker, "x"));
-    await standInLine("x", contending.length);
+    await untilQueued("x", contending.length);
   }
   await workers[0].node.strictRelease("x");
   const holdings = await Promise.all(contending);
@@ -65,11 +65,11 @@ test("C5: a waiter that is killed as its turn comes is skipped, and the others k
   await holder.node.strictRegister("y", undefined);
   // If this waiter gets the name, it holds it until it is killed.
   void doomed.node.strictContend("y", WAIT_MS, WAIT_MS).catch(() => {});
-  await standInLine("y", 1);
+  await untilQueued("y", 1);
   const waiting = contend(next, "y");
-  await standInLine("y", 2);
+  await untilQueued("y", 2);
   const behind = contend(last, "y");
-  await standInLine("y", 3);
+  await untilQueued("y", 3);
   const released = holder.node.strictRelease("y");
   await strict.cluster.kill(doomed);
   await released;

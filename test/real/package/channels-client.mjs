@@ -1,4 +1,4 @@
 import { connect } from "rollcall/channels/client";
 
-// As in server-side rendering. The program must end by itself.
+// Uses the client as server-side rendering would. The program must exit by itself.
 console.log(JSON.stringify(connect("/socket").live("list:home").get()));

@@ -2,7 +2,7 @@
 import { natsBus, startNode } from "rollcall";
 
 const [servers, kind, address] = process.argv.slice(2);
-// The guard period of a new server is as long as this. Much less, and a busy machine could lose the lease.
+// A new lease server grants nothing for one TTL. With a much shorter one, a busy machine could lose the lease.
 const ttlMs = 5_000;
 const LEASES = {
   redis: async () => (await import("rollcall/redis")).redisLeases([address], { ttlMs }),

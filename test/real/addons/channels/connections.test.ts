@@ -139,9 +139,9 @@ describe("a WebSocket", () => {
   });
 
   test.each([
-    ["is no upgrade of WebSocket", "sec-websocket-version: 13\r\n\r\n"],
+    ["lacks the WebSocket headers", "sec-websocket-version: 13\r\n\r\n"],
     [
-      "is of another version of WebSocket",
+      "has another WebSocket version",
       "sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-version: 1\r\n\r\n",
     ],
   ])("an upgrade request that %s does not count toward the socket limit", async (_what, headers) => {
@@ -191,22 +191,22 @@ describe("a WebSocket", () => {
   });
 
   test.each([
-    ["no JSON", "{"],
-    ["no array", "{}"],
-    ["an array of four", '["1","1","room:1","phx_join"]'],
-    ["a topic that is no text", '["1","1",7,"phx_join",{}]'],
-    ["a reference that is no text", '[1,"1","room:1","phx_join",{}]'],
+    ["not JSON", "{"],
+    ["not an array", "{}"],
+    ["an array of four items", '["1","1","room:1","phx_join"]'],
+    ["a non-string topic", '["1","1",7,"phx_join",{}]'],
+    ["a non-string reference", '[1,"1","room:1","phx_join",{}]'],
     ["a reference that is too long", JSON.stringify(["1", "x".repeat(256), "room:1", "phx_join", {}])],
     ["a payload that nests too deep", `["1","1","room:1","phx_join",${"[".repeat(101)}${"]".repeat(101)}]`],
     [
       "a payload that nests very deep",
       `["1","1","room:1","phx_join",${"[".repeat(50_000)}${"]".repeat(50_000)}]`,
     ],
-    ["bytes of no kind", Uint8Array.of()],
-    ["bytes of another kind", Uint8Array.of(1, 0, 0, 0, 0)],
-    ["bytes that end within the lengths", Uint8Array.of(0, 1, 1)],
-    ["bytes that end within the header", Uint8Array.of(0, 1, 1, 9, 9, 65)],
-    ["a header that is no UTF-8", Uint8Array.of(0, 0, 0, 1, 0, 255)],
+    ["a binary frame without a type", Uint8Array.of()],
+    ["a binary frame of the wrong type", Uint8Array.of(1, 0, 0, 0, 0)],
+    ["a binary frame truncated in its lengths", Uint8Array.of(0, 1, 1)],
+    ["a binary frame truncated in its header", Uint8Array.of(0, 1, 1, 9, 9, 65)],
+    ["a header that is not UTF-8", Uint8Array.of(0, 0, 0, 1, 0, 255)],
   ])("a channel WebSocket is closed on an invalid frame: %s", async (_what, frame) => {
     const { complaints, app, url } = await stage.start();
     await using client = await joined(url);

@@ -207,8 +207,8 @@ describe("long polling", () => {
   });
 
   test.each([
-    ["no JSON", "[", 400],
-    ["bytes of another kind", Buffer.of(9, 9).toString("base64"), 400],
+    ["not JSON", "[", 400],
+    ["a binary frame of the wrong type", Buffer.of(9, 9).toString("base64"), 400],
     ["a line that is too long", `["1","1","room:1","phx_join",{"a":"${"x".repeat(20_000)}"}]`, 413],
     ["a batch that is too long", "x\n".repeat(20_000), 413],
   ])("a long-polling session ends on an invalid frame: %s", async (_what, body, status) => {

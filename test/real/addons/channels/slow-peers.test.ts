@@ -55,9 +55,9 @@ describe("an unfinished long-polling POST", () => {
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "[");
     staged.app.disconnect("ann");
-    const told = await answer;
-    expect(told).toContain("connection: close");
-    expect(told).toContain(`{"status":410}`);
+    const response = await answer;
+    expect(response).toContain("connection: close");
+    expect(response).toContain(`{"status":410}`);
   });
 
   test("an unfinished long-polling POST gets 413 and ends its session once it is too large", async () => {
@@ -66,9 +66,9 @@ describe("an unfinished long-polling POST", () => {
     });
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "x".repeat(1_001));
-    const told = await answer;
-    expect(told).toContain("connection: close");
-    expect(told).toContain(`{"status":413}`);
+    const response = await answer;
+    expect(response).toContain("connection: close");
+    expect(response).toContain(`{"status":413}`);
     expect(staged.app.stats()).toMatchObject({ longPolls: 0, closed: { tooLarge: 1 } });
   });
 

@@ -127,9 +127,9 @@ describe("a channel, by WebSocket", () => {
 
   test.each([
     ["__proto__", "__proto__"],
-    ["one that is too long", `room:${"x".repeat(251)}`],
-    ["one with half a character", "room:\ud800"],
-    ["an empty one", ""],
+    ["an overlong topic", `room:${"x".repeat(251)}`],
+    ["a lone surrogate", "room:\ud800"],
+    ["an empty topic", ""],
   ])("a join with a malicious topic is refused: %s", async (_what, topic) => {
     client.send("1", "1", topic, "phx_join", {});
     expect(await client.take()).toEqual([["1", "1", topic, "phx_reply", ERROR("unmatched topic")]]);

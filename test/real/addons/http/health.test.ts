@@ -5,7 +5,11 @@ import type { HttpClient } from "../../../support/http-client.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
 import { ServiceStage } from "../../../support/service-stage.ts";
 
-async function says(client: HttpClient, status: number, failing: readonly string[]): Promise<void> {
+async function expectReadiness(
+  client: HttpClient,
+  status: number,
+  failing: readonly string[],
+): Promise<void> {
   await eventually(async () => {
     const { body, status: is } = await client.get("/readyz");
     const checks = body["checks"] as readonly { readonly name: string; readonly ok: boolean }[];
@@ -22,12 +26,12 @@ describe("readiness", () => {
   test("readiness fails during a bus outage and then recovers, while liveness stays OK", async () => {
     await using stage = await ServiceStage.start();
     const { client } = await stage.serve();
-    await says(client, 200, []);
+    await expectReadiness(client, 200, []);
     stage.nats.signal("SIGSTOP");
-    await says(client, 503, ["bus"]);
+    await expectReadiness(client, 503, ["bus"]);
     expect((await client.get("/livez")).status).toBe(200);
     stage.nats.signal("SIGCONT");
-    await says(client, 200, []);
+    await expectReadiness(client, 200, []);
   });
 
   test("readiness fails while a majority of the lease servers is down, and then recovers", async () => {
@@ -39,11 +43,11 @@ describe("readiness", () => {
         { ttlMs: 2_000 },
       );
       const { client } = await stage.serve({}, { leases });
-      await says(client, 200, []);
+      await expectReadiness(client, 200, []);
       for (const server of servers.slice(1)) server.signal("SIGSTOP");
-      await says(client, 503, ["leases"]);
+      await expectReadiness(client, 503, ["leases"]);
       for (const server of servers.slice(1)) server.signal("SIGCONT");
-      await says(client, 200, []);
+      await expectReadiness(client, 200, []);
     } finally {
       for (const server of servers) await server[Symbol.asyncDispose]();
     }

@@ -151,8 +151,8 @@ describe("WebSocket authorization", () => {
 
   test.each([
     ["without a token", [], "401"],
-    ["with a wrong one", ["rollcall.token.0123456789abcdef"], "401"],
-    ["with one for reading", [`rollcall.token.${READER}`], "403"],
+    ["with a wrong token", ["rollcall.token.0123456789abcdef"], "401"],
+    ["with a read-only token", [`rollcall.token.${READER}`], "403"],
   ])("a WebSocket %s is refused", async (_what, protocols, status) => {
     await expect(SocketClient.connect(guarded.service.url, "/v1/socket", protocols)).rejects.toThrow(status);
   });

@@ -28,7 +28,7 @@ afterAll(async () => {
   await stage?.[Symbol.asyncDispose]();
 });
 
-interface Told {
+interface Reply {
   readonly status: number;
   readonly text: string;
   readonly headers: Headers;
@@ -39,7 +39,7 @@ async function ask(
   path: string,
   body?: string | Buffer,
   headers: Readonly<Record<string, string>> = {},
-): Promise<Told> {
+): Promise<Reply> {
   const answer = await fetch(`${served.service.url}${path}`, {
     method,
     headers: { authorization: `Bearer ${ADMIN}`, "content-type": "application/json", ...headers },
@@ -49,16 +49,16 @@ async function ask(
 }
 
 /** Sends the text, and returns everything that the server sends until it closes the connection. */
-async function say(text: string): Promise<string> {
+async function sendRaw(text: string): Promise<string> {
   const socket = connect(served.service.port, "127.0.0.1");
-  let said = "";
+  let response = "";
   socket.on("data", (data) => {
-    said += data.toString();
+    response += data.toString();
   });
   socket.on("error", () => {});
   socket.write(`${text}\r\n\r\n`);
   await new Promise((resolve) => socket.on("close", resolve));
-  return said;
+  return response;
 }
 
 describe("a value in a body", () => {
@@ -100,10 +100,10 @@ describe("a body", () => {
       Buffer.from(CALL, "latin1"),
       { "content-type": 'application/json ; charset="ISO-8859-1"' },
     ],
-    ["packed by gzip", gzipSync(CALL), { "content-encoding": "GZip" }],
-    ["packed by deflate", deflateSync(CALL), { "content-encoding": "deflate" }],
-    ["packed by deflate without a header", deflateRawSync(CALL), { "content-encoding": "deflate" }],
-    ["packed by brotli", brotliCompressSync(CALL), { "content-encoding": "br" }],
+    ["compressed with gzip", gzipSync(CALL), { "content-encoding": "GZip" }],
+    ["compressed with deflate", deflateSync(CALL), { "content-encoding": "deflate" }],
+    ["compressed with raw deflate", deflateRawSync(CALL), { "content-encoding": "deflate" }],
+    ["compressed with brotli", brotliCompressSync(CALL), { "content-encoding": "br" }],
   ])("an HTTP body %s is decoded correctly", async (_what, body, headers) => {
     expect(await ask("POST", "/v1/call", body, headers)).toMatchObject({
       status: 200,
@@ -112,44 +112,38 @@ describe("a body", () => {
   });
 
   test.each<[string, Buffer, Record<string, string>, number, RegExp]>([
+    ["in an undeclared charset", Buffer.from(CALL, "latin1"), {}, 400, /is not valid UTF-8.*charset=/],
     [
-      "in an encoding that it does not name",
-      Buffer.from(CALL, "latin1"),
-      {},
-      400,
-      /is not valid UTF-8.*charset=/,
-    ],
-    [
-      "in an encoding that nobody knows",
+      "in an unknown charset",
       Buffer.from(CALL),
       { "content-type": "application/json; charset=x" },
       415,
       /charset "x"/,
     ],
     [
-      "that is not packed as it says",
+      "that does not match its Content-Encoding",
       Buffer.from(CALL),
       { "content-encoding": "gzip" },
       400,
       /is not valid gzip/,
     ],
     [
-      "packed by what is not known",
+      "with an unknown Content-Encoding",
       gzipSync(CALL),
       { "content-encoding": "compress" },
       415,
       /gzip, deflate, br/,
     ],
     [
-      "that is small, and huge unpacked",
+      "that is too large after decompression",
       gzipSync(Buffer.alloc(50_000_000, " ")),
       { "content-encoding": "gzip" },
       413,
       /up to 1048576 bytes/,
     ],
-    ["that is no JSON", Buffer.from("{'a':1}"), {}, 400, /is not valid JSON: .+/],
+    ["that is not JSON", Buffer.from("{'a':1}"), {}, 400, /is not valid JSON: .+/],
     [
-      "with a key that is not known",
+      "with an unknown field",
       Buffer.from('{"to":{"name":"x"},"message":1,"timeout":5}'),
       {},
       400,
@@ -217,7 +211,7 @@ describe("behind a proxy", () => {
     ["/v1/nodes", "evil.example", "403"],
   ])("behind a proxy, a request for %s with host %s gets status %s", async (path, host, status) => {
     const words = `host: ${host}\r\nauthorization: Bearer ${ADMIN}\r\nconnection: close`;
-    expect((await say(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
+    expect((await sendRaw(`GET ${path} HTTP/1.1\r\n${words}`)).slice(9, 12)).toBe(status);
   });
 
   test("the HTTP keep-alive timeout is configurable, and by default exceeds that of load balancers", async () => {
@@ -239,20 +233,30 @@ describe("required response headers", () => {
 
   test.each([
     ["a wrong method", `DELETE /v1/sessions HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 405, "allow: POST"],
-    ["a method that is taken nowhere", `PATCH /livez HTTP/1.1\r\n${CLOSE}`, 405, "allow: GET, HEAD"],
+    ["a method that no route supports", `PATCH /livez HTTP/1.1\r\n${CLOSE}`, 405, "allow: GET, HEAD"],
     [
-      "a WebSocket that begins otherwise",
+      "an unsupported WebSocket handshake",
       `POST /v1/socket HTTP/1.1\r\n${UPGRADE}\r\n${KNOWN}`,
       405,
       "allow: GET",
     ],
-    ["no WebSocket", `GET /v1/socket HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 426, "upgrade: websocket"],
-    ["no token", `GET /v1/nodes HTTP/1.1\r\n${CLOSE}`, 401, 'www-authenticate: Bearer realm="rollcall"'],
-    ["a WebSocket without one", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
+    [
+      "a plain request for a WebSocket route",
+      `GET /v1/socket HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`,
+      426,
+      "upgrade: websocket",
+    ],
+    [
+      "a request without a token",
+      `GET /v1/nodes HTTP/1.1\r\n${CLOSE}`,
+      401,
+      'www-authenticate: Bearer realm="rollcall"',
+    ],
+    ["a WebSocket without a token", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
   ])("the response to %s has the header that HTTP requires", async (_what, request, status, header) => {
-    const said = await say(request);
-    expect(said.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
-    expect(said).toContain(`\r\n${header}`);
+    const response = await sendRaw(request);
+    expect(response.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
+    expect(response).toContain(`\r\n${header}`);
   });
 
   test("an unknown HTTP path returns 404 for every method", async () => {

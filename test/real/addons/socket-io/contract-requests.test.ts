@@ -2,14 +2,18 @@ import { instrument } from "@socket.io/admin-ui";
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
-import { heardBy, next, roundTrip, stagePerTest } from "./stage.ts";
+import { fixturePerTest, next, receivedFrom, roundTrip } from "./fixture.ts";
 
-const stage = stagePerTest();
+const fixture = fixturePerTest();
 
 describe.concurrent("requests", () => {
   test("a Socket.IO broadcast collects acknowledgements from all selected clients", async () => {
-    const [a, b, c] = await stage().trio();
-    const guests = [await stage().guest(a), await stage().guest(b, ["x"]), await stage().guest(c, ["x"])];
+    const [a, b, c] = await fixture().trio();
+    const guests = [
+      await fixture().guest(a),
+      await fixture().guest(b, ["x"]),
+      await fixture().guest(c, ["x"]),
+    ];
     const ids = guests.map(({ socket }) => socket.id);
     const patient = a.io.timeout(PATIENCE_MS);
     expect((await patient.emitWithAck("ask")).sort()).toEqual(ids.toSorted());
@@ -23,8 +27,8 @@ describe.concurrent("requests", () => {
   });
 
   test("a timed-out Socket.IO broadcast leaks no acknowledgement callbacks", async () => {
-    const [a, b] = await stage().pair();
-    const guests = [await stage().guest(a), await stage().guest(b)];
+    const [a, b] = await fixture().pair();
+    const guests = [await fixture().guest(a), await fixture().guest(b)];
     const asked = guests.map(({ client }) => next(client, "ignored"));
     await expect(a.io.timeout(20).emitWithAck("ignored")).rejects.toThrow("timed out");
     await Promise.all(asked);
@@ -33,9 +37,9 @@ describe.concurrent("requests", () => {
   });
 
   test("fetchSockets describes sockets despite cyclic data", async () => {
-    const [a, b] = await stage().pair();
-    const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
-    await stage().guest(b);
+    const [a, b] = await fixture().pair();
+    const [near, far] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x"])];
+    await fixture().guest(b);
     const data = { name: "Ada", bytes: Buffer.of(1), long: "x".repeat(1_000_000) };
     far.socket.data = { ...data, socket: far.socket, big: 1n };
     Object.assign(far.socket.handshake, { sessionStore: {} });
@@ -50,15 +54,15 @@ describe.concurrent("requests", () => {
   });
 
   test("a remote Socket.IO socket can acknowledge, join rooms and be disconnected", async () => {
-    const [a, b] = await stage().pair();
-    const guest = await stage().guest(b);
+    const [a, b] = await fixture().pair();
+    const guest = await fixture().guest(b);
     const [remote = expect.unreachable()] = await a.io.fetchSockets();
     const ask = (timeoutMs: number): Promise<unknown> => remote.timeout(timeoutMs).emitWithAck("ask");
     expect(await ask(PATIENCE_MS)).toBe(guest.socket.id);
     remote.join(["x", "y"]);
     remote.leave("y");
     remote.emit("say", 1);
-    expect(await heardBy(a, guest)).toEqual([[1]]);
+    expect(await receivedFrom(a, guest)).toEqual([[1]]);
     expect([...guest.socket.rooms]).toEqual([guest.socket.id, "x"]);
     remote.disconnect(true);
     await next(guest.client, "disconnect");
@@ -66,7 +70,7 @@ describe.concurrent("requests", () => {
   });
 
   test("serverSideEmit reaches the other servers only", async () => {
-    const [a, b, c] = await stage().trio();
+    const [a, b, c] = await fixture().trio();
     const told: unknown[] = [];
     for (const [index, { io }] of [a, b, c].entries()) {
       io.on("tell", (value) => told.push([index, value]));
@@ -86,8 +90,8 @@ describe.concurrent("requests", () => {
   });
 
   test("Socket.IO socket counts follow joins, leaves and disconnects", async () => {
-    const [a, b] = await stage().pair();
-    const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x", "y"])];
+    const [a, b] = await fixture().pair();
+    const [near, far] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x", "y"])];
     const adapter = adapterOf(a.io);
     const rooms = { [near.socket.id]: 1, [far.socket.id]: 1, x: 2, y: 1 };
     expect([adapter.socketCount(), adapter.socketCount("x"), adapter.socketCount("z")]).toEqual([2, 2, 0]);
@@ -102,10 +106,10 @@ describe.concurrent("requests", () => {
   });
 
   test("the Socket.IO Admin UI manages sockets of other servers", async () => {
-    const [a, b] = await stage().pair();
+    const [a, b] = await fixture().pair();
     for (const { io } of [a, b]) instrument(io, { auth: false, mode: "development" });
-    const guest = await stage().guest(b);
-    const { client: admin } = stage().client(a.port, "/admin");
+    const guest = await fixture().guest(b);
+    const { client: admin } = fixture().client(a.port, "/admin");
     const [sockets] = await next(admin, "all_sockets");
     expect(sockets).toContainEqual(expect.objectContaining({ id: guest.socket.id, transport: "websocket" }));
     const joined = next(admin, "room_joined");

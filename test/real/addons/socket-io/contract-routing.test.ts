@@ -1,28 +1,28 @@
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
-import { heardBy, next, range, roundTrip, stagePerTest } from "./stage.ts";
+import { fixturePerTest, next, range, receivedFrom, roundTrip } from "./fixture.ts";
 
-const stage = stagePerTest();
+const fixture = fixturePerTest();
 
 /** The proxy can delay everything to and from the second server. */
 async function delayedPair() {
-  const proxy = await stage().proxy();
-  const [a, b] = await stage().pair({}, { busPort: proxy.port });
+  const proxy = await fixture().proxy();
+  const [a, b] = await fixture().pair({}, { busPort: proxy.port });
   return { a, b, proxy };
 }
 
 describe.concurrent("routing", () => {
   test("a Socket.IO server without members of a room receives none of its emits", async () => {
-    const [a, b, c] = await stage().trio();
-    const [member, former] = [await stage().guest(b, ["x"]), await stage().guest(c, ["x"])];
+    const [a, b, c] = await fixture().trio();
+    const [member, former] = [await fixture().guest(b, ["x"]), await fixture().guest(c, ["x"])];
     former.socket.leave("x");
     await roundTrip(a);
     const [before, text] = [c.traffic.bytes, "x".repeat(500_000)];
     a.io.to("x").emit("say", text);
     a.io.to(member.socket.id).emit("say", text);
     a.io.of("/elsewhere").emit("say", text);
-    await heardBy(a, member);
+    await receivedFrom(a, member);
     expect(member.heard).toHaveLength(2);
     // Heartbeats still cause some traffic.
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
@@ -30,7 +30,7 @@ describe.concurrent("routing", () => {
 
   test("Socket.IO emits sent before a room join has replicated are forwarded", async () => {
     const { a, b, proxy } = await delayedPair();
-    const guest = await stage().guest(b);
+    const guest = await fixture().guest(b);
     a.io.to("x").emit("say", "before the join");
     await roundTrip(a);
     proxy.stall();
@@ -39,7 +39,7 @@ describe.concurrent("routing", () => {
     const answers = a.io.to("x").timeout(PATIENCE_MS).emitWithAck("ask");
     const sockets = a.io.in("x").timeout(PATIENCE_MS).fetchSockets();
     proxy.heal();
-    expect(await heardBy(a, guest)).toEqual([range(3)]);
+    expect(await receivedFrom(a, guest)).toEqual([range(3)]);
     expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);
   });
 
@@ -47,7 +47,7 @@ describe.concurrent("routing", () => {
     const { a, b, proxy } = await delayedPair();
     proxy.stall();
     b.io.of("/new");
-    const { client, heard } = stage().client(b.port, "/new");
+    const { client, heard } = fixture().client(b.port, "/new");
     await next(client, "connect");
     a.io.of("/new").emit("say", "namespace");
     a.io
@@ -61,18 +61,18 @@ describe.concurrent("routing", () => {
 
   test("a Socket.IO emit stays ahead of socketsLeave, even before the join has replicated", async () => {
     const { a, b, proxy } = await delayedPair();
-    const guest = await stage().guest(b);
+    const guest = await fixture().guest(b);
     proxy.stall();
     guest.socket.join("x");
     a.io.to("x").emit("say", "bye");
     a.io.socketsLeave("x");
     proxy.heal();
-    expect(await heardBy(a, guest)).toEqual([["bye"]]);
+    expect(await receivedFrom(a, guest)).toEqual([["bye"]]);
   });
 
   test("an awaited Socket.IO join waits only for reachable servers", async () => {
     const { a, b, proxy } = await delayedPair();
-    const guest = await stage().guest(a);
+    const guest = await fixture().guest(a);
     const beganMs = performance.now();
     await guest.socket.join("x");
     // On a slow machine the join may have timed out.
@@ -87,11 +87,11 @@ describe.concurrent("routing", () => {
     "Socket.IO rooms excluded from replication work when configured on %s",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
-      const [a, b] = await stage().pair(where === "both servers" ? partial : {}, partial);
-      const guest = await stage().guest(b, ["chat:1", "quiet"]);
+      const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);
+      const guest = await fixture().guest(b, ["chat:1", "quiet"]);
       const rooms = ["chat:1", "quiet", guest.socket.id];
       for (const room of rooms) a.io.to(room).emit("say", room);
-      expect(await heardBy(a, guest)).toEqual([rooms]);
+      expect(await receivedFrom(a, guest)).toEqual([rooms]);
       expect(await a.io.in("quiet").fetchSockets()).toHaveLength(1);
       expect([...adapterOf(a.io).roomCounts()]).toEqual([["chat:1", 1]]);
       expect([a, b].map(({ io }) => adapterOf(io).socketCount("quiet"))).toEqual([0, 1]);

@@ -2,17 +2,17 @@ import { describe, expect, test } from "vitest";
 import { InvalidArgumentError, TimeoutError } from "../../../../src/index.ts";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { heardBy, next, range, stagePerTest } from "./stage.ts";
+import { fixturePerTest, next, range, receivedFrom } from "./fixture.ts";
 
-const stage = stagePerTest();
+const fixture = fixturePerTest();
 
 describe.concurrent("an emitter", () => {
   test("a Socket.IO emitter targets the selected sockets, and keeps commands in order", async () => {
-    const [a, b] = await stage().pair();
+    const [a, b] = await fixture().pair();
     b.io.of("/orders");
-    const [x, y] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x", "y"])];
-    const orders = await stage().guest(b, [], "/orders");
-    const { emitter } = await stage().emitter();
+    const [x, y] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x", "y"])];
+    const orders = await fixture().guest(b, [], "/orders");
+    const { emitter } = await fixture().emitter();
     await emitter.flushed();
     emitter.of("orders").volatile.compress(false).emit("say", Buffer.of(1));
     emitter.to("x").except("y").emit("say", "except");
@@ -21,16 +21,16 @@ describe.concurrent("an emitter", () => {
     emitter.socketsLeave(["z"]);
     emitter.to("z").emit("say", "left");
     await emitter.flushed();
-    expect(await heardBy(a, x, y, orders)).toEqual([["except"], ["joined"], [Buffer.of(1)]]);
+    expect(await receivedFrom(a, x, y, orders)).toEqual([["except"], ["joined"], [Buffer.of(1)]]);
     emitter.in("y").disconnectSockets();
     await next(y.client, "disconnect");
     expect(x.socket.connected).toBe(true);
   });
 
   test("a Socket.IO emitter flushes a burst on drain, and reports one that stop() cuts off", async () => {
-    const guest = await stage().guest(await stage().site());
+    const guest = await fixture().guest(await fixture().site());
     const burst = async (ending: "drain" | "stop") => {
-      const { emitter, errors, node } = await stage().emitter();
+      const { emitter, errors, node } = await fixture().emitter();
       for (const _ of range(60)) emitter.emit("say", "x".repeat(100_000));
       await node[ending]();
       return String(errors);
@@ -41,10 +41,10 @@ describe.concurrent("an emitter", () => {
   });
 
   test("a Socket.IO emitter receives acknowledgements without counting as a server", async () => {
-    const site = await stage().site();
-    const { id } = (await stage().guest(site, ["x"])).socket;
+    const site = await fixture().site();
+    const { id } = (await fixture().guest(site, ["x"])).socket;
     site.io.on("double", (value, answer) => answer(2 * value));
-    const { emitter } = await stage().emitter();
+    const { emitter } = await fixture().emitter();
     await emitter.flushed();
     expect([emitter.socketCount(), emitter.roomCounts().get("x")]).toEqual([1, 1]);
     expect(await emitter.emitWithAck("ask")).toEqual([id]);
@@ -59,8 +59,8 @@ describe.concurrent("an emitter", () => {
   });
 
   test("a Socket.IO emitter delivers emits made just before node.stop()", async () => {
-    const guest = await stage().guest(await stage().site(), ["x"]);
-    const { emitter, node } = await stage().emitter();
+    const guest = await fixture().guest(await fixture().site(), ["x"]);
+    const { emitter, node } = await fixture().emitter();
     for (const index of range(50)) emitter.to("x").emit("say", index);
     await node.stop();
     await eventually(() => guest.heard.length >= 50);
@@ -68,7 +68,7 @@ describe.concurrent("an emitter", () => {
   });
 
   test("a Socket.IO emitter reports invalid values, missing servers and use after close", async () => {
-    const { emitter, errors } = await stage().emitter();
+    const { emitter, errors } = await fixture().emitter();
     expect(() => emitter.emit("disconnect")).toThrow(InvalidArgumentError);
     expect(() => emitter.emit("say", () => undefined)).toThrow("emitWithAck");
     emitter.emit("say", 1n);

@@ -5,41 +5,52 @@ import { programOf } from "../../../programs/program.ts";
 import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { OsProcess } from "../../../support/os-process.ts";
-import { acquainted, heardBy, range, roundTrip, type Site, type SiteOptions, stagePerTest } from "./stage.ts";
+import {
+  fixturePerTest,
+  range,
+  receivedFrom,
+  roundTrip,
+  type TestServer,
+  type TestServerOptions,
+  untilServersKnown,
+} from "./fixture.ts";
 
-const stage = stagePerTest();
+const fixture = fixturePerTest();
 
 const GRACE = {
   shorter: {},
   longer: { busGraceMs: 300, disconnectGraceMs: 200 },
 } as const;
 
-const isAlone = ({ io }: Site): boolean => adapterOf(io).stats().servers === 0;
+const isAlone = ({ io }: TestServer): boolean => adapterOf(io).stats().servers === 0;
 
 /** Starts a sender, and a client whose server is cut off from the bus until `heal()`. */
-async function cutOff(adapter: NonNullable<SiteOptions["adapter"]>) {
-  const proxy = await stage().proxy();
+async function cutOff(adapter: NonNullable<TestServerOptions["adapter"]>) {
+  const proxy = await fixture().proxy();
   const failureDetection = GRACE.longer;
-  const [a, b] = await stage().pair({ adapter, failureDetection }, { busPort: proxy.port, failureDetection });
-  const guest = await stage().guest(b);
+  const [a, b] = await fixture().pair(
+    { adapter, failureDetection },
+    { busPort: proxy.port, failureDetection },
+  );
+  const guest = await fixture().guest(b);
   proxy.cut();
   await eventually(() => isAlone(a));
   const heal = async (): Promise<void> => {
     proxy.heal();
-    await acquainted([a, b]);
+    await untilServersKnown([a, b]);
   };
   return { a, guest, heal };
 }
 
 describe.concurrent("faults", () => {
   test("pending Socket.IO requests settle when a server is killed", async () => {
-    const [a, b] = await stage().pair({ failureDetection: { disconnectGraceMs: 750 } }, {});
-    const survivor = await stage().guest(b);
+    const [a, b] = await fixture().pair({ failureDetection: { disconnectGraceMs: 750 } }, {});
+    const survivor = await fixture().guest(b);
     b.io.on("ask", (answer) => answer("b"));
     const program = programOf(new URL("faults-server.ts", import.meta.url));
-    const victim = stage().own(new OsProcess([program, stage().cluster, `${stage().natsPort}`]));
+    const victim = fixture().own(new OsProcess([program, fixture().cluster, `${fixture().natsPort}`]));
     await victim.says(/^\d+\n/m);
-    stage().client(Number(victim.lines[0]));
+    fixture().client(Number(victim.lines[0]));
     await eventually(() => adapterOf(a.io).socketCount() === 2);
     const [lost = expect.unreachable()] = await a.io.except(survivor.socket.id).fetchSockets();
     victim.signal("SIGSTOP");
@@ -57,10 +68,10 @@ describe.concurrent("faults", () => {
   test.for(["shorter", "longer"] as const)(
     "bus outages %s than busGraceMs lose no Socket.IO emit",
     async (length) => {
-      const nats = stage().own(await NatsServer.start());
-      const [a, b] = await stage().pair({ busPort: nats.port, failureDetection: GRACE[length] });
-      const [near, far] = [await stage().guest(a, ["x"]), await stage().guest(b, ["x"])];
-      const late = await stage().guest(b);
+      const nats = fixture().own(await NatsServer.start());
+      const [a, b] = await fixture().pair({ busPort: nats.port, failureDetection: GRACE[length] });
+      const [near, far] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x"])];
+      const late = await fixture().guest(b);
       let sent = 0;
       const emit = (): void => range(100).forEach(() => void a.io.to("x").emit("say", sent++));
       emit();
@@ -78,15 +89,15 @@ describe.concurrent("faults", () => {
       await nats.run();
       emit();
       await eventually(() => far.heard.length >= sent && late.heard.length > 0);
-      expect(await heardBy(a, far, late)).toEqual([range(sent), ["joined meanwhile"]]);
+      expect(await receivedFrom(a, far, late)).toEqual([range(sent), ["joined meanwhile"]]);
       expect([...a.errors, ...b.errors]).toEqual([]);
     },
   );
 
   test("dropped bus connections lose and repeat no Socket.IO emit", async () => {
-    const [left, right] = [await stage().proxy(), await stage().proxy()];
-    const [a, b] = await stage().pair({ busPort: left.port }, { busPort: right.port });
-    const guest = await stage().guest(b);
+    const [left, right] = [await fixture().proxy(), await fixture().proxy()];
+    const [a, b] = await fixture().pair({ busPort: left.port }, { busPort: right.port });
+    const guest = await fixture().guest(b);
     let sent = 0;
     for (const proxy of [left, right]) {
       const { connections } = proxy;
@@ -98,7 +109,7 @@ describe.concurrent("faults", () => {
       proxy.heal();
       await eventually(() => proxy.connections > connections && guest.heard.length >= sent);
     }
-    expect(await heardBy(a, guest)).toEqual([range(sent)]);
+    expect(await receivedFrom(a, guest)).toEqual([range(sent)]);
   });
 
   test("volatile Socket.IO emits are not buffered for unreachable servers", async () => {
@@ -106,14 +117,14 @@ describe.concurrent("faults", () => {
     a.io.volatile.emit("say", "volatile");
     a.io.emit("say", "kept");
     await heal();
-    expect(await heardBy(a, guest)).toEqual([["kept"]]);
+    expect(await receivedFrom(a, guest)).toEqual([["kept"]]);
   });
 
   test("emitWithAck is buffered for an unreachable Socket.IO server", async () => {
     const { a, guest, heal } = await cutOff({});
     expect(await a.io.timeout(PATIENCE_MS).emitWithAck("say", "asked")).toEqual([]);
     await heal();
-    expect((await heardBy(a, guest)).flat()[0]).toBe("asked");
+    expect((await receivedFrom(a, guest)).flat()[0]).toBe("asked");
   });
 
   test("closing a Socket.IO server reports a peer that is unreachable", async () => {
@@ -132,7 +143,7 @@ describe.concurrent("faults", () => {
     expect(adapterOf(a.io).stats().overflows).toBe(a.errors.length);
     await heal();
     a.io.emit("say", 500);
-    await heardBy(a, guest);
+    await receivedFrom(a, guest);
     expect(guest.heard.length).toBeLessThan(500);
     expect(guest.heard).toEqual(range(501).slice(-guest.heard.length));
   });
@@ -144,7 +155,7 @@ describe.concurrent("faults", () => {
     await heal();
     await roundTrip(a);
     a.io.to(guest.socket.id).emit("say", "back");
-    await heardBy(a, guest);
+    await receivedFrom(a, guest);
     expect(guest.heard.filter((text) => text !== "may be lost")).toEqual(["back"]);
     expect(adapterOf(a.io).socketCount()).toBe(1);
   });

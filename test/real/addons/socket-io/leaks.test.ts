@@ -2,18 +2,18 @@ import { expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { collectGarbage } from "../../../support/heap.ts";
-import { next, range, roundTrip, stagePerTest } from "./stage.ts";
+import { fixturePerTest, next, range, roundTrip } from "./fixture.ts";
 
-const stage = stagePerTest();
+const fixture = fixturePerTest();
 
 test("the Socket.IO adapter leaks no memory for closed namespaces and sockets", async () => {
-  const [a, b] = await stage().pair({ server: { cleanupEmptyChildNamespaces: true } });
+  const [a, b] = await fixture().pair({ server: { cleanupEmptyChildNamespaces: true } });
   const remains: WeakRef<object>[] = [];
   b.io.of(/^\/team-/).on("connection", (socket) => {
     remains.push(new WeakRef(socket), new WeakRef(socket.nsp.adapter));
     socket.join(["shared", `user:${socket.id}`]);
   });
-  const { client } = await stage().guest(b);
+  const { client } = await fixture().guest(b);
   const names = range(1_000).map((index) => `/team-${index}`);
   const sockets = names.map((name) => client.io.socket(name));
   await Promise.all(sockets.map((socket) => next(socket, "connect")));

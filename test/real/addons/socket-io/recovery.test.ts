@@ -3,7 +3,7 @@ import { adapterOf } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
-import { flushed, type Host, park, Stage, socketOf, welcome } from "./recovery-stage.ts";
+import { dropAndWait, flushed, type Host, RecoveryFixture, socketOf, welcome } from "./recovery-fixture.ts";
 
 let nats: NatsServer;
 beforeAll(async () => {
@@ -24,44 +24,44 @@ const statsOf = ({ io }: Host) => adapterOf(io).stats();
 
 describe.concurrent("Socket.IO connection state recovery", () => {
   test("a Socket.IO client recovers its session repeatedly, on the same and other servers", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
     const { id } = client;
     const data = { user: "ann", key: Buffer.from([1, 2]) };
     socketOf(a, client).data = data;
-    for (const from of [a, b, (await stage.emitter()).to("room")]) stage.stream(from);
+    for (const from of [a, b, (await fixture.emitter()).to("room")]) fixture.stream(from);
     for (const [round, to] of [a, b, b, a, b, a, a, b].entries()) {
       await client.drop();
-      if (round % 2 === 0) await stage.traffic();
+      if (round % 2 === 0) await fixture.traffic();
       expect(await client.connect(to)).toBe(true);
       expect(socketOf(to, client)).toMatchObject({ id, data, rooms: new Set([id, "room"]) });
     }
-    await stage.expectComplete(client);
+    await fixture.expectComplete(client);
     expect([a, b].map((host) => statsOf(host).sessions)).toEqual([0, 1]);
   });
 
   test("a Socket.IO client recovers its session while its old connection still seems open", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
     await using proxy = await TcpProxy.start(a.port);
-    const client = await stage.client(proxy);
-    for (const from of [a, b]) stage.stream(from);
+    const client = await fixture.client(proxy);
+    for (const from of [a, b]) fixture.stream(from);
     for (const to of [proxy, b]) {
-      await stage.traffic();
+      await fixture.traffic();
       proxy.stall();
-      await stage.traffic();
+      await fixture.traffic();
       proxy.acceptNew();
       expect(await client.move(to)).toBe(true);
     }
-    await stage.expectComplete(client);
+    await fixture.expectComplete(client);
     expect(a.io.sockets.sockets.size).toBe(0);
   });
 
   test("recovering a Socket.IO session closes its old connection if that is still alive", async () => {
-    await using stage = new Stage(nats.url);
-    const host = await stage.server();
-    const [first, second] = [await stage.client(host), await stage.client(host)];
+    await using fixture = new RecoveryFixture(nats.url);
+    const host = await fixture.server();
+    const [first, second] = [await fixture.client(host), await fixture.client(host)];
     second.socket.auth = {
       pid: Reflect.get(first.socket, "_pid"),
       offset: Reflect.get(first.socket, "_lastOffset"),
@@ -72,16 +72,16 @@ describe.concurrent("Socket.IO connection state recovery", () => {
   });
 
   test("a recovered Socket.IO client gets exactly the events addressed to it", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
-    await stage.client(a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    await fixture.client(a);
     for (const [from, to] of [
       [a, a],
       [a, b],
     ] as const) {
       const socket = socketOf(from, client);
-      await park(client, from);
+      await dropAndWait(client, from);
       socket.emit("note", "direct");
       socket.emit("note", "wants an answer", () => undefined);
       socket.to("room").emit("note", "its own broadcast");
@@ -100,14 +100,14 @@ describe.concurrent("Socket.IO connection state recovery", () => {
   });
 
   test("a recovered Socket.IO client gets the room changes made while it was offline", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
     await socketOf(a, client).join(["left before", "left during"]);
     b.io.to("left before").emit("note", "as a member");
     await eventually(() => client.notes.length === 1);
     await socketOf(a, client).leave("left before");
-    await park(client, a);
+    await dropAndWait(client, a);
     b.io.emit("note", "to all");
     a.io.to("joined").emit("note", "too early");
     b.io.in(client.id).socketsJoin("joined");
@@ -120,13 +120,13 @@ describe.concurrent("Socket.IO connection state recovery", () => {
   });
 
   test("a Socket.IO client recovers after slow, interrupted and refusing middlewares", async () => {
-    await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
-    const [a, b] = await stage.pair();
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const [a, b] = await fixture.pair();
     const held = gate(a, b);
-    const client = await stage.client(a);
-    for (const from of [a, b]) stage.stream(from);
+    const client = await fixture.client(a);
+    for (const from of [a, b]) fixture.stream(from);
     await client.drop();
-    await stage.traffic();
+    await fixture.traffic();
     client.dial(a);
     await eventually(() => held.length === 1);
     const refused = new Promise((resolve) => client.socket.once("connect_error", resolve));
@@ -142,107 +142,109 @@ describe.concurrent("Socket.IO connection state recovery", () => {
     await eventually(() => statsOf(a).pendingRequests > 0);
     held[1]?.();
     await eventually(() => held.length === 3);
-    await stage.traffic();
+    await fixture.traffic();
     held[2]?.();
     expect(await recovered).toBe(true);
-    await stage.expectComplete(client);
+    await fixture.expectComplete(client);
   });
 
   test("a Socket.IO client recovers in a dynamic namespace that gets cleaned up", async () => {
-    await using stage = new Stage(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
-    const [a, b] = await stage.pair();
+    await using fixture = new RecoveryFixture(nats.url, { server: { cleanupEmptyChildNamespaces: true } });
+    const [a, b] = await fixture.pair();
     const [parent] = [a, b].map(({ io }) => io.of(/^\/team-/).on("connection", welcome));
     await using proxy = await TcpProxy.start(a.port);
-    const client = await stage.client(proxy, "/team-1");
-    stage.stream((await stage.emitter("/team-1")).of("/team-1").to("room"));
+    const client = await fixture.client(proxy, "/team-1");
+    fixture.stream((await fixture.emitter("/team-1")).of("/team-1").to("room"));
     proxy.stallOpen();
     expect(await client.move(a)).toBe(true);
     parent?.emit("note", "from the parent");
     await client.drop();
     await eventually(() => !a.io._nsps.has("/team-1"));
-    await stage.traffic();
+    await fixture.traffic();
     expect(await client.connect(b)).toBe(true);
-    await stage.expectComplete(client);
+    await fixture.expectComplete(client);
     expect(client.notes).toEqual(["from the parent"]);
   });
 
   test("a Socket.IO client recovers across a restart of the NATS server", async () => {
     await using own = await NatsServer.start();
-    await using stage = new Stage(own.url);
-    const [a, b] = await stage.pair();
-    const [staying, moving] = [await stage.client(a), await stage.client(a)];
-    for (const from of [a, b]) stage.stream(from);
+    await using fixture = new RecoveryFixture(own.url);
+    const [a, b] = await fixture.pair();
+    const [staying, moving] = [await fixture.client(a), await fixture.client(a)];
+    for (const from of [a, b]) fixture.stream(from);
     await moving.drop();
     await own.kill();
-    await stage.traffic();
+    await fixture.traffic();
     expect(await staying.move(a)).toBe(true);
     await own.run();
-    await stage.expectComplete(staying);
-    await stage.linked();
+    await fixture.expectComplete(staying);
+    await fixture.linked();
     expect(await moving.connect(b)).toBe(true);
-    await stage.expectComplete(moving);
+    await fixture.expectComplete(moving);
   });
 });
 
 describe.concurrent("a deploy", () => {
   test("replacing all Socket.IO servers loses no session", async () => {
-    await using stage = new Stage(nats.url);
-    const old = await stage.pair();
-    const clients = await Promise.all([...old, ...old].map((host) => stage.client(host)));
-    for (const from of [...old, (await stage.emitter()).to("room")]) stage.stream(from);
+    await using fixture = new RecoveryFixture(nats.url);
+    const old = await fixture.pair();
+    const clients = await Promise.all([...old, ...old].map((host) => fixture.client(host)));
+    for (const from of [...old, (await fixture.emitter()).to("room")]) fixture.stream(from);
     const away = clients.slice(2);
     for (const client of away) await client.drop();
-    const fresh = await Promise.all([stage.server(), stage.server()]);
-    await stage.linked();
+    const fresh = await Promise.all([fixture.server(), fixture.server()]);
+    await fixture.linked();
     for (const [index, host] of old.entries()) {
       // The client races the handover of its session.
       const [, recovered] = await Promise.all([
-        stage.close(host),
+        fixture.close(host),
         clients[index]?.move(fresh[index] ?? host),
       ]);
       expect(recovered).toBe(true);
     }
     for (const client of away) expect(await client.connect(fresh[0])).toBe(true);
-    await stage.expectComplete(...clients);
+    await fixture.expectComplete(...clients);
   });
 
   test("replacing two Socket.IO servers at once loses no session", async () => {
-    await using stage = new Stage(nats.url);
-    const [last, ...old] = await Promise.all([stage.server(), stage.server(), stage.server()]);
-    await stage.linked();
-    const clients = await Promise.all(old.map((host) => stage.client(host)));
-    for (const from of [last, ...old]) stage.stream(from);
-    await stage.traffic();
-    await Promise.all(old.map((host) => stage.close(host)));
+    await using fixture = new RecoveryFixture(nats.url);
+    const [last, ...old] = await Promise.all([fixture.server(), fixture.server(), fixture.server()]);
+    await fixture.linked();
+    const clients = await Promise.all(old.map((host) => fixture.client(host)));
+    for (const from of [last, ...old]) fixture.stream(from);
+    await fixture.traffic();
+    await Promise.all(old.map((host) => fixture.close(host)));
     for (const client of clients) expect(await client.move(last)).toBe(true);
-    await stage.expectComplete(...clients);
+    await fixture.expectComplete(...clients);
   });
 
   test("a closing Socket.IO server hands over a session that is still in the middlewares", async () => {
-    await using stage = new Stage(nats.url, WITH_MIDDLEWARES);
-    const [a, b] = await stage.pair();
+    await using fixture = new RecoveryFixture(nats.url, WITH_MIDDLEWARES);
+    const [a, b] = await fixture.pair();
     const held = gate(a);
-    const client = await stage.client(a);
-    stage.stream(b);
+    const client = await fixture.client(a);
+    fixture.stream(b);
     await client.drop();
     client.dial(a);
     await eventually(() => held.length === 1);
-    const closed = stage.close(a);
+    const closed = fixture.close(a);
     held[0]?.();
     await closed;
     await eventually(() => client.socket.io.engine.readyState === "closed");
     expect(await client.connect(b)).toBe(true);
-    await stage.expectComplete(client);
+    await fixture.expectComplete(client);
   });
 });
 
 describe.concurrent("recovery is refused", () => {
   test("Socket.IO recovery is refused for an expired session, which leaks nothing", async () => {
     const server = { connectionStateRecovery: { maxDisconnectionDuration: 50 } };
-    await using stage = new Stage(nats.url, { server: { ...server, pingInterval: 100, pingTimeout: 2_000 } });
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
-    await park(client, a);
+    await using fixture = new RecoveryFixture(nats.url, {
+      server: { ...server, pingInterval: 100, pingTimeout: 2_000 },
+    });
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    await dropAndWait(client, a);
     b.io.to("room").emit("note", "missed");
     await eventually(() => statsOf(a).sessions + statsOf(a).recoveryBytes === 0);
     a.io.to("room").emit("note", "for nobody");
@@ -252,10 +254,13 @@ describe.concurrent("recovery is refused", () => {
   });
 
   test("Socket.IO recovery is refused when missed events exceed recoveryBytes", async () => {
-    await using stage = new Stage(nats.url, { ...WITH_MIDDLEWARES, adapter: { recoveryBytes: 5_000 } });
-    const [a, b] = await stage.pair();
+    await using fixture = new RecoveryFixture(nats.url, {
+      ...WITH_MIDDLEWARES,
+      adapter: { recoveryBytes: 5_000 },
+    });
+    const [a, b] = await fixture.pair();
     const held = gate(a);
-    const client = await stage.client(a);
+    const client = await fixture.client(a);
     for (const to of [b, a]) {
       await client.drop();
       b.io.emit("note", "x".repeat(6_000));
@@ -273,27 +278,27 @@ describe.concurrent("recovery is refused", () => {
   });
 
   test("Socket.IO recovery is refused after a sender's buffer has overflowed", async () => {
-    await using stage = new Stage(nats.url, { adapter: { bufferBytes: 20_000 } });
-    const [a, b] = await stage.pair();
-    const [staying, moving] = [await stage.client(a), await stage.client(a)];
-    for (const client of [staying, moving]) await park(client, a);
+    await using fixture = new RecoveryFixture(nats.url, { adapter: { bufferBytes: 20_000 } });
+    const [a, b] = await fixture.pair();
+    const [staying, moving] = [await fixture.client(a), await fixture.client(a)];
+    for (const client of [staying, moving]) await dropAndWait(client, a);
     b.io.to("room").emit("note", "x".repeat(30_000));
     expect(statsOf(b).overflows).toBe(1);
     expect([await moving.connect(b), await staying.connect(a)]).toEqual([false, false]);
   });
 
   test("Socket.IO recovery is refused if the server exited without handing over its sessions", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
     await a.node.stop();
     expect(await client.move(b)).toBe(false);
   });
 
   test("Socket.IO recovery is refused for forged offsets, session ids and namespaces", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
     const offsets = ["", "__proto__", "x".repeat(100_000)].map((offset) => () => ({ offset }));
     const pids = ["", "constructor", "x".repeat(100_000)].map((pid) => () => ({ pid }));
     const nearby = ["0", "-1", "zzzz"].map((end) => (real: string) => ({
@@ -304,21 +309,21 @@ describe.concurrent("recovery is refused", () => {
       expect(await client.move(index % 3 === 0 ? a : b)).toBe(false);
     }
     b.io.of("/other").on("connection", welcome);
-    const other = await stage.client(b, "/other");
+    const other = await fixture.client(b, "/other");
     other.socket.auth = {
       pid: Reflect.get(client.socket, "_pid"),
       offset: Reflect.get(client.socket, "_lastOffset"),
     };
     expect(await other.move(b)).toBe(false);
     expect(socketOf(b, client).connected).toBe(true);
-    expect(stage.errors).toEqual([]);
+    expect(fixture.errors).toEqual([]);
   });
 
   test("Socket.IO recovery is refused if disconnectSockets() ran while the client was offline", async () => {
-    await using stage = new Stage(nats.url);
-    const [a, b] = await stage.pair();
-    const client = await stage.client(a);
-    await park(client, a);
+    await using fixture = new RecoveryFixture(nats.url);
+    const [a, b] = await fixture.pair();
+    const client = await fixture.client(a);
+    await dropAndWait(client, a);
     b.io.in("room").disconnectSockets();
     await flushed(b);
     expect(await client.connect(a)).toBe(false);

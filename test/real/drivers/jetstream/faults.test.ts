@@ -41,13 +41,13 @@ async function member(options: JetstreamLeasesOptions, name: string): Promise<Me
 }
 
 /** Nodes that compete for one name continuously. The guarantees are checked at each acquisition. */
-class Contest implements AsyncDisposable {
+class NameContention implements AsyncDisposable {
   readonly nodes = new Map<string, QuorumNode>();
   /** Acquisitions by owner. */
   readonly #counts = new Map<string, number>();
   readonly broken: string[] = [];
   /** Violations that are tolerated, because they occurred while copies of the log could differ unnoticed. */
-  readonly excused: string[] = [];
+  readonly tolerated: string[] = [];
   #isExcused = false;
   #lastToken = 0;
   #isOver = false;
@@ -66,7 +66,7 @@ class Contest implements AsyncDisposable {
   }
 
   /** Waits until all nodes, or the listed ones, have acquired the name several more times. */
-  async goesOn(owners: readonly string[] = [...this.nodes.keys()]): Promise<void> {
+  async expectProgress(owners: readonly string[] = [...this.nodes.keys()]): Promise<void> {
     const before = new Map(this.#counts);
     const gained = (owner: string): number => (this.#counts.get(owner) ?? 0) - (before.get(owner) ?? 0);
     await eventually(() => owners.every((owner) => gained(owner) >= 4), {
@@ -77,12 +77,12 @@ class Contest implements AsyncDisposable {
   }
 
   /** Starts tolerating two holders and repeated tokens. */
-  excuse(): void {
+  tolerateViolations(): void {
     this.#isExcused = true;
   }
 
   /** Stops tolerating violations, including those that involve earlier holders and tokens. */
-  excuseNoMore(): void {
+  stopToleratingViolations(): void {
     this.#isExcused = false;
     const holders = [...this.#holding.keys()].filter((owner) => this.#holds(owner));
     if (holders.length > 1) this.broken.push(`${holders.join(" and ")} still hold it`);
@@ -111,7 +111,7 @@ class Contest implements AsyncDisposable {
       if (node.holds("x", claim)) {
         const count = (this.#counts.get(node.owner) ?? 0) + 1;
         this.#counts.set(node.owner, count);
-        const broken = this.#isExcused ? this.excused : this.broken;
+        const broken = this.#isExcused ? this.tolerated : this.broken;
         for (const owner of this.#holding.keys()) {
           if (this.#holds(owner)) broken.push(`${node.owner} and ${owner} hold it`);
         }
@@ -128,13 +128,13 @@ class Contest implements AsyncDisposable {
 }
 
 /** Starts one contender for each server, connected only to that server. */
-async function contend(cluster: NatsCluster): Promise<Contest> {
+async function contend(cluster: NatsCluster): Promise<NameContention> {
   const common = { ttlMs: TTL_MS, replicas: 3 } as const;
   const [a, b, c] = cluster.servers.map(({ url }) => ({ ...common, servers: url }));
   if (a === undefined || b === undefined || c === undefined) throw new Error("there are too few servers");
-  const contest = own(new Contest({ a, b, c }));
+  const contest = own(new NameContention({ a, b, c }));
   await contest.start();
-  await contest.goesOn();
+  await contest.expectProgress();
   return contest;
 }
 
@@ -174,9 +174,9 @@ test.concurrent("leases are granted while a JetStream follower is paused, and af
   const leader = await leaderOf(cluster);
   const follower = cluster.servers.findIndex((server) => server !== leader);
   cluster.servers[follower]?.signal("SIGSTOP");
-  await contest.goesOn([...contest.nodes.keys()].filter((_, index) => index !== follower));
+  await contest.expectProgress([...contest.nodes.keys()].filter((_, index) => index !== follower));
   cluster.servers[follower]?.signal("SIGCONT");
-  await contest.goesOn();
+  await contest.expectProgress();
 });
 
 // On NATS 2.9.10 the former leader permanently keeps messages that the other replicas lack. After the heal, requests
@@ -189,15 +189,15 @@ test.concurrent.each(["reset", "stall"] as const)(
     const contest = await contend(cluster);
     const cutOff = cluster.servers.indexOf(await leaderOf(cluster));
     const others = [0, 1, 2].filter((index) => index !== cutOff);
-    contest.excuse();
+    contest.tolerateViolations();
     for (const index of others) cluster.cut(cutOff, index, how);
-    await contest.goesOn([...contest.nodes.keys()].filter((_, index) => index !== cutOff));
+    await contest.expectProgress([...contest.nodes.keys()].filter((_, index) => index !== cutOff));
     for (const index of others) cluster.heal(cutOff, index);
-    await Promise.all([contest.goesOn(), pause(TTL_MS + MARGIN_MS)]);
-    contest.excuseNoMore();
-    await contest.goesOn();
+    await Promise.all([contest.expectProgress(), pause(TTL_MS + MARGIN_MS)]);
+    contest.stopToleratingViolations();
+    await contest.expectProgress();
     await pause(TTL_MS);
-    await contest.goesOn();
+    await contest.expectProgress();
   },
 );
 

@@ -3,15 +3,15 @@ import { ITEMS_PER_REQUEST } from "../../../../src/lease/limits.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 import { VALUE } from "../../../contract/lease/member.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
-import { RedisStage } from "./leases-stage.ts";
+import { RedisFixture } from "./leases-fixture.ts";
 
 const MANY = 10_000;
 const RENEWALS = 10;
 
 test("a lease renewal costs the same Redis commands for 10,000 names as for one", async () => {
-  await using stage = new RedisStage();
-  const server = await stage.server();
-  const member = await stage.member(redisLeases(server.url, { ttlMs: 600_000 }));
+  await using fixture = new RedisFixture();
+  const server = await fixture.server();
+  const member = await fixture.member(redisLeases(server.url, { ttlMs: 600_000 }));
   const costOfRenewals = async (): Promise<ReadonlyMap<string, number>> => {
     await server.ask("CONFIG", "RESETSTAT");
     for (let count = 0; count < RENEWALS; count += 1) {

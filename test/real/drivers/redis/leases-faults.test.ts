@@ -5,17 +5,17 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { Member, only, VALUE } from "../../../contract/lease/member.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
-import { guardOf, RedisStage, runsOf } from "./leases-stage.ts";
+import { guardOf, RedisFixture, runsOf } from "./leases-fixture.ts";
 
 /** Long enough that nothing expires unless a test waits for it. */
 const TTL_MS = 20_000;
 
-let stage: RedisStage;
+let fixture: RedisFixture;
 beforeEach(() => {
-  stage = new RedisStage();
+  fixture = new RedisFixture();
 });
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 const acquiring = (name: string, claim = 1) => ({
@@ -29,8 +29,8 @@ async function restart(server: RedisServer): Promise<void> {
 
 describe("a Redis server that may have lost leases suspends grants for a guard period", () => {
   test("a Redis server that restarts empty suspends lease grants", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x");
     await server.kill();
     await eventually(() => {
@@ -45,8 +45,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   });
 
   test("a Redis server that restarts from an old snapshot suspends lease grants", async () => {
-    const server = await stage.server({ config: "dbfilename leases.rdb" });
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server({ config: "dbfilename leases.rdb" });
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x");
     await server.ask("SAVE");
     await member.release("x");
@@ -59,8 +59,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   });
 
   test("a Redis server that restarts with all its data still suspends lease grants", async () => {
-    const server = await stage.server({ config: "appendonly yes\nappendfsync always" });
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server({ config: "appendonly yes\nappendfsync always" });
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await member.take("x", { proposal: 7_000 });
     await restart(server);
     const { guard, waitMs } = await guardOf(member.peer);
@@ -74,8 +74,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
 
   test("a Redis primary that was briefly a replica suspends lease grants, despite an unchanged run id", async () => {
     const config = "repl-diskless-sync-delay 0";
-    const [server, other] = [await stage.server({ config }), await stage.server({ config })];
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await other.ask("REPLICAOF", "127.0.0.1", `${server.port}`);
     await eventually(async () =>
       /master_link_status:up/.test(String(await other.ask("INFO", "replication"))),
@@ -94,14 +94,14 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
 
   test("Redis keeps granting leases when only its replication id changes", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
-    const [server, other] = [await stage.server({ config }), await stage.server({ config })];
+    const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const replicationOf = async (of: RedisServer) => String(await of.ask("INFO", "replication"));
     const isLinked = async () => /master_link_status:up/.test(await replicationOf(server));
     // Makes the server a promoted replica, as after a failover.
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
     await eventually(isLinked);
     await server.ask("REPLICAOF", "NO", "ONE");
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     expect(await replicationOf(server)).not.toMatch(/master_replid2:0+\r/);
     await eventually(async () => /master_replid2:0+\r/.test(await replicationOf(server)));
     expect(await member.take("x")).toBe(101);
@@ -111,8 +111,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   });
 
   test("Redis keeps granting leases if an older version left no count of role changes", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("HDEL", "rollcall:{default}:state", "switches");
     expect(await member.renew()).toMatchObject({ kind: "kept" });
     expect(await server.ask("HGET", "rollcall:{default}:state", "switches")).toBe("0");
@@ -120,8 +120,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
 
   test("a Redis primary that was once a replica suspends lease grants, even after its backlog expired", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
-    const [server, other] = [await stage.server({ config }), await stage.server({ config })];
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     const follow = async (from: RedisServer, to: RedisServer): Promise<void> => {
       await from.ask("REPLICAOF", "127.0.0.1", `${to.port}`);
       await eventually(async () =>
@@ -138,8 +138,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
 
   test("a Redis server paused for over half a TTL suspends lease grants, despite queued requests", async () => {
     const ttlMs = 1_000;
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs }));
     await member.take("x");
     server.signal("SIGSTOP");
     const late = [member.ask("acquire", acquiring("y")), member.ask("attach", { items: [] })];
@@ -155,13 +155,13 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   const STATE_KEY = "rollcall:{default}:state";
   test.each([
     ["its clock went back", ["HINCRBY", STATE_KEY, "seen", "60000"]],
-    ["another silence followed", ["HSET", STATE_KEY, "seen", "1"]],
-    ["an earlier release began another guard", ["HSET", STATE_KEY, "guard", "theirs"]],
+    ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
+    ["an older version began another suspension", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
     "a renewal does not lift a Redis server's suspension of lease grants if %s",
     async (_, [command, ...args]) => {
-      const server = await stage.server();
-      const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+      const server = await fixture.server();
+      const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
       await server.ask("HINCRBY", STATE_KEY, "seen", `${-0.6 * TTL_MS}`);
       await guardOf(member.peer);
       await server.ask(command, ...args);
@@ -170,8 +170,8 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   );
 
   test("a Redis server whose clock went backwards suspends lease grants", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     // Moves the time of the last request one second ahead, as if the clock had since gone back.
     await server.ask("HINCRBY", "rollcall:{default}:state", "seen", "1000");
     const first = await guardOf(member.peer);
@@ -183,9 +183,9 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
   });
 
   test("a new Redis lease server delays grants by the longest TTL that any client uses", async () => {
-    const server = await stage.server();
-    const brief = stage.peer(redisLeases(server.url, { ttlMs: 1_000 }), "brief");
-    const long = stage.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "long");
+    const server = await fixture.server();
+    const brief = fixture.peer(redisLeases(server.url, { ttlMs: 1_000 }), "brief");
+    const long = fixture.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "long");
     expect((await guardOf(brief)).waitMs).toBeLessThan(2_000);
     expect((await guardOf(long)).waitMs).toBeGreaterThan(TTL_MS - 2_000);
   });
@@ -193,10 +193,10 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
 
 describe("lease requests run at most once", () => {
   test("a Redis lease request is not repeated if its connection breaks before the reply", async () => {
-    const server = await stage.server();
-    const proxy = await stage.proxy(server.port);
+    const server = await fixture.server();
+    const proxy = await fixture.proxy(server.port);
     const store = redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: TTL_MS });
-    const member = await stage.member(store);
+    const member = await fixture.member(store);
     await server.ask("CONFIG", "RESETSTAT");
     server.signal("SIGSTOP");
     const answers: LeaseReply[] = [];
@@ -222,9 +222,9 @@ describe("lease requests run at most once", () => {
   });
 
   test("lease requests made while Redis is disconnected are dropped", async () => {
-    const server = await stage.server();
-    const proxy = await stage.proxy(server.port);
-    const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const proxy = await fixture.proxy(server.port);
+    const member = await fixture.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: TTL_MS }));
     proxy.cut();
     await eventually(() => !member.peer.isConnected(0));
     await server.ask("CONFIG", "RESETSTAT");
@@ -236,8 +236,8 @@ describe("lease requests run at most once", () => {
   });
 
   test("a single lease request still succeeds after SCRIPT FLUSH", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("SCRIPT", "FLUSH");
     expect(await member.take("x")).toBe(101);
     expect(await member.take("y")).toBe(101);
@@ -245,8 +245,8 @@ describe("lease requests run at most once", () => {
   });
 
   test("after SCRIPT FLUSH, pipelined lease requests fail rather than run out of order", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("SCRIPT", "FLUSH");
     const names = Array.from({ length: 10 }, (_, index) => `name ${index}`);
     const replies = await Promise.all(names.map((name) => member.ask("acquire", acquiring(name))));
@@ -260,8 +260,8 @@ describe("lease requests run at most once", () => {
   });
 
   test("lease requests keep their order under repeated SCRIPT FLUSH", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     for (let round = 0; round < 20; round += 1) {
       const flushed = server.ask("SCRIPT", "FLUSH");
       const asked: Promise<LeaseReply>[] = [];
@@ -288,8 +288,8 @@ describe("lease requests run at most once", () => {
 
 describe("connections", () => {
   test("the lease client disconnects from a hung Redis server, and reconnects when it answers", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: 1_000 }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: 1_000 }));
     server.signal("SIGSTOP");
     void member.renew();
     await eventually(() => !member.peer.isConnected(0));
@@ -304,9 +304,9 @@ describe("connections", () => {
   });
 
   test("a Redis lease session survives a connection that a firewall dropped silently", async () => {
-    const server = await stage.server();
-    const proxy = await stage.proxy(server.port);
-    const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: 6_000 }));
+    const server = await fixture.server();
+    const proxy = await fixture.proxy(server.port);
+    const member = await fixture.member(redisLeases(`redis://127.0.0.1:${proxy.port}`, { ttlMs: 6_000 }));
     proxy.stallOpen();
     void member.renew();
     await eventually(() => member.peer.calls.includes("disconnected 0"));
@@ -315,8 +315,8 @@ describe("connections", () => {
   });
 
   test("closing the Redis lease client sends pending requests, and leaves no connection", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     const items = Array.from({ length: 256 }, (_, index) => acquiring(`x ${index}`).items[0]);
     for (let round = 0; round < 20; round += 1) void member.ask("acquire", { items } as never);
     void member.ask("acquire", acquiring("the last"));
@@ -329,10 +329,10 @@ describe("connections", () => {
   });
 
   test("closing the Redis lease client does not wait for a hung server or a pending connect", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS }));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     server.signal("SIGSTOP");
-    const dialling = stage.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "b");
+    const dialling = fixture.peer(redisLeases(server.url, { ttlMs: TTL_MS }), "b");
     void member.renew();
     // The server hangs for longer than the test timeout, so any wait would fail the test.
     await Promise.all([member.peer.close(), dialling.close()]);
@@ -341,9 +341,9 @@ describe("connections", () => {
 });
 
 test("a session whose lease was granted to a rival has expired, even within the same millisecond", async () => {
-  const server = await stage.server();
+  const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: 50, serverStepMs: 0 });
-  const rival = await stage.member(store, "rival");
+  const rival = await fixture.member(store, "rival");
   let granted = 0;
   for (let round = 0; round < 10 || (granted === 0 && round < 100); round += 1) {
     const holders = Array.from(
@@ -386,9 +386,9 @@ test("a session whose lease was granted to a rival has expired, even within the 
 });
 
 test("a request for a name with a full wait queue is refused, and gets no ticket", async () => {
-  const server = await stage.server();
+  const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
-  const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
+  const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
   await a.take("x");
   const asked: Promise<LeaseReply>[] = [];
   for (let claim = 1; claim <= WAITERS_PER_NAME; claim += ITEMS_PER_REQUEST) {
@@ -408,9 +408,9 @@ test("a request for a name with a full wait queue is refused, and gets no ticket
 
 describe("cleanup after ended sessions", () => {
   test("later requests delete the keys of ended sessions in bounded batches, and tokens keep increasing", async () => {
-    const server = await stage.server();
+    const server = await fixture.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
-    const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
+    const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
     const names = Array.from({ length: 200 }, (_, index) => `name ${index}`);
     const items = names.map((name) => ({ name, claim: 1, proposal: 5_000, value: VALUE, ticket: 0 }));
     await a.ask("acquire", { items });
@@ -429,14 +429,14 @@ describe("cleanup after ended sessions", () => {
       return (await keys()) === 1;
     });
     expect(await server.ask("KEYS", "*")).toEqual(["rollcall:{default}:state"]);
-    const c = await stage.member(store, "c");
+    const c = await fixture.member(store, "c");
     expect(await c.take("name 7")).toBe(5_001);
   });
 
   test("leftover leases of an ended session block no new holder, and cleanup spares the new leases", async () => {
-    const server = await stage.server();
+    const server = await fixture.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
-    const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
+    const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
     const names = Array.from({ length: 200 }, (_, index) => `name ${index}`);
     const items = names.map((name) => ({ name, claim: 1, proposal: 5_000, value: VALUE, ticket: 0 }));
     await a.ask("acquire", { items });

@@ -2,14 +2,14 @@ import { expect, test } from "vitest";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 import { Member } from "../../../contract/lease/member.ts";
-import { guardOf, RedisStage } from "./leases-stage.ts";
+import { guardOf, RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 600_000;
 const PREFIX = "rollcall:{keys}:";
 
-async function setUp(stage: RedisStage) {
-  const server = await stage.server();
-  const member = await stage.member(redisLeases(server.url, { ttlMs: TTL_MS, namespace: "keys" }));
+async function setUp(fixture: RedisFixture) {
+  const server = await fixture.server();
+  const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS, namespace: "keys" }));
   const keys = async () =>
     String(await server.ask("KEYS", "*"))
       .replaceAll(PREFIX, "")
@@ -19,8 +19,8 @@ async function setUp(stage: RedisStage) {
 }
 
 test("released leases, abandoned queues and closed sessions leave no Redis key", async () => {
-  await using stage = new RedisStage();
-  const { member, keys } = await setUp(stage);
+  await using fixture = new RedisFixture();
+  const { member, keys } = await setUp(fixture);
   const waiter = new Member(member.peer, 0, makeSessionId("b", 1));
   await waiter.open();
   await member.take("x");
@@ -35,8 +35,8 @@ test("released leases, abandoned queues and closed sessions leave no Redis key",
 });
 
 test("acquire and attach extend a Redis lease session, but confirm and release do not", async () => {
-  await using stage = new RedisStage();
-  const { server, member } = await setUp(stage);
+  await using fixture = new RedisFixture();
+  const { server, member } = await setUp(fixture);
   const key = `${PREFIX}session:${member.id}`;
   const extended: boolean[] = [];
   for (const request of [
@@ -53,8 +53,8 @@ test("acquire and attach extend a Redis lease session, but confirm and release d
 });
 
 test("a Redis server with lease data from an earlier run is not treated as new", async () => {
-  await using stage = new RedisStage();
-  const { server, member } = await setUp(stage);
+  await using fixture = new RedisFixture();
+  const { server, member } = await setUp(fixture);
   await server.ask("HSET", `${PREFIX}state`, "run", "earlier", "replication", "earlier");
   const { guard } = await guardOf(member.peer);
   const reply = await member.peer.ask(0, { kind: "recover", guard, floor: 1, first: true });
@@ -62,9 +62,9 @@ test("a Redis server with lease data from an earlier run is not treated as new",
 });
 
 test("Redis leases reject a missing database, and a user who may not run scripts", async () => {
-  await using stage = new RedisStage();
-  const server = await stage.server();
-  expect(await stage.warningOf(`${server.url}/99`)).toMatch(/database/i);
+  await using fixture = new RedisFixture();
+  const server = await fixture.server();
+  expect(await fixture.warningOf(`${server.url}/99`)).toMatch(/database/i);
   await server.ask("ACL", "SETUSER", "default", "-script");
-  expect(await stage.warningOf(server.url)).toContain("does not allow a command");
+  expect(await fixture.warningOf(server.url)).toContain("does not allow a command");
 });

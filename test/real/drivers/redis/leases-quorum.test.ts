@@ -3,21 +3,21 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { QuorumNode } from "../../../support/quorum-node.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
-import { RedisStage } from "./leases-stage.ts";
+import { RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 5_000;
 
-let stage: RedisStage;
+let fixture: RedisFixture;
 let servers: readonly RedisServer[];
 let nodes: Map<string, QuorumNode>;
 beforeEach(async () => {
-  stage = new RedisStage();
-  servers = [await stage.server(), await stage.server(), await stage.server()];
+  fixture = new RedisFixture();
+  servers = [await fixture.server(), await fixture.server(), await fixture.server()];
   nodes = new Map();
 });
 afterEach(async () => {
   for (const node of nodes.values()) await node[Symbol.asyncDispose]();
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** Nodes that reach all servers. */
@@ -40,7 +40,7 @@ test("a strict name survives one Redis server restarting empty, and tokens keep 
   await eventually(() => a.reached === 2);
   expect(await b.holder("x")).toBe("a");
   await servers[0]?.run();
-  const operator = stage.peer(redisLeases(urls(), { ttlMs: TTL_MS }), "operator");
+  const operator = fixture.peer(redisLeases(urls(), { ttlMs: TTL_MS }), "operator");
   expect(await operator.askAgain(0, { kind: "status" })).toMatchObject({ kind: "guarded", empty: true });
   await eventually(async () => (await operator.askAgain(0, { kind: "status" })).kind === "ready");
   await eventually(() => a.reached === 3 && b.reached === 3);

@@ -5,22 +5,22 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RealClock } from "../../../support/real-clock.ts";
 import { SilentServer } from "../../../support/silent-server.ts";
-import { RedisStage } from "./leases-stage.ts";
+import { RedisFixture } from "./leases-fixture.ts";
 
-let stage: RedisStage;
+let fixture: RedisFixture;
 beforeEach(() => {
-  stage = new RedisStage();
+  fixture = new RedisFixture();
 });
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 const SAVING =
   'If that fails, it refuses all writes, and all strict names are lost. Leases need no disk: set `save ""`';
 
 test("Redis leases warn that a failed snapshot would block writes, and report when it does", async () => {
-  const server = await stage.server({ config: "save 3600 1" });
-  const member = await stage.member(redisLeases(server.url));
+  const server = await fixture.server({ config: "save 3600 1" });
+  const member = await fixture.member(redisLeases(server.url));
   expect(member.peer.warnings.join()).toContain(SAVING);
   rmSync(server.directory, { recursive: true });
   await server.ask("BGSAVE");
@@ -39,14 +39,14 @@ test("Redis leases warn that a failed snapshot would block writes, and report wh
 test.each(['save ""', "save 3600 1\nstop-writes-on-bgsave-error no"])(
   "Redis leases do not warn about snapshots with the setting %s",
   async (config) => {
-    const server = await stage.server({ config });
-    const member = await stage.member(redisLeases(server.url));
+    const server = await fixture.server({ config });
+    const member = await fixture.member(redisLeases(server.url));
     expect(member.peer.warnings.join()).not.toContain(SAVING);
   },
 );
 
 test("Redis leases recheck a server's memory use and eviction policy while running", async () => {
-  const server = await stage.server();
+  const server = await fixture.server();
   const warnings: string[] = [];
   const looks: (() => void)[] = [];
   let isConnected = false;
@@ -104,7 +104,7 @@ test("Redis leases reject a server that forbids INFO in scripts, such as Redis E
         .join(""),
   });
   try {
-    const warning = await stage.warningOf(`redis://127.0.0.1:${standIn.port}`);
+    const warning = await fixture.warningOf(`redis://127.0.0.1:${standIn.port}`);
     expect(warning).toContain("Scripts on this server cannot use INFO");
   } finally {
     await standIn[Symbol.asyncDispose]();

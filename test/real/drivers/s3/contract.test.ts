@@ -17,7 +17,7 @@ vi.setConfig({ maxConcurrency: 16 });
 const PAGE_SIZE = 60;
 
 /** A store without the default deadline, which SeaweedFS exceeds during warm-up and under write contention. */
-function patientStore(options: S3ObjectsOptions): ObjectStore {
+function storeWithoutDeadline(options: S3ObjectsOptions): ObjectStore {
   const store = s3Objects(options);
   const request = () => ({ timeoutMs: 600_000, signal: new AbortController().signal });
   return {
@@ -44,7 +44,7 @@ describeObjectStore("s3Objects on the fake S3 server", async () => {
   const random = new SeededRandom("latency");
   standIn.before = () => delay(random.u32() % 6);
   return {
-    open: () => patientStore({ client: standIn.client(), bucket: standIn.bucket }),
+    open: () => storeWithoutDeadline({ client: standIn.client(), bucket: standIn.bucket }),
     [Symbol.asyncDispose]: () => standIn[Symbol.asyncDispose](),
   };
 });
@@ -58,13 +58,16 @@ describeWith("weed", "on SeaweedFS", () => {
       // Each client has its own connections, because sleeping writers keep theirs busy.
       const client = new S3Client(server.clientSettings);
       const options = { client, bucket: server.bucket, prefix: `test-${tests}/` };
-      return { open: () => patientStore(options), [Symbol.asyncDispose]: async () => client.destroy() };
+      return {
+        open: () => storeWithoutDeadline(options),
+        [Symbol.asyncDispose]: async () => client.destroy(),
+      };
     });
 
     test.each(["/slash/", "two//slashes/", "dot/./", "up/../down/", "back\\slash/", "ü +%2F&/", "no-slash"])(
       "alarms are found with the S3 prefix %s",
       async (prefix) => {
-        const store = patientStore({ client: server.client, bucket: server.bucket, prefix });
+        const store = storeWithoutDeadline({ client: server.client, bucket: server.bucket, prefix });
         await store.save(idOf("a"), (await take(store, idOf("a"))).turn, 1, recordOf("x", 5));
         expect(await store.dueShards?.("list", 10)).toEqual([7]);
         expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "a", atMs: 5 }]);
@@ -88,7 +91,10 @@ describeWith("weed", "on SeaweedFS", () => {
       };
       await Promise.all(due.map((shard) => add(shard, 5)));
       await Promise.all(Array.from({ length: PAGE_SIZE + 4 }, (_, index) => add(index % 2, 100 + index)));
-      const found = await patientStore({ client, bucket: Bucket, prefix: "pages/" }).dueShards?.("list", 10);
+      const found = await storeWithoutDeadline({ client, bucket: Bucket, prefix: "pages/" }).dueShards?.(
+        "list",
+        10,
+      );
       expect(new Set(found)).toEqual(new Set(due));
       expect(pages).toBeGreaterThan(1);
     });

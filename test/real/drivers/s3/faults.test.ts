@@ -250,8 +250,8 @@ describe("unexpected replies", () => {
     ["is empty", () => ""],
     ["has other JSON", () => "{}\n"],
     ["has lost its version", (text) => text.replace('"version":1,', "")],
-    ["has a number as its turn", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
-    ["is another object's", (text) => text.replace("home", "Home")],
+    ["has a numeric fencing token", (text) => text.replace(/"turn":"\d+"/, '"turn":1')],
+    ["belongs to another object", (text) => text.replace("home", "Home")],
   ])("an S3 file that %s fails only its own object, and is left unchanged", async (_what, damage) => {
     const [{ turn }, other] = [await take(store, ID), await take(store, idOf("other"))];
     await store.save(ID, turn, 1, recordOf("x", 5));

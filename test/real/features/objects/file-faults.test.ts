@@ -124,9 +124,17 @@ describe("damage", () => {
     ["a folder as the state", ({ state }) => swap(state, fs.mkdir), "not a file that Rollcall wrote"],
     ["a pipe as the state", ({ state }) => swap(state, () => execFileSync("mkfifo", [state])), "not a file"],
     ["a link to itself as the state", ({ state }) => swap(state, () => fs.symlink(state, state)), "ELOOP"],
-    ["a missing mark", ({ mark }) => fs.rm(mark), "and has 0"],
-    ["a changed mark", ({ mark }) => fs.rename(mark, mark.replace("mark,1", "mark,01")), "and has 0"],
-    ["two marks", ({ mark }) => fs.copyFile(mark, mark.replace("mark,1", "mark,2")), "and has 2"],
+    ["a missing commit marker", ({ mark }) => fs.rm(mark), "and has 0"],
+    [
+      "a changed commit marker",
+      ({ mark }) => fs.rename(mark, mark.replace("mark,1", "mark,01")),
+      "and has 0",
+    ],
+    [
+      "a second commit marker",
+      ({ mark }) => fs.copyFile(mark, mark.replace("mark,1", "mark,2")),
+      "and has 2",
+    ],
     ["a file as the folder", ({ object }) => swap(object, () => fs.writeFile(object, "")), "ENOTDIR"],
   ])(
     "in the file store, %s fails only that object, and the error names its folder",
@@ -189,7 +197,7 @@ describe("a failed save", () => {
     ["writing the state", () => changeHandles("wx", (handle) => Object.assign(handle, { writeFile: full }))],
     ["syncing the state", () => changeHandles("wx", (handle) => Object.assign(handle, { sync: full }))],
     ["writing the alarm entry", () => replace("writeFile", full)],
-    ["renaming the mark", () => replace("rename", full)],
+    ["renaming the commit marker", () => replace("rename", full)],
   ])("a file store save removes its new state file if %s fails", async (_what, fillDisk) => {
     const { turn } = await take(store, HOME);
     await store.save(HOME, turn, 1, recordOf("first"));

@@ -25,7 +25,7 @@ test("O6: no object call fails during a rolling restart of all nodes under load"
   });
   try {
     for (const { process } of processes) await process.says("hosts");
-    const told = new Map<string, string[]>();
+    const acknowledged = new Map<string, string[]>();
     const failures: unknown[] = [];
     const pauses: number[] = [];
     let isOver = false;
@@ -38,8 +38,8 @@ test("O6: no object call fails during a rolling restart of all nodes under load"
         const beganMs = performance.now();
         try {
           const place = await caller.object(Ledger, key).add(entry);
-          const entries = told.get(key) ?? [];
-          told.set(key, entries);
+          const entries = acknowledged.get(key) ?? [];
+          acknowledged.set(key, entries);
           entries[place] = entry;
         } catch (error) {
           failures.push(error);
@@ -61,7 +61,8 @@ test("O6: no object call fails during a rolling restart of all nodes under load"
     isOver = true;
     await Promise.all(load);
     expect(failures).toEqual([]);
-    for (const [key, entries] of told) expect(await caller.object(Ledger, key).entries()).toEqual(entries);
+    for (const [key, entries] of acknowledged)
+      expect(await caller.object(Ledger, key).entries()).toEqual(entries);
     if (process.env["ROLLING_OBJECTS"] !== undefined) {
       pauses.sort((one, other) => one - other);
       const at = (share: number): number => Math.round(pauses[Math.floor(pauses.length * share)] ?? 0);

@@ -21,7 +21,7 @@ const BURST_MS = 200;
 /** The pause between a caller's calls outside of bursts. */
 const PAUSE_MS = 200;
 
-interface Told {
+interface Outcome {
   readonly entry: string;
   readonly place: number;
   readonly beganMs: number;
@@ -47,7 +47,7 @@ test.concurrent.each([
       name: "caller",
       bus: natsBus({ servers: nats.url }),
     });
-    const told = new Map<string, Told[]>();
+    const outcomesByKey = new Map<string, Outcome[]>();
     const failures: unknown[] = [];
     let isOver = false;
     let isBurst = false;
@@ -61,7 +61,10 @@ test.concurrent.each([
         const beganMs = performance.now();
         try {
           const place = await caller.object(Ledger, key, { id: entry, timeoutMs: CALL_MS }).add(entry);
-          told.set(key, [...(told.get(key) ?? []), { entry, place, beganMs, endedMs: performance.now() }]);
+          outcomesByKey.set(key, [
+            ...(outcomesByKey.get(key) ?? []),
+            { entry, place, beganMs, endedMs: performance.now() },
+          ]);
         } catch (error) {
           failures.push(error);
         }
@@ -97,7 +100,7 @@ test.concurrent.each([
       isOver = true;
       await load;
       expect(failures).toEqual([]);
-      for (const [key, all] of told) {
+      for (const [key, all] of outcomesByKey) {
         const entries = await caller.object(Ledger, key, { timeoutMs: CALL_MS }).entries();
         expect(new Set(entries).size).toBe(entries.length);
         expect(all.filter(({ entry, place }) => entries[place] !== entry)).toEqual([]);

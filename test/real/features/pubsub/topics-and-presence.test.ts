@@ -70,7 +70,7 @@ async function threeSites(): Promise<readonly [Site, Site, Site]> {
 }
 
 /** Waits until all nodes have applied the changes made on these nodes. */
-async function spread(...sites: readonly Site[]): Promise<void> {
+async function untilReplicated(...sites: readonly Site[]): Promise<void> {
   await Promise.all(sites.map(({ node }) => node.settled()));
 }
 
@@ -94,7 +94,7 @@ describe("topics on a real bus", () => {
     a.topics.subscribe("x", process);
     for (const [name, { topics }] of [["b", b] as const, ["c", c] as const])
       topics.subscribe("x", (message) => void got.push(`${name} ${message}`));
-    await spread(a, b, c);
+    await untilReplicated(a, b, c);
     a.topics.broadcast("x", "all");
     a.topics.broadcastFrom(process, "x", "others");
     b.topics.localBroadcast("x", "local");
@@ -117,7 +117,7 @@ describe("topics on a real bus", () => {
     const twice = b.node.spawn((message) => void got.push(message));
     b.topics.subscribe("x", twice);
     b.topics.subscribe("x", twice);
-    await spread(b);
+    await untilReplicated(b);
     a.topics.broadcast("x", 1);
     await eventually(() => got.length === 2);
     twice.exit();
@@ -150,7 +150,7 @@ describe("topics on a real bus", () => {
         topics.subscribe(`${topic}`, () => void got.set(key, (got.get(key) ?? 0) + 1));
       }
     }
-    await spread(...sites);
+    await untilReplicated(...sites);
     const [first, second] = sites;
     for (let round = 0; round < 14; round += 1) {
       for (let topic = 0; topic < 1_000; topic += 1) second.topics.broadcast(`${topic}`, round);
@@ -176,7 +176,7 @@ describe("presence on a real bus", () => {
     a.presence.track(bob, "hall", "bob");
     expect(() => a.presence.track(ann, "room", "ann")).toThrow(AlreadyTrackedError);
     expect(() => a.presence.update(ann, "hall", "ann", {})).toThrow(NotTrackedError);
-    await spread(a, b, c);
+    await untilReplicated(a, b, c);
     expect(c.presence.getByKey("room", "ann")).toHaveLength(2);
     expect([c.presence.getByKey("room", "bob"), c.presence.list("empty")]).toEqual([[], {}]);
     const events = reading(c.presence.watch("room"));
@@ -205,7 +205,7 @@ describe("presence on a real bus", () => {
     const b = await site("b", `nats://127.0.0.1:${proxy.port}`);
     const meta = b.presence.track(b.node.spawn(), "room", "bob");
     a.presence.track(a.node.spawn(), "room", "ann");
-    await spread(a, b, c);
+    await untilReplicated(a, b, c);
     const events = reading(c.presence.watch("room"));
     proxy.cut();
     await eventually(() => keysIn(c.presence.list("room")) === "ann");

@@ -158,9 +158,9 @@ const request = fc.record({
   body: fc.option(body, { nil: undefined }),
 });
 
-type Hostile = typeof request extends fc.Arbitrary<infer T> ? T : never;
+type FuzzedRequest = typeof request extends fc.Arbitrary<infer T> ? T : never;
 
-function written({ body: text, headers, method, path: target }: Hostile): string {
+function serialize({ body: text, headers, method, path: target }: FuzzedRequest): string {
   const length = text === undefined ? [] : [`content-length: ${Buffer.byteLength(text)}`];
   return [`${method} ${target} HTTP/1.1`, "host: localhost", ...headers, ...length, "", text ?? ""].join(
     "\r\n",
@@ -201,7 +201,7 @@ describe("fuzzed input", () => {
       const run = async (): Promise<void> => {
         for (let sample = samples[next++]; sample !== undefined; sample = samples[next++]) {
           const status =
-            /^HTTP\/1\.1 (\d+)/.exec(await sendRaw(service.port, written(sample)))?.[1] ?? "none";
+            /^HTTP\/1\.1 (\d+)/.exec(await sendRaw(service.port, serialize(sample)))?.[1] ?? "none";
           statuses.set(status, (statuses.get(status) ?? 0) + 1);
           expect([sample, status]).not.toEqual([sample, "500"]);
         }

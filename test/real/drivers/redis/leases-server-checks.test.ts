@@ -4,14 +4,14 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { makeCertificates } from "../../../support/certificates.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
-import { RedisStage } from "./leases-stage.ts";
+import { RedisFixture } from "./leases-fixture.ts";
 
-let stage: RedisStage;
+let fixture: RedisFixture;
 beforeEach(() => {
-  stage = new RedisStage();
+  fixture = new RedisFixture();
 });
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** The commands of the documented ACL rule: everything after the key pattern. */
@@ -22,8 +22,8 @@ describe("Redis servers that are unsuitable for leases", () => {
   test.each(["allkeys-lru", "volatile-ttl"])(
     "Redis leases refuse a server with the eviction policy %s, and explain the fix",
     async (policy) => {
-      const server = await stage.server({ config: `maxmemory 100mb\nmaxmemory-policy ${policy}` });
-      const warning = await stage.warningOf(server.url);
+      const server = await fixture.server({ config: `maxmemory 100mb\nmaxmemory-policy ${policy}` });
+      const warning = await fixture.warningOf(server.url);
       expect(warning).toContain(`Redis 127.0.0.1:${server.port}: `);
       expect(warning).toContain(`maxmemory-policy is ${policy}`);
       expect(warning).toContain("Set `maxmemory-policy noeviction`");
@@ -31,9 +31,9 @@ describe("Redis servers that are unsuitable for leases", () => {
   );
 
   test("a refused Redis lease server is used once it is reconfigured, without a restart", async () => {
-    const server = await stage.server({ config: "maxmemory-policy allkeys-lru" });
-    const proxy = await stage.proxy(server.port);
-    const peer = stage.peer(redisLeases(`redis://127.0.0.1:${proxy.port}`));
+    const server = await fixture.server({ config: "maxmemory-policy allkeys-lru" });
+    const proxy = await fixture.proxy(server.port);
+    const peer = fixture.peer(redisLeases(`redis://127.0.0.1:${proxy.port}`));
     await eventually(() => proxy.connections > 3);
     await server.ask("CONFIG", "SET", "maxmemory-policy", "noeviction");
     await peer.connected(0);
@@ -41,14 +41,14 @@ describe("Redis servers that are unsuitable for leases", () => {
   });
 
   test("Redis leases refuse a replica, and explain the fix", async () => {
-    const primary = await stage.server();
-    const replica = await stage.server({ config: `replicaof 127.0.0.1 ${primary.port}` });
-    expect(await stage.warningOf(replica.url)).toContain("The server is a replica. Use its primary");
+    const primary = await fixture.server();
+    const replica = await fixture.server({ config: `replicaof 127.0.0.1 ${primary.port}` });
+    expect(await fixture.warningOf(replica.url)).toContain("The server is a replica. Use its primary");
   });
 
   test("Redis leases stop using a server that becomes a replica", async () => {
-    const [server, other] = [await stage.server(), await stage.server()];
-    const member = await stage.member(redisLeases(server.url));
+    const [server, other] = [await fixture.server(), await fixture.server()];
+    const member = await fixture.member(redisLeases(server.url));
     await server.ask("REPLICAOF", "127.0.0.1", `${other.port}`);
     expect(await member.renew()).toMatchObject({
       kind: "failed",
@@ -60,14 +60,14 @@ describe("Redis servers that are unsuitable for leases", () => {
 
   test("Redis leases refuse a Redis Cluster member, and explain the fix", async () => {
     // The default cluster port is 10,000 above the main port, where another connection may already be.
-    const server = await stage.server({ config: `cluster-enabled yes\ncluster-port ${await freePort()}` });
-    expect(await stage.warningOf(server.url)).toContain("`cluster-enabled no`");
+    const server = await fixture.server({ config: `cluster-enabled yes\ncluster-port ${await freePort()}` });
+    expect(await fixture.warningOf(server.url)).toContain("`cluster-enabled no`");
   });
 
   test("Redis leases refuse two addresses or databases of the same server, and explain the fix", async () => {
-    const [server, other] = [await stage.server(), await stage.server()];
+    const [server, other] = [await fixture.server(), await fixture.server()];
     const urls = [server.url, `${server.url}/1`, other.url];
-    const peer = stage.peer(redisLeases(urls));
+    const peer = fixture.peer(redisLeases(urls));
     await eventually(() => peer.warnings.some((warning) => warning.includes("This is the same server as")));
     expect(peer.warnings.join()).toContain("Use a separate server for each address");
     await peer.connected(2);
@@ -76,10 +76,10 @@ describe("Redis servers that are unsuitable for leases", () => {
 
   test("an unreachable Redis lease server is retried until it is up, with one warning", async () => {
     const port = await freePort();
-    const peer = stage.peer(redisLeases(`redis://127.0.0.1:${port}`));
+    const peer = fixture.peer(redisLeases(`redis://127.0.0.1:${port}`));
     await eventually(() => peer.warnings.length > 0);
     expect(peer.warnings[0]).toContain("Cannot connect");
-    await stage.server({ port });
+    await fixture.server({ port });
     await peer.connected(0);
     expect(peer.warnings.filter((warning) => warning.includes("Cannot connect"))).toHaveLength(1);
   });
@@ -90,24 +90,24 @@ describe("passwords and permissions", () => {
   const encoded = encodeURIComponent(SECRET);
 
   test("Redis leases use the URL's password, and report a wrong or missing one without revealing it", async () => {
-    const server = await stage.server({ config: `requirepass ${SECRET}`, password: SECRET });
+    const server = await fixture.server({ config: `requirepass ${SECRET}`, password: SECRET });
     const at = `127.0.0.1:${server.port}`;
-    await stage.member(redisLeases(`redis://:${encoded}@${at}/3`));
-    const wrong = await stage.warningOf(`redis://:wr0ng@${at}`);
+    await fixture.member(redisLeases(`redis://:${encoded}@${at}/3`));
+    const wrong = await fixture.warningOf(`redis://:wr0ng@${at}`);
     expect(wrong).toContain("The server refuses the user or password: WRONGPASS");
     expect(wrong).not.toContain("wr0ng");
-    expect(await stage.warningOf(`redis://${at}`)).toContain("The server needs a password: NOAUTH");
+    expect(await fixture.warningOf(`redis://${at}`)).toContain("The server needs a password: NOAUTH");
   });
 
   test("an unneeded Redis password causes a warning, and leases still work", async () => {
-    const server = await stage.server();
-    const member = await stage.member(redisLeases(`redis://:${encoded}@127.0.0.1:${server.port}`));
+    const server = await fixture.server();
+    const member = await fixture.member(redisLeases(`redis://:${encoded}@127.0.0.1:${server.port}`));
     expect(member.peer.warnings.join()).toContain("the server does not ask for one");
     expect(member.peer.warnings.join()).not.toContain(SECRET);
   });
 
   test("the documented Redis ACL is sufficient for all lease operations", async () => {
-    const server = await stage.server();
+    const server = await fixture.server();
     await server.ask(
       "ACL",
       "SETUSER",
@@ -119,7 +119,7 @@ describe("passwords and permissions", () => {
     );
     const url = `redis://rollcall:${encoded}@127.0.0.1:${server.port}`;
     const store = redisLeases(url, { namespace: "ns", ttlMs: 5_000 });
-    const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
+    const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
     await a.take("x");
     await b.acquire("x", { ticket: 0 });
     await b.acquire("x", { ticket: 4 });
@@ -136,15 +136,15 @@ describe("passwords and permissions", () => {
   });
 
   test("the warning for a missing Redis permission names the command", async () => {
-    const server = await stage.server();
+    const server = await fixture.server();
     await server.ask("ACL", "SETUSER", "weak", "on", `>${SECRET}`, "~*", "+@all", "-info");
     const url = `redis://weak:${encoded}@127.0.0.1:${server.port}`;
-    expect(await stage.warningOf(url)).toMatch(/does not allow a command that nodes need: NOPERM .*info/);
+    expect(await fixture.warningOf(url)).toMatch(/does not allow a command that nodes need: NOPERM .*info/);
   });
 });
 
 test("Redis leases over TLS verify the certificate, and work once its CA is configured", async () => {
-  const server = await stage.server();
+  const server = await fixture.server();
   const files = makeCertificates(server.directory);
   const port = await freePort();
   await server.kill();
@@ -153,16 +153,16 @@ test("Redis leases over TLS verify the certificate, and work once its CA is conf
   );
   await server.run();
   const tls = { ca: readFileSync(files.ca) };
-  const member = await stage.member(redisLeases(`rediss://localhost:${port}`, { tls }));
+  const member = await fixture.member(redisLeases(`rediss://localhost:${port}`, { tls }));
   expect(await member.take("x")).toBe(101);
-  expect(await stage.warningOf(`rediss://localhost:${port}`)).toMatch(/Cannot connect.*: .*certificate/);
-  expect(await stage.warningOf(`redis://localhost:${port}`)).toContain("Cannot connect");
+  expect(await fixture.warningOf(`rediss://localhost:${port}`)).toMatch(/Cannot connect.*: .*certificate/);
+  expect(await fixture.warningOf(`redis://localhost:${port}`)).toContain("Cannot connect");
 });
 
 test("leases work on a single Redis server, with one warning about the risk", async () => {
-  const server = await stage.server();
-  const proxy = await stage.proxy(server.port);
-  const member = await stage.member(redisLeases(`redis://127.0.0.1:${proxy.port}`));
+  const server = await fixture.server();
+  const proxy = await fixture.proxy(server.port);
+  const member = await fixture.member(redisLeases(`redis://127.0.0.1:${proxy.port}`));
   expect(await member.take("x")).toBe(101);
   proxy.cut();
   await eventually(() => !member.peer.isConnected(0));
@@ -172,10 +172,10 @@ test("leases work on a single Redis server, with one warning about the risk", as
 });
 
 test("lease namespaces on one Redis server are isolated", async () => {
-  const server = await stage.server();
+  const server = await fixture.server();
   const [left, right] = ["left", "right"].map((namespace) => redisLeases(server.url, { namespace }));
   if (left === undefined || right === undefined) throw new Error("unreachable");
-  const [a, b] = [await stage.member(left, "a"), await stage.member(right, "b")];
+  const [a, b] = [await fixture.member(left, "a"), await fixture.member(right, "b")];
   await a.take("x");
   expect(await b.read("x")).toEqual({ kind: "none" });
   expect(await b.take("x")).toBe(101);

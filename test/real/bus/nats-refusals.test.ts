@@ -19,10 +19,10 @@ function keep<T extends AsyncDisposable>(disposable: T): T {
 }
 
 /** The messages that the nodes logged. */
-const told: string[] = [];
-afterEach(() => void told.splice(0));
-const tell = (details: object): void => void told.push(JSON.stringify(details));
-const logger = { debug() {}, info() {}, warn: tell, error: tell };
+const logged: string[] = [];
+afterEach(() => void logged.splice(0));
+const record = (details: object): void => void logged.push(JSON.stringify(details));
+const logger = { debug() {}, info() {}, warn: record, error: record };
 
 async function join(server: NatsServer, name: string, options: NatsBusOptions = {}): Promise<ClusterNode> {
   const bus = natsBus(options.connection === undefined ? { servers: server.url, ...options } : options);
@@ -49,19 +49,19 @@ describe("a node that NATS isolates at startup", () => {
   );
 
   test.each([
-    ["to listen to anything", 'subscribe: ["_INBOX_rc.>"]', /Subscription to/],
+    ["to subscribe at all", 'subscribe: ["_INBOX_rc.>"]', /Subscription to/],
     [
-      "to listen to everyone",
+      "to subscribe to broadcasts",
       'subscribe: { allow: [">"], deny: ["rc.*.all.*"] }',
       /Subscription to "rc\..*\.all/,
     ],
     [
-      "to listen to a scope",
+      "to subscribe to a scope",
       'subscribe: { allow: [">"], deny: ["rc.*.scope.>"] }',
       /Subscription to "rc\..*\.scope/,
     ],
     ["to publish anything", 'publish: ["_INBOX_rc.>"]', /Publish to/],
-    ["to speak to everyone", 'publish: { allow: [">"], deny: ["rc.*.all.*"] }', /Publish to "rc\..*\.all/],
+    ["to publish broadcasts", 'publish: { allow: [">"], deny: ["rc.*.all.*"] }', /Publish to "rc\..*\.all/],
     [
       "to publish in a scope",
       'publish: { allow: [">"], deny: ["rc.*.scope.>"] }',
@@ -73,7 +73,7 @@ describe("a node that NATS isolates at startup", () => {
     await expect(starting).rejects.toThrow(words);
     await expect(starting).rejects.toMatchObject({ code: "UNAUTHORIZED" });
     // Each warning is logged once, however often the node retried.
-    expect(new Set(told).size).toBe(told.length);
+    expect(new Set(logged).size).toBe(logged.length);
   });
 
   test("node startup fails if a protocol line exceeds the server's max_control_line", async () => {
@@ -138,7 +138,7 @@ describe("a node that loses its NATS permissions while running", () => {
     await server.configure(user('subscribe: ["_INBOX_rc.>"]'));
     await server.run();
     await eventually(() =>
-      told.some((line) => /is disconnected from the others.*Subscription to/.test(line)),
+      logged.some((line) => /is disconnected from the others.*Subscription to/.test(line)),
     );
     await expect(a.flushed({ timeoutMs: 100 })).rejects.toMatchObject({ code: "TIMEOUT" });
     await server.configure(user('subscribe: [">"]'));
@@ -152,7 +152,7 @@ describe("a node that loses its NATS permissions while running", () => {
     const [a, b] = [await join(server, "a", login), await join(server, "b", login)];
     await server.configure(user('publish: ["_INBOX_rc.>"]'));
     server.signal("SIGHUP");
-    await eventually(() => told.some((line) => /is disconnected from the others.*Publish to/.test(line)));
+    await eventually(() => logged.some((line) => /is disconnected from the others.*Publish to/.test(line)));
     await server.configure(user('publish: [">"]'));
     server.signal("SIGHUP");
     await a.names.register("back", a.spawn());

@@ -3,25 +3,25 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { Member } from "../../../contract/lease/member.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
-import { RedisStage } from "./leases-stage.ts";
+import { RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 20_000;
 const NAMES = Array.from({ length: 200 }, (_, index) => `name ${index}`);
 
-let stage: RedisStage;
+let fixture: RedisFixture;
 let server: RedisServer;
 beforeEach(async () => {
-  stage = new RedisStage();
-  server = await stage.server();
+  fixture = new RedisFixture();
+  server = await fixture.server();
 });
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** Opens two sessions, gives all names to the first, and exhausts the server's memory. */
 async function full(): Promise<readonly [Member, Member]> {
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
-  const [a, b] = [await stage.member(store, "a"), await stage.member(store, "b")];
+  const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
   const value = new Uint8Array(2_000);
   const items = NAMES.map((name) => ({ name, claim: 1, proposal: 1, value, ticket: undefined }));
   // Acquires one at a time, because a large request's buffer counts as used memory, and Redis frees it at an

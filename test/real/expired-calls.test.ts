@@ -29,7 +29,7 @@ describe("expired calls on a real NATS server", () => {
   });
 
   /** Abandons calls in every possible way, and then waits briefly to avoid a race. */
-  async function giveUp(): Promise<void> {
+  async function abandonCalls(): Promise<void> {
     const calls = [
       caller.call(callee, "timed out", { timeoutMs: WAITS_MS }),
       caller.call(callee, "aborted", { signal: AbortSignal.timeout(WAITS_MS) }),
@@ -50,7 +50,7 @@ describe("expired calls on a real NATS server", () => {
     await caller.call(callee, "first");
     worker.signal("SIGSTOP");
     const wanted = caller.call(callee, "wanted", { timeoutMs: 20_000 });
-    await giveUp().finally(() => worker.signal("SIGCONT"));
+    await abandonCalls().finally(() => worker.signal("SIGCONT"));
     await wanted;
     expect(await received()).toEqual(["first", "wanted", "last"]);
   });
@@ -59,7 +59,7 @@ describe("expired calls on a real NATS server", () => {
     const before = await received();
     await cluster.server.kill();
     const wanted = caller.call(callee, "wanted", { timeoutMs: 20_000 });
-    await giveUp().finally(() => cluster.server.run());
+    await abandonCalls().finally(() => cluster.server.run());
     await wanted;
     expect(await received()).toEqual([...before, "wanted", "last"]);
   });

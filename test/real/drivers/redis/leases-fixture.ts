@@ -10,7 +10,7 @@ import { TcpProxy } from "../../../support/tcp-proxy.ts";
 const SERVER = 0;
 
 /** The servers, proxies and peers of one test. They are disposed in reverse order. */
-export class RedisStage implements AsyncDisposable {
+export class RedisFixture implements AsyncDisposable {
   readonly #owned: AsyncDisposable[] = [];
 
   async server(options?: RedisServerOptions): Promise<RedisServer> {

@@ -54,7 +54,7 @@ class ScriptedClient implements NatsClient {
   }
 
   /** Emits a status event, and lets the listener process it. */
-  async tell(type: string): Promise<void> {
+  async emitStatus(type: string): Promise<void> {
     this.#statuses.push({ type });
     this.#wake();
     for (let turn = 0; turn < 10; turn += 1) await Promise.resolve();
@@ -114,10 +114,10 @@ describe("state tracking of a NATS connection", () => {
   });
 
   test("the bus reports a reconnect before delivering the new connection's first message", async () => {
-    await client.tell("disconnect");
+    await client.emitStatus("disconnect");
     client.info = infoOf(2);
     client.deliver("t.x", "t.x", "first");
-    await client.tell("reconnect");
+    await client.emitStatus("reconnect");
     expect(peer.calls).toEqual([
       { kind: "status", status: { kind: "disconnected" } },
       { kind: "status", status: { kind: "connected", epoch: 2, serverId: "S" } },
@@ -134,14 +134,14 @@ describe("state tracking of a NATS connection", () => {
       "message",
     ]);
     // A late status event may count as one more reconnect, but must not leave the bus disconnected.
-    await client.tell("disconnect");
-    await client.tell("reconnect");
+    await client.emitStatus("disconnect");
+    await client.emitStatus("reconnect");
     expect([peer.connection.connected, peer.statusKinds.at(-1)]).toEqual([true, "connected"]);
     expect(peer.connection.serverId).toBe("T");
   });
 
   test("the bus drops messages from an old connection after reporting its disconnect", async () => {
-    await client.tell("disconnect");
+    await client.emitStatus("disconnect");
     client.deliver("t.x", "t.x", "late");
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "", 503);
     expect(peer.calls).toEqual([{ kind: "status", status: { kind: "disconnected" } }]);
@@ -151,7 +151,7 @@ describe("state tracking of a NATS connection", () => {
     const flush = peer.connection.flush();
     await Promise.all([
       expect(flush).rejects.toMatchObject({ code: "BUS_CLOSED" }),
-      client.tell("staleConnection"),
+      client.emitStatus("staleConnection"),
     ]);
   });
 });
@@ -181,9 +181,9 @@ describe("probe replies and advisories", () => {
 
   test("replies to probes sent before a reconnect are ignored", async () => {
     peer.connection.probe("p.b");
-    await client.tell("disconnect");
+    await client.emitStatus("disconnect");
     client.info = infoOf(2);
-    await client.tell("reconnect");
+    await client.emitStatus("reconnect");
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "", 503);
     expect(peer.noResponders).toEqual([]);
   });

@@ -209,12 +209,12 @@ test.concurrent.each(FORBIDDEN)(
     const server = own(await NatsServer.start({ jetstream: true, config }));
     const peer = ownPeer({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: 3_000 }, "a");
     const named = subject.replace(".>", "");
-    const isTold = (): boolean =>
+    const hasWarned = (): boolean =>
       peer.warnings.some((warning) => warning.includes(named) && warning.includes("docs/jetstream.md"));
     await eventually(async () => {
       // A node needs some permissions only after the log has grown.
       for (let each = 0; each < 50 && peer.isConnected(0); each += 1) void peer.ask(0, { kind: "status" });
-      return isTold();
+      return hasWarned();
     });
   },
 );

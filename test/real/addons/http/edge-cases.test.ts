@@ -23,16 +23,16 @@ afterAll(async () => {
 });
 
 /** Sends the text, and returns everything that the server sends until it closes the connection. */
-async function say(port: number, text: string): Promise<string> {
+async function sendRaw(port: number, text: string): Promise<string> {
   const socket = connect(port, "127.0.0.1");
-  let said = "";
+  let response = "";
   socket.on("data", (data) => {
-    said += data.toString();
+    response += data.toString();
   });
   socket.on("error", () => {});
   socket.write(text);
   await new Promise((resolve) => socket.on("close", resolve));
-  return said;
+  return response;
 }
 
 async function gauge({ service }: Served, name: string): Promise<number> {
@@ -75,22 +75,25 @@ describe("requests of unusual clients", () => {
   test("the HTTP service ignores an unknown Upgrade header, and answers the request", async () => {
     const offer =
       "connection: Upgrade, HTTP2-Settings\r\nupgrade: h2c\r\nhttp2-settings: AAMAAABkAARAAAAAAAIAAAAA";
-    const said = await say(served.service.port, `GET /livez HTTP/1.1\r\nhost: localhost\r\n${offer}\r\n\r\n`);
-    expect(said).toMatch(/^HTTP\/1.1 200 [\s\S]*\{"ok":true\}/);
+    const response = await sendRaw(
+      served.service.port,
+      `GET /livez HTTP/1.1\r\nhost: localhost\r\n${offer}\r\n\r\n`,
+    );
+    expect(response).toMatch(/^HTTP\/1.1 200 [\s\S]*\{"ok":true\}/);
     const body = `POST /v1/sessions HTTP/1.1\r\nhost: localhost\r\n${offer}\r\ncontent-type: application/json\r\ncontent-length: 2\r\n\r\n{}`;
-    expect(await say(served.service.port, body)).toMatch(/^HTTP\/1.1 400 [\s\S]*without an Upgrade/);
+    expect(await sendRaw(served.service.port, body)).toMatch(/^HTTP\/1.1 400 [\s\S]*without an Upgrade/);
   });
 
   test("a client that keeps its socket half open does not delay the service's shutdown", async () => {
     const { service } = await stage.serve();
     const socket = connect({ port: service.port, host: "127.0.0.1", allowHalfOpen: true });
-    let said = "";
+    let response = "";
     socket.on("data", (data) => {
-      said += data.toString();
+      response += data.toString();
     });
     socket.on("error", () => {});
     socket.write("GET /livez HTTP/1.1\r\nhost: localhost\r\nconnection: Upgrade\r\nupgrade: h2c\r\n\r\n");
-    await eventually(() => said.includes('{"ok":true}'));
+    await eventually(() => response.includes('{"ok":true}'));
     await service.close({ deadlineMs: 100 });
     socket.destroy();
   });
@@ -98,14 +101,14 @@ describe("requests of unusual clients", () => {
   test.each(["GET /livez HTTP/1.0\r\n\r\n", "GET /livez HTTP/1.1\r\nhost:\r\nconnection: close\r\n\r\n"])(
     "a health probe needs no Host header: %j",
     async (request) => {
-      expect(await say(served.service.port, request)).toMatch(/^HTTP\/1\.\d 200 /);
+      expect(await sendRaw(served.service.port, request)).toMatch(/^HTTP\/1\.\d 200 /);
     },
   );
 
   test("API requests need a Host header, except in HTTP/1.0", async () => {
     const nameless = "GET /v1/nodes HTTP/1.1\r\nhost:\r\nconnection: close\r\n\r\n";
-    expect(await say(served.service.port, nameless)).toMatch(/^HTTP\/1\.\d 403 /);
-    expect(await say(served.service.port, "GET /v1/nodes HTTP/1.0\r\n\r\n")).toMatch(/^HTTP\/1\.\d 200 /);
+    expect(await sendRaw(served.service.port, nameless)).toMatch(/^HTTP\/1\.\d 403 /);
+    expect(await sendRaw(served.service.port, "GET /v1/nodes HTTP/1.0\r\n\r\n")).toMatch(/^HTTP\/1\.\d 200 /);
   });
 
   test("a failed WebSocket handshake leaks no session", async () => {
@@ -113,7 +116,7 @@ describe("requests of unusual clients", () => {
     const words =
       "host: localhost\r\nconnection: Upgrade\r\nupgrade: websocket\r\nsec-websocket-version: 13\r\nsec-websocket-key: short";
     expect(
-      await say(served.service.port, `GET /v1/socket?graceMs=60000 HTTP/1.1\r\n${words}\r\n\r\n`),
+      await sendRaw(served.service.port, `GET /v1/socket?graceMs=60000 HTTP/1.1\r\n${words}\r\n\r\n`),
     ).toMatch(/^HTTP\/1.1 400 /);
     expect(await gauge(served, "http_sessions")).toBe(before);
   });

@@ -9,7 +9,7 @@ import { SplitCluster } from "../../support/split-cluster.ts";
 vi.setConfig({ maxConcurrency: 10 });
 
 const KEYS = Array.from({ length: 8 }, (_, index) => `key ${index}`);
-const PATIENT = { timeoutMs: 60_000 } as const;
+const LONG_TIMEOUT = { timeoutMs: 60_000 } as const;
 
 /** Keeps states and leases. Both sides of a split reach the states. */
 let redis: RedisServer;
@@ -117,8 +117,8 @@ test.concurrent.for(["plain", "strict"])(
 
     // A read may be old until the sides have settled. A change cannot be.
     for (const key of KEYS) {
-      await a.object(type, key, { ...PATIENT, id: "last" }).add("last");
-      const entries = await a.object(type, key, PATIENT).entries();
+      await a.object(type, key, { ...LONG_TIMEOUT, id: "last" }).add("last");
+      const entries = await a.object(type, key, LONG_TIMEOUT).entries();
       const attempts = writers.attempts.filter((attempt) => attempt.key === key);
       expect(violationsIn(entries, attempts)).toEqual([]);
     }
@@ -135,8 +135,8 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
     a.host(type, { store: redisObjects(redis.url) });
     const host = b.host(type, { store: redisObjects(redis.url) });
     const add = (node: ClusterNode, entry: string) =>
-      Promise.all(KEYS.map((key) => node.object(type, key, { ...PATIENT, id: entry }).add(entry)));
-    const read = () => Promise.all(KEYS.map((key) => a.object(type, key, PATIENT).entries()));
+      Promise.all(KEYS.map((key) => node.object(type, key, { ...LONG_TIMEOUT, id: entry }).add(entry)));
+    const read = () => Promise.all(KEYS.map((key) => a.object(type, key, LONG_TIMEOUT).entries()));
     await b.settled();
     await cluster.split();
     await add(a, "left");
@@ -146,7 +146,7 @@ test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
     if (ending === "drains") {
       // The network heals in the middle of the drain.
       b.spawn(undefined, { onNotice: () => cluster.heal() });
-      await b.drain({ deadlineMs: PATIENT.timeoutMs });
+      await b.drain({ deadlineMs: LONG_TIMEOUT.timeoutMs });
     } else if (ending === "closes its host") {
       await host.close();
       await cluster.heal();
@@ -178,7 +178,7 @@ test.concurrent.for(["plain", "strict"])(
     await cluster.split();
     // Node a searches the shards of b within a second of losing it. The alarms are set after that.
     await pause(1_200);
-    await Promise.all(KEYS.map((key) => b.object(type, key, PATIENT).set(1_000)));
+    await Promise.all(KEYS.map((key) => b.object(type, key, LONG_TIMEOUT).set(1_000)));
     await b.drain();
     await cluster.heal();
     await cluster.startNode("b", "right");
@@ -238,7 +238,9 @@ test.concurrent("S2: a strict singleton never runs twice during a partition", as
   await cluster.heal();
   await eventually(() => nodes.every((node) => node.stats().leases.reached === 1));
 
-  const answers = await Promise.all(nodes.map((node) => node.call({ strictName: "job" }, "who", PATIENT)));
+  const answers = await Promise.all(
+    nodes.map((node) => node.call({ strictName: "job" }, "who", LONG_TIMEOUT)),
+  );
   expect(overlaps).toEqual([]);
   expect(answers).toEqual([...running(), ...running()]);
   const tokens = runs.map(({ role }) => role.token ?? 0n);

@@ -18,14 +18,14 @@ import { perTest } from "../../../support/per-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
-const PATIENT = {
+const LONG_TIMEOUTS = {
   discoveryMs: 20,
   deadAfterMs: PATIENCE_MS,
   disconnectGraceMs: 60_000,
   busGraceMs: PATIENCE_MS,
 };
 
-export interface SiteOptions {
+export interface TestServerOptions {
   readonly adapter?: AdapterOptions;
   readonly server?: Partial<ServerOptions>;
   readonly failureDetection?: NodeOptions["failureDetection"];
@@ -34,7 +34,7 @@ export interface SiteOptions {
 }
 
 /** A Socket.IO server on a node of its own. */
-export interface Site {
+export interface TestServer {
   readonly node: ClusterNode;
   readonly io: Server;
   readonly port: number;
@@ -51,14 +51,14 @@ export interface Client {
 }
 
 /** A client, and its socket on the server. */
-export type Guest = Client & { readonly socket: Socket };
+export type ConnectedClient = Client & { readonly socket: Socket };
 
 /** The servers and clients of one test, in a cluster of their own. */
-export class Stage implements AsyncDisposable {
+export class SocketIoFixture implements AsyncDisposable {
   readonly cluster = `socket-io-${crypto.randomUUID()}`;
   readonly natsPort: number;
   readonly #clients: ClientSocket[] = [];
-  readonly #sites: Site[] = [];
+  readonly #sites: TestServer[] = [];
   readonly #nodes: ClusterNode[] = [];
   readonly #resources: AsyncDisposable[] = [];
 
@@ -76,7 +76,7 @@ export class Stage implements AsyncDisposable {
     return this.own(await TcpProxy.start(this.natsPort));
   }
 
-  async node(options: SiteOptions = {}, traffic = { bytes: 0 }): Promise<ClusterNode> {
+  async node(options: TestServerOptions = {}, traffic = { bytes: 0 }): Promise<ClusterNode> {
     const nats = natsBus({ servers: `nats://127.0.0.1:${options.busPort ?? this.natsPort}` });
     const bus: Bus = {
       kind: nats.kind,
@@ -89,13 +89,13 @@ export class Stage implements AsyncDisposable {
           },
         }),
     };
-    const failureDetection = { ...PATIENT, ...options.failureDetection };
+    const failureDetection = { ...LONG_TIMEOUTS, ...options.failureDetection };
     const node = await startNode({ cluster: this.cluster, bus, failureDetection });
     this.#nodes.push(node);
     return node;
   }
 
-  async site(options: SiteOptions = {}): Promise<Site> {
+  async site(options: TestServerOptions = {}): Promise<TestServer> {
     const [errors, traffic] = [[] as unknown[], { bytes: 0 }];
     const node = await this.node(options, traffic);
     const http = createServer();
@@ -108,15 +108,15 @@ export class Stage implements AsyncDisposable {
   }
 
   /** Two servers that know each other's rooms. */
-  async pair(first: SiteOptions = {}, second = first): Promise<[Site, Site]> {
+  async pair(first: TestServerOptions = {}, second = first): Promise<[TestServer, TestServer]> {
     const sites = await Promise.all([this.site(first), this.site(second)]);
-    await acquainted(sites);
+    await untilServersKnown(sites);
     return sites;
   }
 
-  async trio(options: SiteOptions = {}): Promise<[Site, Site, Site]> {
+  async trio(options: TestServerOptions = {}): Promise<[TestServer, TestServer, TestServer]> {
     const sites = await Promise.all([this.site(options), this.site(options), this.site(options)]);
-    await acquainted(sites);
+    await untilServersKnown(sites);
     return sites;
   }
 
@@ -141,7 +141,11 @@ export class Stage implements AsyncDisposable {
   }
 
   /** Resolves when the other servers know the rooms. The client answers the event "ask" with its id. */
-  async guest({ io, port }: Site, rooms: readonly unknown[] = [], namespace = "/"): Promise<Guest> {
+  async guest(
+    { io, port }: TestServer,
+    rooms: readonly unknown[] = [],
+    namespace = "/",
+  ): Promise<ConnectedClient> {
     const { client, heard } = this.client(port, namespace);
     client.on("ask", (answer) => answer(client.id));
     await next(client, "connect");
@@ -161,21 +165,21 @@ export class Stage implements AsyncDisposable {
 }
 
 /** Starts one NATS server for the file. @returns a getter for the fixture of the calling test */
-export function stagePerTest(): () => Stage {
+export function fixturePerTest(): () => SocketIoFixture {
   let nats: NatsServer;
   beforeAll(async () => {
     nats = await NatsServer.start();
   });
   afterAll(() => nats[Symbol.asyncDispose]());
-  return perTest(() => new Stage(nats.port));
+  return perTest(() => new SocketIoFixture(nats.port));
 }
 
-export async function acquainted(sites: readonly Site[], servers = sites.length): Promise<void> {
+export async function untilServersKnown(sites: readonly TestServer[], servers = sites.length): Promise<void> {
   for (const { io } of sites) await eventually(async () => (await adapterOf(io).serverCount()) === servers);
 }
 
 /** Resolves when the reachable servers have handled everything that this server sent, and it knows their rooms. */
-export async function roundTrip({ io }: Pick<Site, "io">): Promise<void> {
+export async function roundTrip({ io }: Pick<TestServer, "io">): Promise<void> {
   await io.in("no such room").timeout(PATIENCE_MS).fetchSockets();
 }
 
@@ -184,7 +188,7 @@ export function next(client: ClientSocket, event: string): Promise<unknown[]> {
 }
 
 /** Returns the messages that each client has received, once all of the sender's emits have arrived. */
-export async function heardBy(sender: Site, ...guests: Guest[]): Promise<unknown[][]> {
+export async function receivedFrom(sender: TestServer, ...guests: ConnectedClient[]): Promise<unknown[][]> {
   // The first round trip brings the joins of other servers. The second flushes the emits that were forwarded because of
   // them.
   await roundTrip(sender);

@@ -10,7 +10,7 @@ import { type AdapterOptions, adapterOf, createAdapter, createEmitter } from "..
 import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
-const PATIENT = { deadAfterMs: PATIENCE_MS, disconnectGraceMs: 60_000, busGraceMs: PATIENCE_MS };
+const LONG_TIMEOUTS = { deadAfterMs: PATIENCE_MS, disconnectGraceMs: 60_000, busGraceMs: PATIENCE_MS };
 
 export interface Host {
   readonly io: Server;
@@ -18,7 +18,7 @@ export interface Host {
   readonly port: number;
 }
 
-interface StageOptions {
+interface RecoveryOptions {
   readonly server?: Partial<ServerOptions>;
   readonly adapter?: AdapterOptions;
 }
@@ -80,18 +80,18 @@ export class Client {
 }
 
 /** Servers with connection state recovery in a cluster of their own, their clients, and streams of numbered emits. */
-export class Stage implements AsyncDisposable {
+export class RecoveryFixture implements AsyncDisposable {
   readonly errors: unknown[] = [];
   readonly #cluster = `recovery-${randomUUID()}`;
   readonly #url: string;
-  readonly #options: StageOptions;
+  readonly #options: RecoveryOptions;
   readonly #hosts = new Set<Host>();
   readonly #nodes: ClusterNode[] = [];
   readonly #clients: Client[] = [];
   readonly #streams: { count: number; readonly timer: NodeJS.Timeout; readonly host: Host | undefined }[] =
     [];
 
-  constructor(url: string, options: StageOptions = {}) {
+  constructor(url: string, options: RecoveryOptions = {}) {
     this.#url = url;
     this.#options = options;
   }
@@ -185,7 +185,7 @@ export class Stage implements AsyncDisposable {
     const node = await startNode({
       cluster: this.#cluster,
       bus: natsBus({ servers: this.#url }),
-      failureDetection: PATIENT,
+      failureDetection: LONG_TIMEOUTS,
     });
     this.#nodes.push(node);
     return node;
@@ -193,7 +193,7 @@ export class Stage implements AsyncDisposable {
 }
 
 /** Drops the connection, and waits until the server has noticed. */
-export async function park(client: Client, { io }: Host): Promise<void> {
+export async function dropAndWait(client: Client, { io }: Host): Promise<void> {
   await client.drop();
   await eventually(() => !io.sockets.sockets.has(client.id));
 }

@@ -5,49 +5,49 @@ import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
 import { type TierName, withTier } from "../../tools/sim/tiers.ts";
 
-interface Tried {
+interface TierConfig {
   readonly name: TierName;
   readonly folder: string;
-  readonly fresh: number;
+  readonly freshSeeds: number;
 }
 
-/** Where the plans are that failed once, and how many fresh seeds are run. */
-const TRIED: readonly Tried[] = [
-  { name: "machine", folder: "./regressions/", fresh: 70 },
-  { name: "leases", folder: "./regressions/leases/", fresh: 40 },
-  { name: "shell", folder: "./regressions/shell/", fresh: 8 },
-  { name: "network", folder: "./regressions/network/", fresh: 6 },
-  { name: "objects", folder: "./regressions/objects/", fresh: 16 },
-  { name: "channels", folder: "./regressions/channels/", fresh: 10 },
+/** For each simulator tier: the folder of its regression plans, and the number of fresh seeds to run. */
+const TIER_CONFIGS: readonly TierConfig[] = [
+  { name: "machine", folder: "./regressions/", freshSeeds: 70 },
+  { name: "leases", folder: "./regressions/leases/", freshSeeds: 40 },
+  { name: "shell", folder: "./regressions/shell/", freshSeeds: 8 },
+  { name: "network", folder: "./regressions/network/", freshSeeds: 6 },
+  { name: "objects", folder: "./regressions/objects/", freshSeeds: 16 },
+  { name: "channels", folder: "./regressions/channels/", freshSeeds: 10 },
 ];
 
-/** Other sources get other seeds, and the same sources the same: a failure is no matter of chance, and comes again. */
-const SOURCES = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
+/** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
+const SOURCE_HASH = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
 
-async function runFresh<P extends AnyPlan>(tier: Tier<P>, seeds: number): Promise<void> {
+async function runFreshSeeds<P extends AnyPlan>(tier: Tier<P>, seeds: number): Promise<void> {
   for (let seed = 0; seed < seeds; seed += 1) {
-    const plan = tier.generate(`fresh-${SOURCES}-${seed}`);
+    const plan = tier.generate(`fresh-${SOURCE_HASH}-${seed}`);
     if ((await tier.run(plan)).violation === undefined) continue;
     const report = await buildFailureReport(plan, tier);
     expect.fail(report === undefined ? `${plan.seed} fails only once` : formatReport(report));
   }
 }
 
-async function rerun<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): Promise<void> {
+async function replayPlan<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): Promise<void> {
   expect((await run(parse(text))).violation).toBeUndefined();
 }
 
-describe.each(TRIED)("of tier $name", ({ name, folder, fresh }) => {
-  test("seeds that are new with these sources break no rule", async () => {
-    await withTier(name, (tier) => runFresh(tier, fresh));
+describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds }) => {
+  test("simulation violates no invariant on new seeds derived from the source hash", async () => {
+    await withTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "%s, which failed once, does not fail again",
+    "simulation passes the regression plan %s",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
-      await withTier(name, (tier) => rerun(tier, text));
+      await withTier(name, (tier) => replayPlan(tier, text));
     },
   );
 });

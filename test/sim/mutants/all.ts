@@ -3,23 +3,23 @@ import { CHANNELS } from "./channels.ts";
 import { CLASHES } from "./clashes.ts";
 import { DETECTION } from "./detection.ts";
 import { GROUPS } from "./groups.ts";
-import { INTERFACE } from "./interface.ts";
 import { LEASES } from "./leases.ts";
 import { MONITORS } from "./monitors.ts";
 import type { Mutant } from "./mutant.ts";
 import { NAMES } from "./names.ts";
 import { NETWORKS } from "./networks.ts";
 import { OBJECTS } from "./objects.ts";
+import { PUBLIC_API } from "./public-api.ts";
 import { REPLICATION } from "./replication.ts";
 import { SHELL } from "./shell.ts";
-import { SLIPS } from "./slips.ts";
+import { THROWN_ERROR_RULE } from "./simulate.ts";
+import { SMALL_MISTAKES } from "./small-mistakes.ts";
 import { TABLES } from "./tables.ts";
-import { THROWS } from "./trial.ts";
 import { WIRE } from "./wire.ts";
 
-/** Proves that the alarm rings at all. */
+/** A bug that every seed hits. It proves that the harness can detect a planted bug at all. */
 export const CANARY: Mutant = {
-  name: "the canary: always throws",
+  name: "canary: the state machine throws on every input",
   edits: [
     {
       file: "src/machine/node-machine.ts",
@@ -27,7 +27,7 @@ export const CANARY: Mutant = {
       replace: 'throw new Error("the canary");',
     },
   ],
-  by: [THROWS],
+  detectedBy: [THROWN_ERROR_RULE],
   seeds: 1,
 };
 
@@ -41,10 +41,10 @@ export const MUTANTS: readonly Mutant[] = [
   ...DETECTION,
   ...MONITORS,
   ...SHELL,
-  ...INTERFACE,
+  ...PUBLIC_API,
   ...WIRE,
   ...NETWORKS,
-  ...SLIPS,
+  ...SMALL_MISTAKES,
   ...LEASES,
   ...OBJECTS,
   ...CALLBACKS,

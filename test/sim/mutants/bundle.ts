@@ -5,7 +5,7 @@ import { allEdits, applyEdits, type Mutant } from "./mutant.ts";
 
 const root = new URL("../../../", import.meta.url).pathname;
 
-/** The files that a mutant changes, by their paths. */
+/** Returns the mutated source of each file that the mutant changes, keyed by path. */
 export async function mutate(mutant: Mutant): Promise<ReadonlyMap<string, string>> {
   const sources = new Map<string, string>();
   for (const { file } of allEdits(mutant)) {
@@ -18,7 +18,7 @@ export async function mutate(mutant: Mutant): Promise<ReadonlyMap<string, string
 /** Bundles the simulator with a mutated core into one file. */
 export async function bundleMutant(
   mutant: Mutant,
-  entry: "child" | "trial",
+  entry: "child" | "simulate",
   folder: string,
 ): Promise<string> {
   const sources = await mutate(mutant);

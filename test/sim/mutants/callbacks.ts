@@ -18,22 +18,22 @@ import {
 import type { Mutant } from "./mutant.ts";
 
 const SINGLETON = "src/features/singleton/singleton.ts";
-const GIVES_UP = "lease?.isHeld() !== true && mayGiveUp()";
+const FAILOVER_CONDITION = "lease?.isHeld() !== true && mayGiveUp()";
 
-function planted(
+function defineMutant(
   name: string,
-  by: readonly string[],
+  detectedBy: readonly string[],
   seeds: number,
   file: string,
   find: string,
   replace: string,
 ): Mutant {
-  return { name, tier: "objects", edits: [{ file, find, replace }], by, seeds };
+  return { name, tier: "objects", edits: [{ file, find, replace }], detectedBy, seeds };
 }
 
-/** Bugs in how whole nodes treat callbacks and stores that fail, take long or hang; and in singletons and strict names. */
+/** Bugs in singletons and strict names, and in how nodes handle callbacks and stores that fail, are slow or hang. */
 export const CALLBACKS: readonly Mutant[] = [
-  planted(
+  defineMutant(
     "callbacks: a call that throws after end({ forget }) deletes the state",
     [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, STRICT_READS_ARE_FRESH],
     80,
@@ -41,7 +41,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "    this.#ending = undefined;\n",
     "",
   ),
-  planted(
+  defineMutant(
     "callbacks: save() in onAlarm clears the alarm",
     [SAVED_ALARMS_FIRE],
     90,
@@ -49,23 +49,23 @@ export const CALLBACKS: readonly Mutant[] = [
     "return this.atMs ?? this.#firingMs;",
     "return this.atMs;",
   ),
-  planted(
-    "callbacks: a hang is not reported",
+  defineMutant(
+    "callbacks: a hanging callback is not reported",
     [HANGING_CALLBACK_IS_REPORTED],
     130,
     "src/runtime/callbacks.ts",
     "      if (!isReported) this.#warn(pending, nowMs);\n",
     "",
   ),
-  planted(
-    "callbacks: a long call holds up its shard in a drain",
+  defineMutant(
+    "callbacks: a long call blocks its whole shard during a drain",
     [LONG_CALL_BLOCKS_ONLY_ITS_OBJECT],
     1_150,
     "src/features/objects/host/shard-closer.ts",
     'if (serves) setGate("open");',
     "",
   ),
-  planted(
+  defineMutant(
     "callbacks: inner waits ignore the deadline of a drain",
     [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     2_500,
@@ -73,15 +73,15 @@ export const CALLBACKS: readonly Mutant[] = [
     "core.drainDeadline.set(deadlineMs, core.roundTrips);",
     "",
   ),
-  planted(
-    "callbacks: a drain takes the default deadline",
+  defineMutant(
+    "callbacks: a drain ignores its deadlineMs option",
     [DRAIN_MEETS_DEADLINE],
     650,
     "src/api/running-node.ts",
     'checkOptions(options, "drain")?.deadlineMs ?? ',
     "",
   ),
-  planted(
+  defineMutant(
     "callbacks: the last host refuses calls from onStop",
     [GRACEFUL_RESTARTS_FAIL_NO_CALL],
     530,
@@ -89,7 +89,7 @@ export const CALLBACKS: readonly Mutant[] = [
     "return chain.length > 0;",
     "return false;",
   ),
-  planted(
+  defineMutant(
     "callbacks: a store request has no deadline",
     [EVERY_OBJECT_IS_CALLABLE, SAVED_ALARMS_FIRE],
     510,
@@ -97,39 +97,39 @@ export const CALLBACKS: readonly Mutant[] = [
     "resolve({ failure, late });",
     "void late;",
   ),
-  planted(
-    "singletons: isHeld does not ask the lease",
+  defineMutant(
+    "singletons: isHeld does not check the lease",
     [AT_MOST_ONE_HOLDER],
     3_500,
     SINGLETON,
     "lease?.isHeld() !== false && !signal.aborted",
     "!signal.aborted",
   ),
-  planted(
-    "singletons: a strict one moves on while its callback hangs",
+  defineMutant(
+    "singletons: a strict singleton fails over while its callback hangs",
     [AT_MOST_ONE_HOLDER],
     650,
     SINGLETON,
-    GIVES_UP,
+    FAILOVER_CONDITION,
     "mayGiveUp()",
   ),
-  planted(
-    "singletons: an available one waits for ever for its callback",
+  defineMutant(
+    "singletons: an available singleton waits forever for a hanging callback",
     [HANGING_SINGLETON_FAILS_OVER],
     680,
     SINGLETON,
-    GIVES_UP,
+    FAILOVER_CONDITION,
     "false",
   ),
-  planted(
-    "singletons: the state is not offered to the next",
+  defineMutant(
+    "singletons: the state is not handed over to the next instance",
     [SINGLETON_STATE_IS_HANDED_OVER],
     140,
     SINGLETON,
     "this.#updateStatus({ hands: true, stateBytes: state.bytes.length });",
     "",
   ),
-  planted(
+  defineMutant(
     "singletons: stop does not wait for the handler",
     [SINGLETON_STATE_IS_HANDED_OVER],
     480,
@@ -137,8 +137,8 @@ export const CALLBACKS: readonly Mutant[] = [
     "HANDLER_GRACE_MS, role.idle)",
     "0, role.idle)",
   ),
-  planted(
-    "singletons: handed is frozen",
+  defineMutant(
+    "singletons: the handed-over state is frozen",
     [EXACTLY_ONE_SINGLETON_RUNS, SINGLETON_STATE_IS_HANDED_OVER],
     60,
     SINGLETON,
@@ -146,25 +146,25 @@ export const CALLBACKS: readonly Mutant[] = [
     "state?.get()",
   ),
   {
-    name: "singletons: the loser of a clash goes on",
+    name: "singletons: the loser of a name clash keeps running",
     tier: "objects",
     edits: [
       { file: SINGLETON, find: "process.onEnd(end);", replace: "" },
       { file: SINGLETON, find: "[hold.lost, this.#leaving.signal]", replace: "[this.#leaving.signal]" },
     ],
-    by: [EXACTLY_ONE_SINGLETON_RUNS],
+    detectedBy: [EXACTLY_ONE_SINGLETON_RUNS],
     seeds: 570,
   },
-  planted(
-    "strict names: a process that ends keeps its name",
+  defineMutant(
+    "strict names: a process keeps its name after it exits",
     [STRICT_NAMES_ARE_ACQUIRABLE],
     60,
     "src/node/strict/leases.ts",
     "if (leases.size > 0) void this.#release(",
     "if (leases.size < 0) void this.#release(",
   ),
-  planted(
-    "strict names: a lease has the node's own counter as its token",
+  defineMutant(
+    "strict names: a lease uses the node's local counter as its fencing token",
     [TOKENS_INCREASE],
     880,
     "src/node/strict/leases.ts",

@@ -19,20 +19,20 @@ const CALLS = "src/addons/channels/live/live-objects.ts";
 const LOOP = "src/features/objects/caller/watch-loop.ts";
 const ACTIVATION = "src/features/objects/host/activation/activation.ts";
 
-function planted(
+function defineMutant(
   name: string,
-  by: readonly string[],
+  detectedBy: readonly string[],
   seeds: number,
   file: string,
   find: string,
   replace: string,
 ): Mutant {
-  return { name: `channels: ${name}`, tier: "channels", edits: [{ file, find, replace }], by, seeds };
+  return { name: `channels: ${name}`, tier: "channels", edits: [{ file, find, replace }], detectedBy, seeds };
 }
 
 /** Bugs in watches, history and live objects. */
 export const CHANNELS: readonly Mutant[] = [
-  planted(
+  defineMutant(
     "every log has the same base cursor",
     [CLIENTS_STAY_CURRENT],
     1_500,
@@ -40,7 +40,7 @@ export const CHANNELS: readonly Mutant[] = [
     "base: random()",
     'base: "base"',
   ),
-  planted(
+  defineMutant(
     "a repeated batch is logged again",
     [BROADCASTS_KEEP_ORDER],
     600,
@@ -48,7 +48,7 @@ export const CHANNELS: readonly Mutant[] = [
     "if (number <= (state.writers.get(writer)?.[0] ?? 0)) return;",
     "",
   ),
-  planted(
+  defineMutant(
     "an unknown cursor causes a reset without a new read",
     [VALID_CURSOR_CAUSES_NO_RESET],
     600,
@@ -56,7 +56,7 @@ export const CHANNELS: readonly Mutant[] = [
     "this.#completeRead >= firstRead",
     "firstRead > 0",
   ),
-  planted(
+  defineMutant(
     "a replay repeats the last message",
     [MESSAGES_ARE_CONTIGUOUS],
     60,
@@ -64,7 +64,7 @@ export const CHANNELS: readonly Mutant[] = [
     "index > last",
     "index >= last",
   ),
-  planted(
+  defineMutant(
     "every join with an unknown cursor reads the log",
     [OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS],
     30,
@@ -72,7 +72,7 @@ export const CHANNELS: readonly Mutant[] = [
     "if (!this.#isReading) void this.#readAll();",
     "void this.#readAll();",
   ),
-  planted(
+  defineMutant(
     "a watch accepts an older version",
     [VALUES_NEVER_GO_BACK],
     1_500,
@@ -80,7 +80,7 @@ export const CHANNELS: readonly Mutant[] = [
     "return turn < other[2] || (turn === other[2] && seq < other[1]);",
     "return seq < 0;",
   ),
-  planted(
+  defineMutant(
     "a watch keeps waiting for a dead owner",
     [CLIENTS_STAY_CURRENT],
     600,
@@ -88,7 +88,7 @@ export const CHANNELS: readonly Mutant[] = [
     "return signal.aborted ? 0 : this.#onError(error);",
     "return signal.aborted ? 0 : TIMEOUT_MS;",
   ),
-  planted(
+  defineMutant(
     "waiting reads are not released when their object stops",
     [CLIENTS_STAY_CURRENT],
     600,
@@ -96,7 +96,7 @@ export const CHANNELS: readonly Mutant[] = [
     "this.waitingReads?.close();",
     "",
   ),
-  planted(
+  defineMutant(
     "a save does not wake waiting reads",
     [CLIENTS_STAY_CURRENT],
     30,
@@ -104,7 +104,7 @@ export const CHANNELS: readonly Mutant[] = [
     "this.waitingReads?.onSaved();",
     "",
   ),
-  planted(
+  defineMutant(
     "reads see changes that are not saved",
     [ONLY_SAVED_DATA_IS_VISIBLE],
     100,
@@ -112,7 +112,7 @@ export const CHANNELS: readonly Mutant[] = [
     "const { latest, saved } = this.#saver;",
     "const { latest } = this.#saver;\n    const saved = latest;",
   ),
-  planted(
+  defineMutant(
     "a watch that ends keeps its object active",
     [NO_LEAKS_AFTER_CLIENTS_LEAVE],
     30,
@@ -120,7 +120,7 @@ export const CHANNELS: readonly Mutant[] = [
     "if (request?.isWaiting === true)\n",
     "if (id === undefined)\n",
   ),
-  planted(
+  defineMutant(
     "a call is answered before the refresh",
     [CALLERS_READ_THEIR_WRITES],
     30,
@@ -128,7 +128,7 @@ export const CHANNELS: readonly Mutant[] = [
     "await value.refresh();",
     "await undefined;",
   ),
-  planted(
+  defineMutant(
     "a lost call is repeated after a later one",
     [CLIENT_CALLS_KEEP_ORDER],
     1_500,
@@ -136,8 +136,8 @@ export const CHANNELS: readonly Mutant[] = [
     "lastCall = result;",
     "",
   ),
-  planted(
-    "a repeat that was forgotten runs again",
+  defineMutant(
+    "a retried call runs again after its stored reply is evicted",
     [CALLS_APPLY_AT_MOST_ONCE],
     200,
     "src/features/objects/host/activation/answers.ts",

@@ -1,11 +1,11 @@
 import type { TierName } from "../../../tools/sim/tiers.ts";
-import { trySeed } from "./trial.ts";
+import { trySeed } from "./simulate.ts";
 
-// Bundled with a mutated core and run by itself: `node <bundle> <tier> <seeds> [one to try before the others]`. Prints a line for
-// each seed that fails, and one when all have been tried.
-const [tier, count, early] = process.argv.slice(2);
+// Entry point of the child process, bundled with the mutated source: `node <bundle> <tier> <seed count> [seed to try
+// first]`. Prints a JSON line for each failing seed, and a final line after the last seed.
+const [tier, count, firstSeed] = process.argv.slice(2);
 const seeds = Array.from({ length: Number(count) }, (_, seed) => seed);
-if (early !== undefined) seeds.unshift(Number(early));
+if (firstSeed !== undefined) seeds.unshift(Number(firstSeed));
 for (const seed of seeds) {
   const failure = await trySeed(seed, tier as TierName);
   if (failure !== undefined) process.stdout.write(`${JSON.stringify(failure)}\n`);

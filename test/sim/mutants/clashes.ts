@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-const OPEN_CLASH = [
+const UNRESOLVED_CLASH_RULES = [
   "a clash is resolved once",
   "all nodes agree on the names",
   "no work is left unfinished",
@@ -10,13 +10,16 @@ const OPEN_CLASH = [
   "a clash loser is notified",
 ];
 
-const AGE = ["while a clash is open all show the same holder", "a clash is shown oldest first"];
-const RESOLVERS = "built-in resolvers pick the documented winner";
+const CONTENDER_ORDER_RULES = [
+  "while a clash is open all show the same holder",
+  "a clash is shown oldest first",
+];
+const RESOLVER_RULE = "built-in resolvers pick the documented winner";
 
-/** Of what becomes of two registrations that meet. */
+/** Bugs in resolving name clashes, where two processes have registered the same name. */
 export const CLASHES: readonly Mutant[] = [
   {
-    name: "the winner is not pinned",
+    name: "the winner of a name clash is not recorded in the log",
     edits: [
       {
         file: "src/global/clash-participant.ts",
@@ -24,11 +27,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "((..._: readonly unknown[]) => {})(\n        entry,",
       },
     ],
-    by: OPEN_CLASH,
+    detectedBy: UNRESOLVED_CLASH_RULES,
     seeds: 170,
   },
   {
-    name: "the loser's process is not ended",
+    name: "the process that loses a name clash is not terminated",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -36,11 +39,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'if (how === "clashExit") void 0;',
       },
     ],
-    by: ["a clash loser is notified"],
+    detectedBy: ["a clash loser is notified"],
     seeds: 210,
   },
   {
-    name: "the loser's process is not told",
+    name: "the process that loses a name clash is not notified",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -48,11 +51,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'else if (how === "clashFreed") {',
       },
     ],
-    by: ["a clash loser is notified"],
+    detectedBy: ["a clash loser is notified"],
     seeds: 2040,
   },
   {
-    name: "the younger is ended before anybody has decided",
+    name: "the newer holder of a name is terminated before the clash is resolved",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -61,11 +64,11 @@ export const CLASHES: readonly Mutant[] = [
           'const [oldest] = this.#context.table.visible(name);\n      const by =\n        this.#context.table.superseder(entry, name) ??\n        (oldest === undefined || oldest.owner === entry.owner\n          ? undefined\n          : { entry: oldest, how: "clashExit" as const });',
       },
     ],
-    by: ["only contenders shown to a resolver are terminated"],
+    detectedBy: ["only contenders shown to a resolver are terminated"],
     seeds: 130,
   },
   {
-    name: "both sides decide",
+    name: "both sides of a name clash resolve it independently",
     edits: [
       {
         file: "src/global/clash-participant.ts",
@@ -79,11 +82,11 @@ export const CLASHES: readonly Mutant[] = [
           "const ours = visible.length > 1 && oldest !== undefined && visible.some((entry) => entry.owner === this.#context.node.self);",
       },
     ],
-    by: OPEN_CLASH,
+    detectedBy: UNRESOLVED_CLASH_RULES,
     seeds: 250,
   },
   {
-    name: "the resolver runs twice",
+    name: "the resolver runs twice for one name clash",
     edits: [
       {
         file: "src/global/clash-coordinator.ts",
@@ -91,11 +94,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: 'for (let run = 0; run < 2; run += 1) this.#context.emit({\n      kind: "resolve",',
       },
     ],
-    by: ["a clash is resolved once"],
+    detectedBy: ["a clash is resolved once"],
     seeds: 230,
   },
   {
-    name: "a resolver that never answers is waited for",
+    name: "a resolver that never returns blocks its name clash forever",
     edits: [
       {
         file: "src/global/clash-coordinator.ts",
@@ -103,11 +106,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: OPEN_CLASH,
+    detectedBy: UNRESOLVED_CLASH_RULES,
     seeds: 1020,
   },
   {
-    name: "a promise outlives its coordinator",
+    name: "a promise to a clash coordinator is kept after the coordinator goes down",
     edits: [
       {
         file: "src/global/clash-participant.ts",
@@ -115,11 +118,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (promised.coordinator === this.#context.node.self) this.#promised.delete(name);",
       },
     ],
-    by: ["no work is left unfinished", "a clash is resolved once", "a clash loser is notified"],
+    detectedBy: ["no work is left unfinished", "a clash is resolved once", "a clash loser is notified"],
     seeds: 1_770,
   },
   {
-    name: "a resolver that answers too late decides once more",
+    name: "a resolver that returns after its timeout decides the clash again",
     edits: [
       {
         file: "src/global/clash-coordinator.ts",
@@ -127,11 +130,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "    const { name } = decision;",
       },
     ],
-    by: ["a late verdict is ignored"],
+    detectedBy: ["a late verdict is ignored"],
     seeds: 3_000,
   },
   {
-    name: "who was out of reach is not told of a clash",
+    name: "a node that was unreachable during a name clash never reports it",
     edits: [
       {
         file: "src/global/name-machine.ts",
@@ -139,12 +142,12 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (!this.#verdicts.isEmpty) return entries;",
       },
     ],
-    by: ["every watcher is notified of a clash"],
-    plan: "a-clash-decided-out-of-reach.json",
+    detectedBy: ["every watcher is notified of a clash"],
+    plan: "name-clash-resolved-while-a-node-is-unreachable.json",
     seeds: 690,
   },
   {
-    name: "who meets a winner again is told of its clash again",
+    name: "a node reports a name clash again when it reconnects to the winner",
     edits: [
       {
         file: "src/global/seen-clashes.ts",
@@ -152,11 +155,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a clash is reported once"],
+    detectedBy: ["a clash is reported once"],
     seeds: 4_140,
   },
   {
-    name: "of equally old contenders each node has its own order",
+    name: "nodes order registrations with equal timestamps differently",
     edits: [
       {
         file: "src/global/name-entry.ts",
@@ -164,11 +167,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "compareText(left.stamp, right.stamp) || left.id - right.id",
       },
     ],
-    by: [...OPEN_CLASH, ...AGE],
+    detectedBy: [...UNRESOLVED_CLASH_RULES, ...CONTENDER_ORDER_RULES],
     seeds: 1_840,
   },
   {
-    name: "equally old contenders are shown the other way round",
+    name: "registrations with equal timestamps are sorted in reverse node order",
     edits: [
       {
         file: "src/global/name-entry.ts",
@@ -176,11 +179,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "compareText(right.owner, left.owner)",
       },
     ],
-    by: AGE,
+    detectedBy: CONTENDER_ORDER_RULES,
     seeds: 610,
   },
   {
-    name: "keepNewest keeps the second of three",
+    name: "keepNewest keeps the second of three contenders",
     edits: [
       {
         file: "src/resolve/resolvers.ts",
@@ -188,11 +191,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "const newest = clash.contenders[1] as Contender;",
       },
     ],
-    by: [RESOLVERS],
+    detectedBy: [RESOLVER_RULE],
     seeds: 150,
   },
   {
-    name: "of equal scores keepBy keeps the last",
+    name: "keepBy keeps the last contender when scores are equal",
     edits: [
       {
         file: "src/resolve/resolvers.ts",
@@ -200,11 +203,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "next.weight >= best.weight",
       },
     ],
-    by: [RESOLVERS],
+    detectedBy: [RESOLVER_RULE],
     seeds: 150,
   },
   {
-    name: "randomExit draws anew when a loser has gone",
+    name: "randomExit picks a different winner when the number of contenders changes",
     edits: [
       {
         file: "src/resolve/resolvers.ts",
@@ -212,11 +215,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "const key = hashText(clash.name, hashText(clash.scope)) + clash.contenders.length;",
       },
     ],
-    by: [RESOLVERS],
+    detectedBy: [RESOLVER_RULE],
     seeds: 300,
   },
   {
-    name: "stamps ignore what was heard",
+    name: "the hybrid logical clock ignores received timestamps",
     edits: [
       {
         file: "src/kernel/hlc.ts",
@@ -224,11 +227,11 @@ export const CLASHES: readonly Mutant[] = [
         replace: "if (counter < 0) {",
       },
     ],
-    by: ["timestamps respect causality"],
+    detectedBy: ["timestamps respect causality"],
     seeds: 30,
   },
   {
-    name: "of equally old contenders the one shows that was met first",
+    name: "registrations with equal timestamps are sorted by arrival order",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -237,11 +240,11 @@ export const CLASHES: readonly Mutant[] = [
           "return visibleEntries.sort((left, right) => (left.stamp === right.stamp ? 0 : byAge(left, right)));",
       },
     ],
-    by: ["while a clash is open all show the same holder"],
+    detectedBy: ["while a clash is open all show the same holder"],
     seeds: 2000,
   },
   {
-    name: "a name that was looked up hides an older contender",
+    name: "a cached name lookup hides an older conflicting registration",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -250,7 +253,7 @@ export const CLASHES: readonly Mutant[] = [
           "if (before === undefined || !this.visible(name).includes(before)) this.#lookups?.invalidate(name);",
       },
     ],
-    by: ["while a clash is open all show the same holder"],
+    detectedBy: ["while a clash is open all show the same holder"],
     seeds: 300,
   },
 ];

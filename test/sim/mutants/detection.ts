@@ -1,11 +1,14 @@
 import type { Mutant } from "./mutant.ts";
 
-const SCOPES = ["all nodes agree on each node's open scopes", "all nodes agree on extra scopes"];
+const SCOPE_AGREEMENT_RULES = [
+  "all nodes agree on each node's open scopes",
+  "all nodes agree on extra scopes",
+];
 
-/** Of monitors, and of who is taken for dead. */
+/** Bugs in monitors and failure detection. */
 export const DETECTION: readonly Mutant[] = [
   {
-    name: "a down is told twice",
+    name: "a monitor fires twice",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -14,11 +17,11 @@ export const DETECTION: readonly Mutant[] = [
           "for (let time = 0; time < 2; time += 1) this.#fire(monitor, pid === undefined ? { node, reason } : { pid, node, reason });",
       },
     ],
-    by: ["one down for each monitor"],
+    detectedBy: ["one down for each monitor"],
     seeds: 30,
   },
   {
-    name: "a node that is down fires no monitor of its processes",
+    name: "process monitors do not fire when the process's node goes down",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -26,17 +29,17 @@ export const DETECTION: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["every monitor fires"],
+    detectedBy: ["every monitor fires"],
     seeds: 170,
   },
   {
-    name: "watchers are not told of an end",
+    name: "remote watchers are not notified when a process exits",
     edits: [{ file: "src/monitor/watches/machine.ts", find: "this.#incoming.exited(serial);", replace: "" }],
-    by: ["every monitor fires", "no repair runs without message loss"],
+    detectedBy: ["every monitor fires", "no repair runs without message loss"],
     seeds: 100,
   },
   {
-    name: "a down for the next incarnation too",
+    name: "a node going down also fires the monitors of its next incarnation",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -45,11 +48,11 @@ export const DETECTION: readonly Mutant[] = [
           'for (const node of [...this.#up]) {\n          const name = input.node.slice(0, input.node.indexOf("@") + 1);\n          if (node.startsWith(name)) this.#peerDown(node, input.cause);\n        }',
       },
     ],
-    by: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
+    detectedBy: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
     seeds: 960,
   },
   {
-    name: "a suspicion fires monitors",
+    name: "monitors fire when a node is only suspected",
     edits: [
       {
         file: "src/machine/node-machine.ts",
@@ -58,11 +61,11 @@ export const DETECTION: readonly Mutant[] = [
           'this.#scopes.suspicionChanged(this.#now);\n    if (kind === "suspect") this.#stepMonitors({ kind: "peerDown", node, cause: "silent" });',
       },
     ],
-    by: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
+    detectedBy: ["monitors report nodeDown only for nodes that are down", "no down event without a cause"],
     seeds: 190,
   },
   {
-    name: "a watch fires though its process lives",
+    name: "a monitor fires although its process is alive",
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
@@ -71,11 +74,11 @@ export const DETECTION: readonly Mutant[] = [
           "if (!this.#local.alive.has(serial) || this.#watchersOf.get(serial).size > 0) dead.push(serial);",
       },
     ],
-    by: ["no down event without a cause"],
+    detectedBy: ["no down event without a cause"],
     seeds: 70,
   },
   {
-    name: "a suspect stays one",
+    name: "a suspected node stays suspected after it responds",
     edits: [
       {
         file: "src/monitor/detector.ts",
@@ -83,11 +86,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "this.#counts.refutations",
       },
     ],
-    by: ["all nodes find each other"],
+    detectedBy: ["all nodes find each other"],
     seeds: 150,
   },
   {
-    name: "a silent node is given up as soon as it is suspect",
+    name: "a silent node is declared down as soon as it is suspected",
     edits: [
       {
         file: "src/monitor/detector.ts",
@@ -95,11 +98,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (isSuspect) {",
       },
     ],
-    by: ["a node is declared down only after its timeout", "no healthy node is declared down"],
+    detectedBy: ["a node is declared down only after its timeout", "no healthy node is declared down"],
     seeds: 70,
   },
   {
-    name: "a connection that is gone has no grace",
+    name: "a disconnected node is declared down without a grace period",
     edits: [
       {
         file: "src/monitor/disconnect-tracker.ts",
@@ -107,11 +110,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "return 0 * Math.max(sinceMs + disconnectGraceMs, settledMs);",
       },
     ],
-    by: ["a node is declared down only after its timeout", "no healthy node is declared down"],
+    detectedBy: ["a node is declared down only after its timeout", "no healthy node is declared down"],
     seeds: 40,
   },
   {
-    name: "the end of a process is told without its reason",
+    name: "a process exit is reported without its reason",
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
@@ -119,7 +122,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: 'reason: { kind: "noSuchProcess" as const }',
       },
     ],
-    by: ["exit reasons are accurate"],
+    detectedBy: ["exit reasons are accurate"],
     seeds: 70,
   },
   {
@@ -127,11 +130,11 @@ export const DETECTION: readonly Mutant[] = [
     edits: [
       { file: "src/monitor/watches/machine.ts", find: "    this.#incoming.drop(node);\n", replace: "" },
     ],
-    by: ["no monitor or watch leaks"],
+    detectedBy: ["no monitor or watch leaks"],
     seeds: 1380,
   },
   {
-    name: "a monitor of a process that has ended waits for ever",
+    name: "a monitor of a local process that has already exited never fires",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -139,11 +142,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "      void this.#local;",
       },
     ],
-    by: ["every monitor fires", "no monitor or watch leaks"],
+    detectedBy: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 590,
   },
   {
-    name: "who watches one that has ended is not told",
+    name: "a remote watcher of a process that has already exited is not notified",
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
@@ -151,11 +154,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "this.#watchersOf.add(serial, watcher);\n    }",
       },
     ],
-    by: ["no repair runs without message loss", "every monitor fires"],
+    detectedBy: ["no repair runs without message loss", "every monitor fires"],
     seeds: 3_940,
   },
   {
-    name: "what a watcher does not name any more is kept",
+    name: "watches missing from a watcher's full watch list are kept",
     edits: [
       {
         file: "src/monitor/watches/incoming.ts",
@@ -163,11 +166,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (all.size < 0) this.removeWatch(watcher, serial);",
       },
     ],
-    by: ["watch lists stop needing repairs"],
+    detectedBy: ["watch lists stop needing repairs"],
     seeds: 16_570,
   },
   {
-    name: "a node goes on being watched when that is cancelled",
+    name: "a cancelled node monitor stays active",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -176,11 +179,11 @@ export const DETECTION: readonly Mutant[] = [
       },
       { file: "src/monitor/watches/machine.ts", find: "watched.nodeMonitors.delete(monitor);", replace: "" },
     ],
-    by: ["no monitor or watch leaks", "one down for each monitor"],
+    detectedBy: ["no monitor or watch leaks", "one down for each monitor"],
     seeds: 50,
   },
   {
-    name: "who was away does not give way to its successor",
+    name: "a long-absent node does not yield its name to its replacement",
     edits: [
       {
         file: "src/monitor/duplicate-name.ts",
@@ -188,11 +191,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (wasAway && proven && !hello.replaces)",
       },
     ],
-    by: ["a long-absent node yields to its replacement"],
+    detectedBy: ["a long-absent node yields to its replacement"],
     seeds: 810,
   },
   {
-    name: "who was away gives way to a successor that is gone",
+    name: "a long-absent node yields its name to a replacement that has already stopped",
     edits: [
       {
         file: "src/monitor/duplicate-name.ts",
@@ -200,11 +203,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: 'return proven || hello.replaces ? "yield" : "greet";',
       },
     ],
-    by: ["no node yields to a dead replacement"],
+    detectedBy: ["no node yields to a dead replacement"],
     seeds: 4_200,
   },
   {
-    name: "who was gone for a moment gives way to its successor",
+    name: "a briefly disconnected node yields its name to its replacement",
     edits: [
       {
         file: "src/monitor/duplicate-name.ts",
@@ -212,11 +215,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if ((wasAway || proven) && hello.replaces)",
       },
     ],
-    by: ["a briefly absent node keeps its node name"],
+    detectedBy: ["a briefly absent node keeps its node name"],
     seeds: 2_100,
   },
   {
-    name: "whom a successor shut out is not greeted when that closes",
+    name: "a node displaced by a replacement is not greeted when the replacement stops",
     edits: [
       {
         file: "src/monitor/membership.ts",
@@ -224,11 +227,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a returning node is rediscovered quickly"],
+    detectedBy: ["a returning node is rediscovered quickly"],
     seeds: 2_300,
   },
   {
-    name: "who missed that a scope was opened does not take the answer",
+    name: "a node that missed a scope announcement ignores the reply to its query",
     edits: [
       {
         file: "src/monitor/membership.ts",
@@ -237,11 +240,11 @@ export const DETECTION: readonly Mutant[] = [
           "if (message.scopesRevision > peer.scopesRevision) {\n          peer.scopesRevision = message.scopesRevision;\n          this.#admission.requestHello(peer, nowMs);\n        }",
       },
     ],
-    by: SCOPES,
+    detectedBy: SCOPE_AGREEMENT_RULES,
     seeds: 920,
   },
   {
-    name: "a node is heard when it opens its first further scope, and not at the second",
+    name: "peers learn of a node's first extra scope but not of its second",
     edits: [
       {
         file: "src/monitor/membership.ts",
@@ -249,11 +252,11 @@ export const DETECTION: readonly Mutant[] = [
         replace: "if (peer.scopesRevision > 0) return;",
       },
     ],
-    by: SCOPES,
+    detectedBy: SCOPE_AGREEMENT_RULES,
     seeds: 500,
   },
   {
-    name: "a hello says nothing of scopes to who is known",
+    name: "the scopes in a hello from a known peer are ignored",
     edits: [
       {
         file: "src/monitor/membership.ts",
@@ -261,7 +264,7 @@ export const DETECTION: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: SCOPES,
+    detectedBy: SCOPE_AGREEMENT_RULES,
     seeds: 500,
   },
 ];

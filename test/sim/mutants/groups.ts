@@ -1,14 +1,14 @@
 import type { Mutant } from "./mutant.ts";
 
-const READS = "all read methods agree";
-const SAID_LAST = "a member has its latest metadata";
-const COUNTED = "joins are counted";
-const ADDS_UP = "watch events match the tables";
+const CONSISTENT_READS_RULE = "all read methods agree";
+const LATEST_METADATA_RULE = "a member has its latest metadata";
+const JOIN_COUNT_RULE = "joins are counted";
+const WATCH_EVENTS_RULE = "watch events match the tables";
 
-/** Of what groups show: who is in, how often, with what metadata, and how it is counted. */
+/** Bugs in reading groups: members, join counts, metadata and member counts. */
 export const GROUPS: readonly Mutant[] = [
   {
-    name: "who stands twice in one call has joined once",
+    name: "a process listed twice in one join call joins only once",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -16,11 +16,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "joins: (entry?.joins ?? 0) + Math.min(1, times),",
       },
     ],
-    by: [COUNTED],
+    detectedBy: [JOIN_COUNT_RULE],
     seeds: 30,
   },
   {
-    name: "of several that leave in one call one leaves",
+    name: "a leave call with several processes removes only the first",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -28,11 +28,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: 'else operations.push({ kind: "memberDrop", group, serial });\n      break;',
       },
     ],
-    by: [COUNTED],
+    detectedBy: [JOIN_COUNT_RULE],
     seeds: 460,
   },
   {
-    name: "who joins again without metadata loses what it had",
+    name: "joining a group again without metadata clears the existing metadata",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -40,11 +40,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "meta: meta ?? Value.undefined,",
       },
     ],
-    by: [SAID_LAST],
+    detectedBy: [LATEST_METADATA_RULE],
     seeds: 80,
   },
   {
-    name: "the metadata of a member stays as it was",
+    name: "a group member's metadata is never updated",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -52,11 +52,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "group, serial, sequence, owner.sharedFieldsFor({ ...operation, meta: entry.meta }));",
       },
     ],
-    by: [SAID_LAST],
+    detectedBy: [LATEST_METADATA_RULE],
     seeds: 30,
   },
   {
-    name: "metadata of the same length is taken for the same",
+    name: "metadata of equal length is treated as equal",
     edits: [
       {
         file: "src/groups/entry.ts",
@@ -64,11 +64,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#latestFields.meta.bytes.length === meta.bytes.length",
       },
     ],
-    by: [SAID_LAST],
+    detectedBy: [LATEST_METADATA_RULE],
     seeds: 30,
   },
   {
-    name: "a group that all have left stays listed",
+    name: "an empty group stays listed",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -76,11 +76,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [READS],
+    detectedBy: [CONSISTENT_READS_RULE],
     seeds: 30,
   },
   {
-    name: "the members of a node are counted as often as they joined",
+    name: "a node's member count includes repeated joins",
     edits: [
       {
         file: "src/groups/group.ts",
@@ -88,7 +88,7 @@ export const GROUPS: readonly Mutant[] = [
         replace: "(entry.owner.id === node ? count + entry.joins : count)",
       },
     ],
-    by: [READS],
+    detectedBy: [CONSISTENT_READS_RULE],
     seeds: 30,
   },
   {
@@ -100,11 +100,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "link(list, list.size === 1 ? undefined : list.last, entry);",
       },
     ],
-    by: [READS, COUNTED],
+    detectedBy: [CONSISTENT_READS_RULE, JOIN_COUNT_RULE],
     seeds: 140,
   },
   {
-    name: "a large group goes on counting a node that has none left",
+    name: "a large group keeps listing a node that has no members left",
     edits: [
       {
         file: "src/groups/group.ts",
@@ -112,11 +112,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [READS, "a node that is down has no names or members"],
+    detectedBy: [CONSISTENT_READS_RULE, "a node that is down has no names or members"],
     seeds: 380,
   },
   {
-    name: "members go with their node, and nobody is told",
+    name: "no leave events are emitted for the members of a node that goes down",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -124,11 +124,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#removeAll(owner, () => true, reason, undefined);",
       },
     ],
-    by: [ADDS_UP],
+    detectedBy: [WATCH_EVENTS_RULE],
     seeds: 50,
   },
   {
-    name: "members that joined often outlive their node",
+    name: "members that joined three times or more outlive their node",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -136,11 +136,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#removeAll(owner, (entry) => entry.joins < 3, reason, events);",
       },
     ],
-    by: ["a node that is down has no names or members"],
+    detectedBy: ["a node that is down has no names or members"],
     seeds: 340,
   },
   {
-    name: "watchers are told that who has ended has left",
+    name: "a member's exit is reported to watchers as a voluntary leave",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -148,11 +148,11 @@ export const GROUPS: readonly Mutant[] = [
         replace: "this.#remove(entry, RELEASED, events);",
       },
     ],
-    by: ["exit reasons are accurate"],
+    detectedBy: ["exit reasons are accurate"],
     seeds: 30,
   },
   {
-    name: "who says something else of itself while it is not heard has left and joined",
+    name: "a member update that arrives in a snapshot is reported as a leave and a join",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -161,11 +161,11 @@ export const GROUPS: readonly Mutant[] = [
           "    for (const { operation, sequence } of entries) {\n      const entry = this.#find(owner, operation.group, operation.serial);\n      if (entry?.sequence === sequence) kept.add(entry);",
       },
     ],
-    by: ["no false leave or release is reported"],
+    detectedBy: ["no false leave or release is reported"],
     seeds: 2_000,
   },
   {
-    name: "watchers are told of members that are as they were",
+    name: "watchers get update events for unchanged members",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -173,7 +173,7 @@ export const GROUPS: readonly Mutant[] = [
         replace: "events !== undefined;",
       },
     ],
-    by: [ADDS_UP],
+    detectedBy: [WATCH_EVENTS_RULE],
     seeds: 2_000,
   },
 ];

@@ -7,7 +7,7 @@ import type { Mutant } from "./mutant.ts";
 
 const QUORUM = "src/lease/quorum";
 
-/** Votes that are missing on a server stay so. They are made up for so soon else that a server without one is rare. */
+/** Disables the repair of missing votes. Normally it is so fast that a server rarely lacks a vote. */
 const NO_REPAIR = [
   {
     file: `${QUORUM}/held-names.ts`,
@@ -16,7 +16,7 @@ const NO_REPAIR = [
   },
 ];
 
-/** No guess at a token that is high enough for all: each server gives its own next one, and they differ. */
+/** Stops clients from proposing a fencing token, so each server issues its own next token and the tokens differ. */
 const NO_PROPOSALS = [
   {
     file: `${QUORUM}/core.ts`,
@@ -25,14 +25,14 @@ const NO_PROPOSALS = [
   },
 ];
 
-const NEITHER = [...NO_REPAIR, ...NO_PROPOSALS];
+const NO_REPAIR_OR_PROPOSALS = [...NO_REPAIR, ...NO_PROPOSALS];
 
-/** Of the leases. The first six are protocols that look sound, and that a model checker has found broken. */
+/** Bugs in leases. The first six are protocol variants that look correct but that a model checker showed to be unsafe. */
 export const LEASES: readonly Mutant[] = [
   {
     name: "leases: votes and renewals may come from different majorities",
     tier: "leases",
-    given: NO_REPAIR,
+    setupEdits: NO_REPAIR,
     edits: [
       {
         file: `${QUORUM}/held-names.ts`,
@@ -40,21 +40,21 @@ export const LEASES: readonly Mutant[] = [
         replace: "link.leftMs >= leftMs",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
-    name: "leases: a session that is opened again keeps its votes",
+    name: "leases: a reopened session keeps its votes",
     tier: "leases",
-    given: NO_REPAIR,
+    setupEdits: NO_REPAIR,
     edits: [
       { file: `${QUORUM}/held-names.ts`, find: "this.#setMask(entry, mask & ~link.bit);", replace: "" },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
-    name: "leases: a vote of an abandoned session counts",
+    name: "leases: a vote from an abandoned session still counts",
     tier: "leases",
     edits: [
       {
@@ -63,13 +63,13 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (session !== undefined) mask",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 400,
   },
   {
-    name: "leases: a server that was restarted votes at once",
+    name: "leases: a restarted server votes without waiting out its guard period",
     tier: "leases",
-    given: NO_REPAIR,
+    setupEdits: NO_REPAIR,
     edits: [
       {
         file: "src/lease/memory/server.ts",
@@ -77,13 +77,13 @@ export const LEASES: readonly Mutant[] = [
         replace: "data.guardUntilMs = nowMs;",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
-    name: "leases: a token counts that a majority has not stored",
+    name: "leases: a fencing token is used before a majority has stored it",
     tier: "leases",
-    given: NO_PROPOSALS,
+    setupEdits: NO_PROPOSALS,
     edits: [
       {
         file: `${QUORUM}/ballot.ts`,
@@ -91,13 +91,13 @@ export const LEASES: readonly Mutant[] = [
         replace: "if (same.length >= 0) this.#win(granted);",
       },
     ],
-    by: [TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
+    detectedBy: [TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
     seeds: 3_000,
   },
   {
-    name: "leases: a server that has lost its data starts its tokens anew",
+    name: "leases: a server that lost its data restarts its fencing tokens at one",
     tier: "leases",
-    given: NEITHER,
+    setupEdits: NO_REPAIR_OR_PROPOSALS,
     edits: [
       {
         file: `${QUORUM}/recovery.ts`,
@@ -105,11 +105,11 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#recover(link, guard, 1, false);",
       },
     ],
-    by: [TOKENS_INCREASE],
+    detectedBy: [TOKENS_INCREASE],
     seeds: 3_000,
   },
   {
-    name: "leases: a holder counts from the answer",
+    name: "leases: a holder measures its lease from the reply instead of the request",
     tier: "leases",
     edits: [
       {
@@ -118,11 +118,11 @@ export const LEASES: readonly Mutant[] = [
         replace: "this.#core.elapsedMs + lifeMs",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 1_720,
   },
   {
-    name: "leases: a holder does not count the time that its machine slept",
+    name: "leases: a holder ignores the time that its host was suspended",
     tier: "leases",
     edits: [
       {
@@ -131,11 +131,11 @@ export const LEASES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER],
+    detectedBy: [AT_MOST_ONE_HOLDER],
     seeds: 1_000,
   },
   {
-    name: "leases: half of the servers are enough",
+    name: "leases: a minority of the servers counts as a quorum",
     tier: "leases",
     edits: [
       {
@@ -144,11 +144,11 @@ export const LEASES: readonly Mutant[] = [
         replace: "return Math.floor(servers / 2);",
       },
     ],
-    by: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE],
+    detectedBy: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE],
     seeds: 100,
   },
   {
-    name: "leases: a floor is copied when the server comes back, not after its wait",
+    name: "leases: a restarted server copies the highest token before its guard period ends",
     tier: "leases",
     edits: [
       {
@@ -173,12 +173,12 @@ export const LEASES: readonly Mutant[] = [
         replace: "#hasWarned = false;\n  readonly #early = new Map<string, number[]>();",
       },
     ],
-    plan: "leases/a-token-under-way-while-a-floor-is-sought.json",
-    by: [TOKENS_INCREASE],
+    plan: "leases/fencing-token-in-flight-during-server-recovery.json",
+    detectedBy: [TOKENS_INCREASE],
     seeds: 1_000,
   },
   {
-    name: "leases: what comes late on an earlier connection is carried out",
+    name: "leases: a late request from an earlier connection is executed",
     tier: "leases",
     edits: [
       {
@@ -187,8 +187,8 @@ export const LEASES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    plan: "leases/a-release-of-an-earlier-connection.json",
-    by: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
+    plan: "leases/late-release-from-an-earlier-connection.json",
+    detectedBy: [AT_MOST_ONE_HOLDER, TOKENS_INCREASE, HISTORY_IS_LINEARIZABLE],
     seeds: 320,
   },
 ];

@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Of several monitors of one process, and of the ends that watchers are told. */
+/** Bugs in multiple monitors of one process, and in exit notifications. */
 export const MONITORS: readonly Mutant[] = [
   {
-    name: "with one of two monitors of a process the other is cancelled",
+    name: "cancelling one of two monitors of a process cancels both",
     edits: [
       {
         file: "src/monitor/watches/outgoing.ts",
@@ -11,11 +11,11 @@ export const MONITORS: readonly Mutant[] = [
         replace: "if (!monitors?.delete(monitor)) return false;",
       },
     ],
-    by: ["every monitor fires", "no monitor or watch leaks"],
+    detectedBy: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 460,
   },
   {
-    name: "the second monitor of a process is not noted",
+    name: "the second monitor of a process is not recorded",
     edits: [
       {
         file: "src/monitor/watches/outgoing.ts",
@@ -23,11 +23,11 @@ export const MONITORS: readonly Mutant[] = [
         replace: "return false;",
       },
     ],
-    by: ["every monitor fires", "no monitor or watch leaks"],
+    detectedBy: ["every monitor fires", "no monitor or watch leaks"],
     seeds: 370,
   },
   {
-    name: "a monitor fires while the dead is in a group",
+    name: "a monitor fires while the dead process is still in a group",
     edits: [
       {
         file: "src/machine/scope-set.ts",
@@ -35,11 +35,11 @@ export const MONITORS: readonly Mutant[] = [
         replace: "names.table.namesOf(pid).length > 0",
       },
     ],
-    by: ["a process that is down has no names or groups"],
+    detectedBy: ["a process that is down has no names or groups"],
     seeds: 8_000,
   },
   {
-    name: "a watcher counts one end too many",
+    name: "a watcher counts one exit notification too many",
     edits: [
       {
         file: "src/monitor/watches/machine.ts",
@@ -47,7 +47,7 @@ export const MONITORS: readonly Mutant[] = [
         replace: "message.first + message.ends.length",
       },
     ],
-    by: ["no repair runs without message loss", "watch lists stop needing repairs"],
+    detectedBy: ["no repair runs without message loss", "watch lists stop needing repairs"],
     seeds: 150,
   },
 ];

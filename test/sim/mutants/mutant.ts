@@ -1,10 +1,10 @@
 import type { TierName } from "../../../tools/sim/tiers.ts";
 
-/** One place of the source, as it is and as the mutant has it. */
+/** A text replacement in one source file. */
 export interface Edit {
-  /** From the root of the repository. */
+  /** Path relative to the repository root. */
   readonly file: string;
-  /** Must occur exactly once. */
+  /** The text to replace. It must occur exactly once in the file. */
   readonly find: string;
   readonly replace: string;
 }
@@ -13,19 +13,19 @@ export interface Edit {
 export interface Mutant {
   readonly name: string;
   readonly edits: readonly Edit[];
-  /** No bugs: they bring about what the bug needs to show, and the core must be sound with them alone. */
-  readonly given?: readonly Edit[] | undefined;
-  /** Where it is hunted. Default: `machine`. */
+  /** Harmless edits that make the bug easier to trigger. With only these applied, every invariant must still hold. */
+  readonly setupEdits?: readonly Edit[] | undefined;
+  /** The simulator tier to run. Default: `machine`. */
   readonly tier?: TierName | undefined;
-  /** The invariants that may find it: another one that does has found something else. */
-  readonly by: readonly string[];
-  /** A plan that it fails on, in `test/sim/regressions`: the shortest story of how it does harm. */
+  /** The invariants that are expected to detect the bug. A failure of any other invariant does not count. */
+  readonly detectedBy: readonly string[];
+  /** A minimal plan in `test/sim/regressions` that fails when this bug is planted. */
   readonly plan?: string | undefined;
-  /** Within so many seeds: three times what 99 in 100 need at the measured rate. */
+  /** The maximum number of seeds to try: three times the number that detects the bug with 99% probability. */
   readonly seeds: number;
 }
 
-/** The source has changed under a mutant. */
+/** Thrown when the source has changed so that a mutant's text no longer occurs exactly once. */
 export class MutantDoesNotApplyError extends Error {
   constructor(mutant: string, { file, find }: Edit, times: number) {
     super(
@@ -34,8 +34,8 @@ export class MutantDoesNotApplyError extends Error {
   }
 }
 
-export function allEdits({ edits, given = [] }: Mutant): readonly Edit[] {
-  return [...given, ...edits];
+export function allEdits({ edits, setupEdits = [] }: Mutant): readonly Edit[] {
+  return [...setupEdits, ...edits];
 }
 
 export function applyEdits(mutant: Mutant, file: string, source: string): string {

@@ -1,16 +1,16 @@
 import type { Mutant } from "./mutant.ts";
 
-const NAMES_DIFFER = ["all nodes agree on the names", "no dead process holds a name"];
-const TWO_HOLD = [
+const NAME_AGREEMENT_RULES = ["all nodes agree on the names", "no dead process holds a name"];
+const DUPLICATE_HOLDER_RULES = [
   "no clash without partition or crash",
   "one of several racers wins",
   "a caller reads its own writes",
 ];
 
-/** Of the names of one node, and of how they are given out. */
+/** Bugs in registering, updating and releasing global names. */
 export const NAMES: readonly Mutant[] = [
   {
-    name: "a registration is taken back though somebody else has asked for it",
+    name: "a cancelled registration is undone although another caller also requested it",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -18,11 +18,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (others < 0) this.#repeatCounts.set(name, others - 1);\n    else this.execute",
       },
     ],
-    by: ["no name is released without a request"],
+    detectedBy: ["no name is released without a request"],
     seeds: 600,
   },
   {
-    name: "behind a command that was given up the next does not begin",
+    name: "the next queued command does not start after a command is cancelled",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -30,11 +30,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "this.#abort(task);",
       },
     ],
-    by: ["no work is left unfinished"],
+    detectedBy: ["no work is left unfinished"],
     seeds: 200,
   },
   {
-    name: "two updates of one revision are made",
+    name: "two concurrent updates of the same revision both succeed",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -42,11 +42,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "entry.id !== command.id",
       },
     ],
-    by: ["only one update per revision succeeds"],
+    detectedBy: ["only one update per revision succeeds"],
     seeds: 3_000,
   },
   {
-    name: "unregister ignores the process",
+    name: "unregister ignores its pid argument",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -54,11 +54,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "const mine = entry !== undefined;",
       },
     ],
-    by: ["a release matches a pending request"],
+    detectedBy: ["a release matches a pending request"],
     seeds: 1360,
   },
   {
-    name: "the end of a process leaves its names",
+    name: "a process keeps its names after it exits",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -66,11 +66,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "void end;",
       },
     ],
-    by: NAMES_DIFFER,
+    detectedBy: NAME_AGREEMENT_RULES,
     seeds: 40,
   },
   {
-    name: "the names of a node that is down stay",
+    name: "a node keeps its names after it goes down",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -79,11 +79,11 @@ export const NAMES: readonly Mutant[] = [
       },
       { file: "src/global/name-table.ts", find: "    this.#owners.delete(owner);\n", replace: "" },
     ],
-    by: [...NAMES_DIFFER, "a node that is down has no names or members"],
+    detectedBy: [...NAME_AGREEMENT_RULES, "a node that is down has no names or members"],
     seeds: 30,
   },
   {
-    name: "a takeover does not supersede",
+    name: "a takeover does not supersede the previous registration",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -91,11 +91,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "const replaced: readonly Superseded[] = [];",
       },
     ],
-    by: [...TWO_HOLD, "every request is answered"],
+    detectedBy: [...DUPLICATE_HOLDER_RULES, "every request is answered"],
     seeds: 50,
   },
   {
-    name: "a release leaves no trace of what it superseded",
+    name: "releasing a name writes no tombstone for the registrations it superseded",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -103,7 +103,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (supersedes.length < 0) this.#writeTombstone(",
       },
     ],
-    by: [...TWO_HOLD, "an ended registration does not reappear"],
+    detectedBy: [...DUPLICATE_HOLDER_RULES, "an ended registration does not reappear"],
     seeds: 1360,
   },
   {
@@ -115,11 +115,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (queue.granted === first) {\n        this.#requestConfirm(",
       },
     ],
-    by: TWO_HOLD,
+    detectedBy: DUPLICATE_HOLDER_RULES,
     seeds: 80,
   },
   {
-    name: "names are kept for one that is down",
+    name: "the arbiter keeps the queued claims of a node that is down",
     edits: [
       {
         file: "src/global/arbiter.ts",
@@ -127,11 +127,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["no work is left unfinished", "every request is answered"],
+    detectedBy: ["no work is left unfinished", "every request is answered"],
     seeds: 820,
   },
   {
-    name: "a newcomer is asked alone",
+    name: "a joining node counts as an active arbiter too early",
     edits: [
       {
         file: "src/global/arbiter-membership.ts",
@@ -139,11 +139,11 @@ export const NAMES: readonly Mutant[] = [
         replace: 'status: "active",',
       },
     ],
-    by: TWO_HOLD,
+    detectedBy: DUPLICATE_HOLDER_RULES,
     seeds: 1020,
   },
   {
-    name: "a leaver is asked alone",
+    name: "a leaving node still counts as an active arbiter",
     edits: [
       {
         file: "src/global/arbiter-choice.ts",
@@ -151,11 +151,11 @@ export const NAMES: readonly Mutant[] = [
         replace: 'const active = peer.status === "active" || (peer !== self && peer.status === "leaving");',
       },
     ],
-    by: TWO_HOLD,
+    detectedBy: DUPLICATE_HOLDER_RULES,
     seeds: 5_900,
   },
   {
-    name: "a leaver waits for nobody",
+    name: "a leaving node does not wait for peers to confirm its arbiter handover",
     edits: [
       {
         file: "src/global/arbiter-handover.ts",
@@ -163,11 +163,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "return this.#unconfirmed.size < this.#acked.size;",
       },
     ],
-    by: TWO_HOLD,
+    detectedBy: DUPLICATE_HOLDER_RULES,
     seeds: 5_990,
   },
   {
-    name: "the first arbiter that grants is enough",
+    name: "a claim completes on a grant from an arbiter that is not active",
     edits: [
       {
         file: "src/global/claimer.ts",
@@ -175,11 +175,11 @@ export const NAMES: readonly Mutant[] = [
         replace: 'if (from !== "") this.#complete(open, nowMs);',
       },
     ],
-    by: TWO_HOLD,
+    detectedBy: DUPLICATE_HOLDER_RULES,
     seeds: 1_590,
   },
   {
-    name: "claims overtake what was written",
+    name: "claim messages overtake the node's earlier log writes",
     edits: [
       {
         file: "src/machine/node-machine.ts",
@@ -187,11 +187,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...TWO_HOLD, "no repair runs without message loss"],
+    detectedBy: [...DUPLICATE_HOLDER_RULES, "no repair runs without message loss"],
     seeds: 2040,
   },
   {
-    name: "a registration is answered before it is applied",
+    name: "register resolves before the registration is applied locally",
     edits: [
       {
         file: "src/global/local-commands.ts",
@@ -199,11 +199,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "const { name }",
       },
     ],
-    by: ["a caller finds what it registered"],
+    detectedBy: ["a caller finds what it registered"],
     seeds: 580,
   },
   {
-    name: "a registration that was given up is not withdrawn",
+    name: "a cancelled registration is not undone",
     edits: [
       {
         file: "src/global/remote-commands.ts",
@@ -211,11 +211,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a cancelled registration is rolled back"],
+    detectedBy: ["a cancelled registration is rolled back"],
     seeds: 4080,
   },
   {
-    name: "a name that goes is still counted for its node",
+    name: "a node's name count does not decrease when a name is removed",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -223,11 +223,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (by > 0) this.#table(entry.owner).heldCount += by;",
       },
     ],
-    by: ["all read methods agree"],
+    detectedBy: ["all read methods agree"],
     seeds: 30,
   },
   {
-    name: "a process that lost a name has it still",
+    name: "a process that lost a name is still listed as holding it",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -235,11 +235,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "return holder !== undefined;",
       },
     ],
-    by: ["all read methods agree"],
+    detectedBy: ["all read methods agree"],
     seeds: 160,
   },
   {
-    name: "a name handed to another node arrives without its metadata",
+    name: "a name transferred to another node loses its metadata",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -248,11 +248,11 @@ export const NAMES: readonly Mutant[] = [
           '          : command.kind === "adopt"\n            ? Value.undefined\n            : command.meta;\n    const takes',
       },
     ],
-    by: ["a name has metadata that a caller supplied"],
+    detectedBy: ["a name has metadata that a caller supplied"],
     seeds: 80,
   },
   {
-    name: "who wins a clash loses what was said of it",
+    name: "the winner of a name clash loses its metadata",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -260,11 +260,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "meta: meta ?? Value.undefined,",
       },
     ],
-    by: ["a name has metadata that a caller supplied"],
+    detectedBy: ["a name has metadata that a caller supplied"],
     seeds: 80,
   },
   {
-    name: "an update is answered and not made",
+    name: "a metadata update is acknowledged but not applied",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -272,11 +272,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (entry.meta.equals(meta) || meta !== entry.meta) return entry.sequence;",
       },
     ],
-    by: ["a successful update is applied"],
+    detectedBy: ["a successful update is applied"],
     seeds: 30,
   },
   {
-    name: "the process that a name is taken from is not told",
+    name: "a process is not notified when its name is taken over",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -284,11 +284,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "void newHolder;",
       },
     ],
-    by: ["a former holder is notified of a takeover"],
+    detectedBy: ["a former holder is notified of a takeover"],
     seeds: 60,
   },
   {
-    name: "a release is answered before it is applied",
+    name: "unregister resolves before the release is applied locally",
     edits: [
       {
         file: "src/global/local-commands.ts",
@@ -296,11 +296,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "if (!outcome.value",
       },
     ],
-    by: ["an unregistered name is gone for its caller"],
+    detectedBy: ["an unregistered name is gone for its caller"],
     seeds: 2700,
   },
   {
-    name: "a command that was given up while it waited is carried out",
+    name: "a command that was cancelled while queued still runs",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -308,11 +308,11 @@ export const NAMES: readonly Mutant[] = [
         replace: "return;",
       },
     ],
-    by: ["a cancelled registration is rolled back"],
+    detectedBy: ["a cancelled registration is rolled back"],
     seeds: 1_650,
   },
   {
-    name: "the resolver of a name is kept when that is released",
+    name: "a name's resolver is kept after the name is released",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -320,7 +320,7 @@ export const NAMES: readonly Mutant[] = [
         replace: "this.#end(entry, reason);",
       },
     ],
-    by: ["a resolver is forgotten with its registration"],
+    detectedBy: ["a resolver is forgotten with its registration"],
     seeds: 60,
   },
 ];

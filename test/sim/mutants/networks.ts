@@ -6,8 +6,8 @@ export const NETWORKS: readonly Mutant[] = [
     name: "a starting node does not wait for a distant subscriber",
     tier: "network",
     edits: [{ file: "src/monitor/discovery.ts", find: "      !this.#expectsReply &&\n", replace: "" }],
-    by: ["a start never ends alone while a peer is reachable"],
-    plan: "shell/a-start-far-from-its-peer.json",
+    detectedBy: ["a start never ends alone while a peer is reachable"],
+    plan: "shell/node-starts-with-high-latency-to-its-peer.json",
     seeds: 60,
   },
   {
@@ -20,8 +20,8 @@ export const NETWORKS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a short fault of a link between servers downs no node"],
-    plan: "shell/a-link-that-returns-within-the-grace.json",
+    detectedBy: ["a short fault of a link between servers downs no node"],
+    plan: "shell/server-link-recovers-within-grace-period.json",
     seeds: 100,
   },
   {
@@ -38,8 +38,8 @@ export const NETWORKS: readonly Mutant[] = [
         broadcast:`,
       },
     ],
-    by: ["a table crosses a link about once"],
-    plan: "shell/a-table-behind-a-narrow-link.json",
+    detectedBy: ["a table crosses a link about once"],
+    plan: "shell/snapshot-over-a-low-bandwidth-link.json",
     seeds: 30,
   },
   {
@@ -52,8 +52,8 @@ export const NETWORKS: readonly Mutant[] = [
         replace: "this.#beat(nowMs);",
       },
     ],
-    by: ["an idle cluster goes quiet"],
-    plan: "shell/a-start-far-from-its-peer.json",
+    detectedBy: ["an idle cluster goes quiet"],
+    plan: "shell/node-starts-with-high-latency-to-its-peer.json",
     seeds: 30,
   },
 ];

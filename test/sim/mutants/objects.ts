@@ -17,101 +17,101 @@ import type { Mutant } from "./mutant.ts";
 
 const OBJECTS_FOLDER = "src/features/objects";
 
-function planted(
+function defineMutant(
   name: string,
-  by: readonly string[],
+  detectedBy: readonly string[],
   seeds: number,
   file: string,
   find: string,
   replace: string,
 ): Mutant {
   const edits = [{ file: `${OBJECTS_FOLDER}/${file}`, find, replace }];
-  return { name: `objects: ${name}`, tier: "objects", edits, by, seeds };
+  return { name: `objects: ${name}`, tier: "objects", edits, detectedBy, seeds };
 }
 
-/** Of objects with one owner per key. */
+/** Bugs in distributed objects, which have one owner per key. */
 export const OBJECTS: readonly Mutant[] = [
-  planted(
-    "what changes during a save is not saved",
+  defineMutant(
+    "changes made during a save are never saved",
     [EVERY_OBJECT_IS_CALLABLE, GRACEFUL_RESTARTS_FAIL_NO_CALL],
     600,
     "host/activation/save-tracker.ts",
     "this.#savedVersion = version;",
     "this.#savedVersion = this.#version;",
   ),
-  planted(
-    "an answer leaves before the state is saved",
+  defineMutant(
+    "a reply is sent before the state is saved",
     [ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/activation/after-save.ts",
     "  if (saver.isSaved && owner.deferredEffects === 0) {",
     "  if (saver !== undefined) {",
   ),
-  planted(
-    "a save that is repeated counts as the first try",
+  defineMutant(
+    "a retried save counts as the first attempt",
     [REJECTED_CALLS_HAVE_NO_EFFECT],
     1_700,
     "host/activation/save-tracker.ts",
     "this.#inFlight.tries += 1;",
     "",
   ),
-  planted(
-    "those who wait for the next save go on with this one",
+  defineMutant(
+    "callers waiting for the next save are released by the current one",
     [ACKNOWLEDGED_WRITES_PERSIST, STRICT_READS_ARE_FRESH],
     3_000,
     "host/activation/save-tracker.ts",
     "waiting.version > version",
     "waiting.version > this.#version",
   ),
-  planted(
-    "reads show what is not saved",
+  defineMutant(
+    "reads return unsaved state",
     [READS_RETURN_SAVED_STATE],
     1_300,
     "host/activation/object-state.ts",
     "const { latest, saved } = this.#saver;",
     "const { latest, latest: saved } = this.#saver;",
   ),
-  planted(
-    "a store takes late saves of an earlier try",
+  defineMutant(
+    "the store accepts a late save from an earlier attempt",
     [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
     "former?.turn !== turn",
   ),
-  planted(
-    "a store takes saves of earlier owners",
+  defineMutant(
+    "the store accepts saves from previous owners",
     [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE],
     600,
     "stores/memory.ts",
     "former?.turn !== turn || seq < former.seq",
     "former === undefined || seq < former.seq",
   ),
-  planted(
-    "only the last answer to a named call is kept",
+  defineMutant(
+    "only the latest reply is kept for deduplicating calls",
     [NO_DUPLICATE_EXECUTION],
     600,
     "host/activation/answers.ts",
     "const MIN_CALLS = 64;\nconst MAX_CALLS = 1_024;",
     "const MIN_CALLS = 1;\nconst MAX_CALLS = 1;",
   ),
-  planted(
-    "a call that throws leaves what it has changed",
+  defineMutant(
+    "a call that throws does not roll back its changes",
     [REJECTED_CALLS_HAVE_NO_EFFECT],
     600,
     "host/activation/activation.ts",
     "    this.state.release();\n",
     "",
   ),
-  planted(
-    "the process of an object outlives it",
+  defineMutant(
+    "an object's process keeps running after deactivation",
     [IDLE_OBJECTS_DO_NOT_LEAK],
     600,
     "host/activation/activation.ts",
     "    this.#process?.exit();\n",
     "",
   ),
-  planted(
+  defineMutant(
     "calls overtake each other when an object moves",
     [CALLS_KEEP_ORDER],
     3_000,
@@ -119,96 +119,96 @@ export const OBJECTS: readonly Mutant[] = [
     "const isReady = queue.inFlight === 0 || queue.owner === owner?.pid;",
     "const isReady = true;",
   ),
-  planted(
-    "circles of more than two are not seen",
+  defineMutant(
+    "call cycles of more than two objects are not detected",
     [CALL_CYCLES_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "const MAX_CYCLE_LENGTH = 16;",
     "const MAX_CYCLE_LENGTH = 2;",
   ),
-  planted(
-    "it is looked for circles only once",
+  defineMutant(
+    "the deadlock detector runs only once",
     [CALL_CYCLES_ARE_REJECTED],
     600,
     "deadlock-detector.ts",
     "    if (!this.#isStopped) this.watch();\n",
     "",
   ),
-  planted(
-    "calls that come while an object is put away are forgotten",
+  defineMutant(
+    "calls that arrive during deactivation are dropped",
     [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
     600,
     "host/object-table.ts",
     "this.deliver(id, requestOf(turn));",
     "requestOf(turn);",
   ),
-  planted(
-    "a shard is given away before its objects have ended",
+  defineMutant(
+    "a shard is handed over before its objects have stopped",
     [GRACEFUL_RESTARTS_FAIL_NO_CALL],
     600,
     "host/ownership.ts",
     "    await this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
     "    void this.#options.close(shard, this.#stopReason, isVoluntary, winner);",
   ),
-  planted(
-    "states that nobody has called since they came are not handed on",
+  defineMutant(
+    "received states that were never used are left out of the next handover",
     [ACKNOWLEDGED_WRITES_PERSIST],
     600,
     "host/object-table.ts",
     "    this.refuseQueued(shard);\n",
     "    this.refuseQueued(shard);\n    this.#handed.takeShard(shard);\n",
   ),
-  planted(
-    "a strict node goes on when its lease is over",
+  defineMutant(
+    "a node keeps serving strict objects after its lease expires",
     [NO_CALL_ON_STALE_OWNER, STRICT_READS_ARE_FRESH],
     2_200,
     "host/ownership.ts",
     " && held.lease?.isHeld() !== false",
     "",
   ),
-  planted(
-    "calls in line begin when the lease is over",
+  defineMutant(
+    "queued calls start after the lease expires",
     [NO_CALL_ON_STALE_OWNER],
     2_200,
     "host/activation/activation.ts",
     "if (this.#ending !== undefined || !this.#host.owns(this)) {",
     "if (this.#ending !== undefined) {",
   ),
-  planted(
-    "calls that were sent back stand in line behind later ones",
+  defineMutant(
+    "redirected calls are queued behind later calls",
     [CALLS_KEEP_ORDER],
     1_400,
     "caller/call-router.ts",
     "if (calls.length > 1) calls.sort(",
     "if (calls.length < 1) calls.sort(",
   ),
-  planted(
-    "the alarms of a shard that comes are looked for late",
+  defineMutant(
+    "the alarms of a newly acquired shard are loaded late",
     [ALARMS_FIRE_ON_TIME],
     1_700,
     "host/alarm-search.ts",
     "seen.owner === owner && ",
     "",
   ),
-  planted(
-    "an alarm is forgotten when its object ends",
+  defineMutant(
+    "an alarm is lost when its object is deactivated",
     [ALARMS_FIRE_ON_TIME, SAVED_ALARMS_FIRE],
     1_200,
     "host/object-table.ts",
     "const alarmMs = activation.hasOnAlarm ?",
     "const alarmMs = !activation.hasOnAlarm ?",
   ),
-  planted(
-    "an alarm in line rings in place of the next one",
+  defineMutant(
+    "a queued alarm fires in place of the next alarm",
     [NO_DUPLICATE_EXECUTION, ALARMS_FIRE_ON_TIME],
     600,
     "host/activation/alarm.ts",
     "const { atMs, isDue } = this;",
     "const [atMs, isDue] = [this.atMs, true];",
   ),
-  planted(
-    "a node that leaves forgets what it has not begun",
+  defineMutant(
+    "a leaving node drops its queued calls without a reply",
     [GRACEFUL_RESTARTS_FAIL_NO_CALL, EVERY_OBJECT_IS_CALLABLE],
     3_700,
     "host/object-table.ts",

@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Of how logs get everywhere: mostly one off at the end of a tail, a message or a part. */
+/** Bugs in log replication, mostly off-by-one errors at the end of a buffer, batch or snapshot part. */
 export const REPLICATION: readonly Mutant[] = [
   {
-    name: "the tail of a log is one longer than it turns",
+    name: "the log's ring buffer grows one entry past its capacity",
     edits: [
       {
         file: "src/kernel/numbered-log.ts",
@@ -11,11 +11,15 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "this.#tail.length <= this.#tailOperations",
       },
     ],
-    by: ["no work is left unfinished", "all nodes agree on the names", "all nodes agree on the groups"],
+    detectedBy: [
+      "no work is left unfinished",
+      "all nodes agree on the names",
+      "all nodes agree on the groups",
+    ],
     seeds: 230,
   },
   {
-    name: "the tail of a log reaches back one too far",
+    name: "the log serves one entry more than it retains",
     edits: [
       {
         file: "src/kernel/numbered-log.ts",
@@ -23,11 +27,11 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "missing < 0 || missing > this.#tail.length + 1",
       },
     ],
-    by: ["no work is left unfinished", "no machine throws"],
+    detectedBy: ["no work is left unfinished", "no machine throws"],
     seeds: 610,
   },
   {
-    name: "a full message of a log is numbered one too high",
+    name: "a full batch of log entries gets a sequence number one too high",
     edits: [
       {
         file: "src/replication/replication.ts",
@@ -35,7 +39,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "this.#broadcastUnsent(sequence);",
       },
     ],
-    by: [
+    detectedBy: [
       "all nodes agree on the names",
       "all nodes agree on the groups",
       "no work is left unfinished",
@@ -44,11 +48,11 @@ export const REPLICATION: readonly Mutant[] = [
     seeds: 130,
   },
   {
-    name: "the second message of an answer begins one too late",
+    name: "the second batch of a log catch-up reply starts one entry too late",
     edits: [
       { file: "src/replication/replication.ts", find: "first: sent + 1,", replace: "first: sent + 2," },
     ],
-    by: [
+    detectedBy: [
       "all nodes agree on the names",
       "all nodes agree on the groups",
       "no work is left unfinished",
@@ -57,7 +61,7 @@ export const REPLICATION: readonly Mutant[] = [
     seeds: 790,
   },
   {
-    name: "whoever knows nothing is told all that ever was",
+    name: "a new peer is sent the whole log instead of a snapshot",
     edits: [
       {
         file: "src/replication/replication.ts",
@@ -65,7 +69,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "const knowsNothing = false;",
       },
     ],
-    by: ["no repair runs without message loss"],
+    detectedBy: ["no repair runs without message loss"],
     seeds: 420,
   },
   {
@@ -77,11 +81,15 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "served.nextEntry = Math.min(start + entries.length + 1, served.entries.length);",
       },
     ],
-    by: ["all nodes agree on the names", "all nodes agree on the groups", "no work is left unfinished"],
+    detectedBy: [
+      "all nodes agree on the names",
+      "all nodes agree on the groups",
+      "no work is left unfinished",
+    ],
     seeds: 80,
   },
   {
-    name: "a lost part of a snapshot is passed over",
+    name: "a lost part of a snapshot is skipped",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -89,11 +97,15 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "if (chunk.index < arriving.next) return;",
       },
     ],
-    by: ["no work is left unfinished", "all nodes agree on the names", "all nodes agree on the groups"],
+    detectedBy: [
+      "no work is left unfinished",
+      "all nodes agree on the names",
+      "all nodes agree on the groups",
+    ],
     seeds: 890,
   },
   {
-    name: "a snapshot is read before it is known how far it goes",
+    name: "a snapshot is applied before its log position is recorded",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -101,7 +113,7 @@ export const REPLICATION: readonly Mutant[] = [
         replace: "this.#port.applySnapshotPart(entries, last);",
       },
     ],
-    by: ["no work is left unfinished", "all nodes agree on the names"],
+    detectedBy: ["no work is left unfinished", "all nodes agree on the names"],
     seeds: 1_380,
   },
 ];

@@ -3,15 +3,17 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { parseArgs } from "node:util";
 import { MUTANTS } from "./all.ts";
-import { type Finding, hunt } from "./hunt.ts";
+import { type DetectionResult, detectMutant } from "./detect.ts";
 import type { Mutant } from "./mutant.ts";
-import { failuresOf, summaryOf, toRow, unsoundOf } from "./report.ts";
+import { baselineErrorsOf, errorsOf, summaryOf, toRow } from "./report.ts";
 import { SURVIVORS } from "./survivors.ts";
 
-// Plants every mutant, and fails unless each is found, by an invariant that was named for it, within its seeds.
-// Begins with the seed that found it last (`found-at.json`); `--note` writes down those that find them now.
-// `--measure 1000`: tries so many seeds with each in place of that, and prints how many find it.
-// `--survivors`: those that were not found when this was written. `--only text`: those with this in their names.
+// Plants each bug in turn, and fails unless an expected invariant detects it within its seed limit. The seed that
+// detected it last time (`found-at.json`) is tried first.
+// `--note`: updates `found-at.json`.
+// `--measure 1000`: runs that many seeds per bug, and prints how many detect it.
+// `--survivors`: runs the bugs that the simulator does not detect yet.
+// `--only text`: runs only the bugs whose name contains the text.
 const { values } = parseArgs({
   options: {
     measure: { type: "string" },
@@ -21,65 +23,67 @@ const { values } = parseArgs({
     parallel: { type: "string", default: "2" },
   },
 });
-const measured = values.measure === undefined ? undefined : countOf("measure", values.measure);
-const parallel = countOf("parallel", values.parallel);
-const chosen = (values.survivors ? SURVIVORS : MUTANTS).filter(
+const seedsToMeasure = values.measure === undefined ? undefined : parseCount("measure", values.measure);
+const parallel = parseCount("parallel", values.parallel);
+const selected = (values.survivors ? SURVIVORS : MUTANTS).filter(
   ({ name }) => values.only === undefined || name.includes(values.only),
 );
-// Else a name that has changed would pass for a mutant that was found.
-if (chosen.length === 0) misused(`no mutant has ${JSON.stringify(values.only)} in its name`);
-const NOTED = new URL("found-at.json", import.meta.url);
-const noted = JSON.parse(await readFile(NOTED, "utf8")) as Record<string, number>;
+// Without this check, a filter that matches no mutant would look like a successful run.
+if (selected.length === 0) exitWithUsageError(`no mutant has ${JSON.stringify(values.only)} in its name`);
+const FOUND_AT_FILE = new URL("found-at.json", import.meta.url);
+const foundAt = JSON.parse(await readFile(FOUND_AT_FILE, "utf8")) as Record<string, number>;
 const folder = await mkdtemp(join(tmpdir(), "rollcall-mutants-"));
 
-function countOf(option: string, given: string): number {
-  if (/^[1-9]\d{0,6}$/.test(given)) return Number(given);
-  return misused(`--${option} is ${JSON.stringify(given)}: a whole number from 1 is right`);
+function parseCount(option: string, text: string): number {
+  if (/^[1-9]\d{0,6}$/.test(text)) return Number(text);
+  return exitWithUsageError(`--${option} is ${JSON.stringify(text)}: a whole number from 1 is right`);
 }
 
-function misused(message: string): never {
+function exitWithUsageError(message: string): never {
   console.error(message);
   process.exit(2);
 }
 
-async function work(queue: Mutant[], findings: Map<Mutant, Finding>): Promise<void> {
+async function runWorker(queue: Mutant[], findings: Map<Mutant, DetectionResult>): Promise<void> {
   for (let mutant = queue.shift(); mutant !== undefined; mutant = queue.shift()) {
-    const finding = await hunt(
+    const finding = await detectMutant(
       mutant,
       folder,
-      measured === undefined
-        ? { seeds: mutant.seeds, untilFound: true, early: noted[mutant.name] }
-        : { seeds: measured, untilFound: false },
+      seedsToMeasure === undefined
+        ? { seeds: mutant.seeds, untilFound: true, firstSeed: foundAt[mutant.name] }
+        : { seeds: seedsToMeasure, untilFound: false },
     );
     findings.set(mutant, finding);
     console.log(toRow(finding));
   }
 }
 
-/** Of mutants that are gone, nothing is kept. */
-async function note(findings: readonly Finding[]): Promise<void> {
-  for (const { mutant, found } of findings) if (found !== undefined) noted[mutant.name] = found.seed;
+/** Saves the seed that detected each mutant, and drops the entries of mutants that no longer exist. */
+async function saveDetectingSeeds(findings: readonly DetectionResult[]): Promise<void> {
+  for (const { mutant, found } of findings) if (found !== undefined) foundAt[mutant.name] = found.seed;
   const kept = MUTANTS.flatMap(({ name }) => {
-    const seed = noted[name];
+    const seed = foundAt[name];
     return seed === undefined ? [] : [[name, seed] as const];
   });
-  await writeFile(NOTED, `${JSON.stringify(Object.fromEntries(kept), undefined, 2)}\n`);
+  await writeFile(FOUND_AT_FILE, `${JSON.stringify(Object.fromEntries(kept), undefined, 2)}\n`);
 }
 
 try {
   console.log(
     "| mutant | found by | at seed | allowed | seeds that find it |\n| --- | --- | ---: | ---: | --- |",
   );
-  const queue = [...chosen];
-  const findings = new Map<Mutant, Finding>();
-  await Promise.all(Array.from({ length: parallel }, () => work(queue, findings)));
-  const wrong = [...findings.values()].flatMap((finding) =>
-    measured === undefined ? failuresOf(finding) : unsoundOf(finding.unsound, finding.mutant),
+  const queue = [...selected];
+  const findings = new Map<Mutant, DetectionResult>();
+  await Promise.all(Array.from({ length: parallel }, () => runWorker(queue, findings)));
+  const errors = [...findings.values()].flatMap((finding) =>
+    seedsToMeasure === undefined
+      ? errorsOf(finding)
+      : baselineErrorsOf(finding.baselineFailures, finding.mutant),
   );
-  for (const line of new Set(wrong)) console.error(line);
+  for (const line of new Set(errors)) console.error(line);
   console.log(`\n${summaryOf([...findings.values()], values.survivors ? 0 : SURVIVORS.length)}`);
-  if (wrong.length > 0) process.exitCode = 1;
-  if (values.note) await note([...findings.values()]);
+  if (errors.length > 0) process.exitCode = 1;
+  if (values.note) await saveDetectingSeeds([...findings.values()]);
 } finally {
   await rm(folder, { recursive: true });
 }

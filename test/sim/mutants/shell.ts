@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Of what stands around the machine: mailboxes, calls, watches, addresses, and how a node leaves. */
+/** Bugs in the runtime around the state machine: mailboxes, calls, watches, addressing and shutdown. */
 export const SHELL: readonly Mutant[] = [
   {
-    name: "a node that stops is told that its processes end",
+    name: "a stopping node fires its own monitors for its own processes",
     tier: "shell",
     edits: [
       { file: "src/node/shell.ts", find: "    monitors.close();\n", replace: "" },
@@ -13,11 +13,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "await this.#reportExits(processes);\n    monitors.close();",
       },
     ],
-    by: ["a node is not told of its own stop"],
+    detectedBy: ["a node is not told of its own stop"],
     seeds: 60,
   },
   {
-    name: "whom a publish spares hears it",
+    name: "a publish reaches the process that it excludes",
     tier: "shell",
     edits: [
       {
@@ -26,11 +26,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["who is spared hears nothing"],
+    detectedBy: ["who is spared hears nothing"],
     seeds: 60,
   },
   {
-    name: "a presence does not name the one before it",
+    name: "a presence update carries the wrong phx_ref_prev",
     tier: "shell",
     edits: [
       {
@@ -39,11 +39,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref_prev);",
       },
     ],
-    by: ["a presence is what was said last"],
+    detectedBy: ["a presence is what was said last"],
     seeds: 60,
   },
   {
-    name: "a process takes one more message at once than it may",
+    name: "a process handles one message more than its concurrency limit",
     tier: "shell",
     edits: [
       {
@@ -52,11 +52,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "this.#handling > this.settings.concurrency) return false;",
       },
     ],
-    by: ["no more handlers at once than `concurrency`"],
+    detectedBy: ["no more handlers at once than `concurrency`"],
     seeds: 30,
   },
   {
-    name: "that messages are missing is told one message late",
+    name: "dropped messages are reported one message late",
     tier: "shell",
     edits: [
       {
@@ -65,11 +65,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "?? this.dequeuedCount) < this.dequeuedCount - 1)",
       },
     ],
-    by: ["what is missed comes before what is heard", "what is missed adds up"],
+    detectedBy: ["what is missed comes before what is heard", "what is missed adds up"],
     seeds: 90,
   },
   {
-    name: "behind a handler that throws the next message waits",
+    name: "the next message is not handled after a handler throws",
     tier: "shell",
     edits: [
       {
@@ -78,7 +78,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "this.#fail(delivery, error);",
       },
     ],
-    by: [
+    detectedBy: [
       "no work is left unfinished",
       "nobody waits long when all is well",
       "no message is lost when nothing goes wrong",
@@ -86,7 +86,7 @@ export const SHELL: readonly Mutant[] = [
     seeds: 30,
   },
   {
-    name: "whose call waits in the mailbox of one that ends is not told",
+    name: "a queued call does not fail when its callee exits",
     tier: "shell",
     edits: [
       {
@@ -95,11 +95,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "lost += 1;",
       },
     ],
-    by: ["calls end when their callee does"],
+    detectedBy: ["calls end when their callee does"],
     seeds: 210,
   },
   {
-    name: "whose call is being handled when the callee ends is not told",
+    name: "a running call does not fail when its callee exits",
     tier: "shell",
     edits: [
       {
@@ -108,11 +108,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["calls end when their callee does"],
+    detectedBy: ["calls end when their callee does"],
     seeds: 210,
   },
   {
-    name: "the signal of a process that has ended is not aborted",
+    name: "a process's signal is not aborted when it exits",
     tier: "shell",
     edits: [
       {
@@ -121,11 +121,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["the signal of who has ended is aborted"],
+    detectedBy: ["the signal of who has ended is aborted"],
     seeds: 30,
   },
   {
-    name: "a drain waits for one of the two that it has to",
+    name: "a drain waits for drain handlers or idle processes instead of both",
     tier: "shell",
     edits: [
       {
@@ -134,11 +134,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "() => pendingNotices === 0 || core.processes.idle",
       },
     ],
-    by: ["who drains waits for its processes", "who drains answers first"],
+    detectedBy: ["who drains waits for its processes", "who drains answers first"],
     seeds: 140,
   },
   {
-    name: "a node that drains takes new work",
+    name: "a draining node accepts new work",
     tier: "shell",
     edits: [
       {
@@ -147,11 +147,11 @@ export const SHELL: readonly Mutant[] = [
         replace: 'if (this.#phase !== "stopping") return',
       },
     ],
-    by: ["who drains takes no new work"],
+    detectedBy: ["who drains takes no new work"],
     seeds: 100,
   },
   {
-    name: "one of several calls ends with the callee's node",
+    name: "only one of several pending calls fails when the callee's node goes down",
     tier: "shell",
     edits: [
       {
@@ -160,26 +160,27 @@ export const SHELL: readonly Mutant[] = [
         replace: "call.reject(new NodeDownError(node));\n      return;",
       },
     ],
-    by: ["calls end when their callee's node is given up"],
+    detectedBy: ["calls end when their callee's node is given up"],
     seeds: 270,
   },
   {
-    name: "one deadline that is withdrawn makes others late",
+    name: "cancelling one deadline delays other deadlines",
     tier: "shell",
     edits: [
       {
-        // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
+        // Small coding mistakes across the core: a stale value, a counter that is never reset, swapped lines, an early
+        // return.
         file: "src/kernel/due-heap.ts",
         find: "this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
         replace:
           'this.#siftUp(last, index);\n    if (!("expire" in last)) this.#siftDown(last, last.heapIndex);',
       },
     ],
-    by: ["a caller waits no longer than it said", "nobody waits long when all is well"],
+    detectedBy: ["a caller waits no longer than it said", "nobody waits long when all is well"],
     seeds: 210,
   },
   {
-    name: "who watches one key hears nothing while others watch everything",
+    name: "key watchers get no events while the whole table is watched",
     tier: "shell",
     edits: [
       {
@@ -188,11 +189,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (key === undefined || this.#tableWatchers.size > 0) return;\n    for",
       },
     ],
-    by: ["who watches knows what the tables hold"],
+    detectedBy: ["who watches knows what the tables hold"],
     seeds: 30,
   },
   {
-    name: "with one of two watchers of a key the other goes",
+    name: "removing one of two watchers of a key removes both",
     tier: "shell",
     edits: [
       {
@@ -201,11 +202,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (key !== undefined && watchers.size <= 1) this.#keyWatchers.delete(key);",
       },
     ],
-    by: ["who watches knows what the tables hold"],
+    detectedBy: ["who watches knows what the tables hold"],
     seeds: 60,
   },
   {
-    name: "a table that is watched by key only is taken for unwatched",
+    name: "a table with only key watchers is treated as unwatched",
     tier: "shell",
     edits: [
       {
@@ -214,11 +215,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "return this.#tableWatchers.size === 0;",
       },
     ],
-    by: ["who watches knows what the tables hold"],
+    detectedBy: ["who watches knows what the tables hold"],
     seeds: 60,
   },
   {
-    name: "who falls behind is told the state for ever",
+    name: "a lagging watcher keeps receiving the full state forever",
     tier: "shell",
     edits: [
       {
@@ -227,11 +228,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "return",
       },
     ],
-    by: ["who falls behind is told the state once"],
+    detectedBy: ["who falls behind is told the state once"],
     seeds: 120,
   },
   {
-    name: "a watch that a signal ends keeps its place",
+    name: "a watch ended by its abort signal is never unregistered",
     tier: "shell",
     edits: [
       {
@@ -240,11 +241,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (this.#signal === undefined) this.#source.onEnd(this);",
       },
     ],
-    by: ["watches are counted"],
+    detectedBy: ["watches are counted"],
     seeds: 40,
   },
   {
-    name: "with one of its listeners a signal loses all",
+    name: "removing one abort listener of a signal removes all",
     tier: "shell",
     edits: [
       {
@@ -253,11 +254,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["watches are counted"],
+    detectedBy: ["watches are counted"],
     seeds: 40,
   },
   {
-    name: "a monitor that is cancelled stays in the machine",
+    name: "a cancelled monitor stays in the state machine",
     tier: "shell",
     edits: [
       {
@@ -266,11 +267,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["monitors are counted"],
+    detectedBy: ["monitors are counted"],
     seeds: 30,
   },
   {
-    name: "settled() does not wait for what was asked before",
+    name: "settled() does not wait for earlier requests",
     tier: "shell",
     edits: [
       {
@@ -279,11 +280,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "true",
       },
     ],
-    by: ["who settles waits for what was asked before", "who has settled is known everywhere"],
+    detectedBy: ["who settles waits for what was asked before", "who has settled is known everywhere"],
     seeds: 270,
   },
   {
-    name: "settled() waits for the first scope alone",
+    name: "settled() waits only for the first scope",
     tier: "shell",
     edits: [
       {
@@ -293,11 +294,11 @@ export const SHELL: readonly Mutant[] = [
           "return [...this.#scopes].slice(0, 1).flatMap(([name, scope]) =>\n      [...scope.writePositions]",
       },
     ],
-    by: ["who has settled is known everywhere"],
+    detectedBy: ["who has settled is known everywhere"],
     seeds: 550,
   },
   {
-    name: "a node says one write too early that it has all",
+    name: "a node confirms settled() while it is one write behind",
     tier: "shell",
     edits: [
       {
@@ -306,11 +307,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "return scope.log.positionOf(want.owner) >= want.position - 1;",
       },
     ],
-    by: ["who has settled is known everywhere"],
+    detectedBy: ["who has settled is known everywhere"],
     seeds: 410,
   },
   {
-    name: "a call to a group is for its members here",
+    name: "a call to a group reaches only local members",
     tier: "shell",
     edits: [
       {
@@ -319,11 +320,11 @@ export const SHELL: readonly Mutant[] = [
         replace: 'return reader.localMembers(checkText(to.group, "to.group")).map',
       },
     ],
-    by: ["everybody who is called has an outcome"],
+    detectedBy: ["everybody who is called has an outcome"],
     seeds: 60,
   },
   {
-    name: "a call to a group of another scope is for that of the default one",
+    name: "a call to a group in another scope uses the default scope",
     tier: "shell",
     edits: [
       {
@@ -332,11 +333,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "const scope = DEFAULT_SCOPE;",
       },
     ],
-    by: ["everybody who is called has an outcome"],
+    detectedBy: ["everybody who is called has an outcome"],
     seeds: 60,
   },
   {
-    name: "a name of another scope is looked up in the default one",
+    name: "a name in another scope is looked up in the default scope",
     tier: "shell",
     edits: [
       {
@@ -345,7 +346,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "const scope = address.scope !== null",
       },
     ],
-    by: [
+    detectedBy: [
       "a down event names the monitored target",
       "no message is lost when nothing goes wrong",
       "a process that is down has no names or groups",
@@ -354,7 +355,7 @@ export const SHELL: readonly Mutant[] = [
     seeds: 80,
   },
   {
-    name: "who is spared by a publish is counted",
+    name: "a publish counts the excluded process as a recipient",
     tier: "shell",
     edits: [
       {
@@ -363,11 +364,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "const nodeRecipients = members;",
       },
     ],
-    by: ["a publish is for every member"],
+    detectedBy: ["a publish is for every member"],
     seeds: 30,
   },
   {
-    name: "a deadline that takes the place of another stays below later ones",
+    name: "the deadline heap does not sift up after a removal",
     tier: "shell",
     edits: [
       {
@@ -378,11 +379,11 @@ export const SHELL: readonly Mutant[] = [
           '    if ("expire" in last) return this.#siftDown(last, index);\n    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);',
       },
     ],
-    by: ["a caller waits no longer than it said"],
+    detectedBy: ["a caller waits no longer than it said"],
     seeds: 600,
   },
   {
-    name: "a process that has gone on is still taken for part of a circle",
+    name: "a call is rejected as a cycle although its callee has moved on to another message",
     tier: "shell",
     edits: [
       {
@@ -391,11 +392,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (this.#handling > 0)",
       },
     ],
-    by: ["a call is a circle only while its callee is busy with what led to it"],
+    detectedBy: ["a call is a circle only while its callee is busy with what led to it"],
     seeds: 600,
   },
   {
-    name: "settled() looks for a name that was handed on in the log of who gave it",
+    name: "settled() looks for a transferred name in the previous owner's log",
     tier: "shell",
     edits: [
       {
@@ -404,11 +405,11 @@ export const SHELL: readonly Mutant[] = [
         replace: "this.#recordRemoteWrite(pending.owner, outcome.position)",
       },
     ],
-    by: ["nobody waits long when all is well", "who has settled is known everywhere"],
+    detectedBy: ["nobody waits long when all is well", "who has settled is known everywhere"],
     seeds: 600,
   },
   {
-    name: "who has waited for a name is told of it for ever",
+    name: "a finished wait for a name stays subscribed to its events",
     tier: "shell",
     edits: [
       {
@@ -418,7 +419,7 @@ export const SHELL: readonly Mutant[] = [
           "this.resolve(event.registration);\n  }\n\n  end(): void {}\n\n  protected override onSettled(): void {\n    void this.#streams;\n    void this.#name;",
       },
     ],
-    by: ["no work is left unfinished"],
+    detectedBy: ["no work is left unfinished"],
     seeds: 30,
   },
 ];

@@ -1,16 +1,16 @@
 import type { Mutant } from "./mutant.ts";
 
-/** A bug that the simulator has not found yet. */
+/** Retains so few log entries that nodes must catch up from snapshots. */
 interface Survivor extends Mutant {
-  /** The fault, the workload or the rule that is missing. */
+  /** Bugs in the name and group tables, and in the replicated logs that they are built from. */
   readonly needs: string;
 }
 
 export const SURVIVORS: readonly Survivor[] = [
   {
-    name: "a claim that is refused keeps earlier grants",
+    name: "a refused claim keeps its earlier grants",
     needs:
-      "an arbiter that grants before another refuses. Each knows what the claimer has seen, and arbiters doubt old grants, so that is rare",
+      "one arbiter that grants before another refuses. This is rare, because each arbiter knows what the claimer has seen and rechecks old grants",
     edits: [
       {
         file: "src/global/claimer.ts",
@@ -18,12 +18,13 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: 'this.#onEnded(open.subject, { kind: "refused"',
       },
     ],
-    by: ["arbiters drop finished grants", "no work is left unfinished"],
+    detectedBy: ["arbiters drop finished grants", "no work is left unfinished"],
     seeds: 3_000,
   },
   {
-    name: "every promise is given",
-    needs: "two coordinators at once: three sides that meet one after another, while a resolver thinks",
+    name: "a node promises the same registration to two clash coordinators",
+    needs:
+      "two coordinators at once: three partitions that merge one after another while a resolver is running",
     edits: [
       {
         file: "src/global/clash-participant.ts",
@@ -31,13 +32,13 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "false as boolean",
       },
     ],
-    by: ["a clash is resolved once", "a contender is in one running resolver at a time"],
+    detectedBy: ["a clash is resolved once", "a contender is in one running resolver at a time"],
     seeds: 3_000,
   },
   {
-    name: "settled() does not ask who comes back meanwhile",
+    name: "settled() does not query a node that comes back during the wait",
     needs:
-      "a wait for one node that lasts until another, which had been given up, is back; and a rule that holds in spite of partitions",
+      "a wait for one node that lasts until another node, already declared down, is back; and an invariant that holds during partitions",
     tier: "shell",
     edits: [
       {
@@ -46,22 +47,22 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "",
       },
     ],
-    by: ["who has settled is known everywhere"],
+    detectedBy: ["who has settled is known everywhere"],
     seeds: 800,
   },
   {
-    name: "how late a call came is ignored",
+    name: "the delivery delay of a call is ignored",
     needs:
-      "a call that waits in a mailbox while the news is lost that its caller has given up: lost news excuses all now",
+      "a call that waits in a mailbox while its cancellation is lost. Today the invariant allows any outcome after a lost cancellation",
     tier: "shell",
     edits: [{ file: "src/node/inbox.ts", find: "lateMs: lateMs ?? 0 };", replace: "lateMs: 0 };" }],
-    by: ["a call that is over is not begun"],
+    detectedBy: ["a call that is over is not begun"],
     seeds: 800,
   },
   {
-    name: "what comes before its sender is up is dropped",
+    name: "a message that arrives before its sender's node is up is dropped",
     needs:
-      "a message that comes before the greeting of its sender's node: one in 600 plans has that. Unit tests find it, by nodes that come back to the bus",
+      "a message that arrives before its node's hello, which happens in one of 600 plans. Unit tests cover it with nodes that reconnect",
     tier: "shell",
     edits: [
       {
@@ -70,13 +71,16 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "this.#options.early.take(node);",
       },
     ],
-    by: ["no message is lost when nothing goes wrong", "no broadcast is lost when nothing goes wrong"],
+    detectedBy: [
+      "no message is lost when nothing goes wrong",
+      "no broadcast is lost when nothing goes wrong",
+    ],
     seeds: 800,
   },
   {
-    name: "after a reconnect what is new does not wait for the others",
+    name: "after a reconnect, new frames are sent without waiting for peers to reconnect",
     needs:
-      "others that come back to the bus later than this node, and only then: what is said to them before is lost",
+      "peers that reconnect later than this node, with no other fault, so that messages sent to them earlier are lost",
     tier: "shell",
     edits: [
       {
@@ -85,13 +89,13 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "} else if (this.#waiting.length > 0) {",
       },
     ],
-    by: ["no message is lost when nothing goes wrong"],
+    detectedBy: ["no message is lost when nothing goes wrong"],
     seeds: 800,
   },
   {
-    name: "a down that waited takes the place of one that has just come",
+    name: "a deferred down notification replaces one that has just arrived",
     needs:
-      "two processes of one node that end one after another, and are watched: of the first the message is read and not the log, then both in one frame with the end of the second",
+      "two monitored processes on one node that exit in turn: the first exit notification arrives before its log entry, which then arrives in one frame with the second exit",
     edits: [
       {
         file: "src/machine/node-machine.ts",
@@ -99,12 +103,12 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "this.#downs = early;",
       },
     ],
-    by: ["every monitor fires"],
+    detectedBy: ["every monitor fires"],
     seeds: 3_000,
   },
   {
-    name: "a node leaves when it has handed over one of its scopes",
-    needs: "names that are asked for in the second scope while a node that gives them out there leaves",
+    name: "a node leaves after handing over only one of its scopes",
+    needs: "registrations in the second scope while one of that scope's arbiters leaves",
     tier: "shell",
     edits: [
       {
@@ -113,7 +117,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "if (![...this.#scopes.values()].some(",
       },
     ],
-    by: ["no clash without partition or crash"],
+    detectedBy: ["no clash without partition or crash"],
     seeds: 800,
   },
   {
@@ -128,7 +132,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "return READ_MS.first;",
       },
     ],
-    by: ["a slow store gets the time it needs"],
+    detectedBy: ["a slow store gets the time it needs"],
     seeds: 760,
   },
 ];

@@ -1,23 +1,27 @@
 import type { Mutant } from "./mutant.ts";
 
-const GROUPS_DIFFER = [
+const GROUP_AGREEMENT_RULES = [
   "all nodes agree on the groups",
   "groups are the union of each node's local members",
   "no member is dead",
 ];
-const TABLES_DIFFER = [...GROUPS_DIFFER, "all nodes agree on the names", "no dead process holds a name"];
+const TABLE_AGREEMENT_RULES = [
+  ...GROUP_AGREEMENT_RULES,
+  "all nodes agree on the names",
+  "no dead process holds a name",
+];
 
-/** So short that nodes have to take snapshots of each other. */
-const SHORT_TAIL = {
+/** The invariant that is reported for any exception other than an invariant violation. */
+const SHORT_LOG_RETENTION = {
   file: "src/replication/limits.ts",
   find: "export const RETAINED_OPERATIONS = 65_536;",
   replace: "export const RETAINED_OPERATIONS = 2;",
 } as const;
 
-/** Of groups, and of the logs that all tables come from. */
+/** Runs one seed. Returns undefined if no invariant is violated. */
 export const TABLES: readonly Mutant[] = [
   {
-    name: "the end of a process leaves its memberships",
+    name: "a process stays in its groups after it exits",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -25,12 +29,12 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["no group contains a dead process"],
+    detectedBy: ["no group contains a dead process"],
     seeds: 30,
   },
   {
-    name: "a snapshot only adds names",
-    given: [SHORT_TAIL],
+    name: "applying a snapshot does not remove stale names",
+    setupEdits: [SHORT_LOG_RETENTION],
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -38,12 +42,16 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["all nodes agree on the names", "no dead process holds a name", "no work is left unfinished"],
+    detectedBy: [
+      "all nodes agree on the names",
+      "no dead process holds a name",
+      "no work is left unfinished",
+    ],
     seeds: 340,
   },
   {
-    name: "a snapshot only adds members",
-    given: [SHORT_TAIL],
+    name: "applying a snapshot does not remove stale group members",
+    setupEdits: [SHORT_LOG_RETENTION],
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -51,11 +59,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...GROUPS_DIFFER, "no work is left unfinished"],
+    detectedBy: [...GROUP_AGREEMENT_RULES, "no work is left unfinished"],
     seeds: 680,
   },
   {
-    name: "the members of a node that is down stay",
+    name: "group members stay after their node goes down",
     edits: [
       {
         file: "src/machine/scope-machine.ts",
@@ -63,11 +71,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: [...GROUPS_DIFFER, "a node that is down has no names or members"],
+    detectedBy: [...GROUP_AGREEMENT_RULES, "a node that is down has no names or members"],
     seeds: 50,
   },
   {
-    name: "a join is counted once however often",
+    name: "repeated joins of a group count as one",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -75,11 +83,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "joins: Math.min(1, (entry?.joins ?? 0) + times),",
       },
     ],
-    by: ["joins are counted"],
+    detectedBy: ["joins are counted"],
     seeds: 30,
   },
   {
-    name: "who leaves once has left as often as it joined",
+    name: "one leave undoes all of a process's joins of a group",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -87,11 +95,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "const joins = Math.min(0, entry.joins - times);",
       },
     ],
-    by: ["joins are counted"],
+    detectedBy: ["joins are counted"],
     seeds: 140,
   },
   {
-    name: "frames of who is not up touch the tables",
+    name: "frames from a node that is not up change the tables",
     edits: [
       {
         file: "src/machine/node-machine.ts",
@@ -105,11 +113,11 @@ export const TABLES: readonly Mutant[] = [
           "const feed = this.#feeds.get(from) ?? this.#newFeed(from);\n    this.#feeds.set(from, feed);",
       },
     ],
-    by: [...TABLES_DIFFER, "only nodes that are up own names or members"],
+    detectedBy: [...TABLE_AGREEMENT_RULES, "only nodes that are up own names or members"],
     seeds: 740,
   },
   {
-    name: "a gap in a log is passed over",
+    name: "a gap in a replicated log is ignored",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -117,11 +125,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "if (this.#incomingSnapshot !== undefined) {",
       },
     ],
-    by: ["no work is left unfinished", ...TABLES_DIFFER],
+    detectedBy: ["no work is left unfinished", ...TABLE_AGREEMENT_RULES],
     seeds: 240,
   },
   {
-    name: "a gap is passed over, and no digest compared",
+    name: "a gap in a replicated log is ignored and digests are not compared",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -134,11 +142,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "} else if (position < 0 && digest !== this.#port.digest()) {",
       },
     ],
-    by: TABLES_DIFFER,
+    detectedBy: TABLE_AGREEMENT_RULES,
     seeds: 320,
   },
   {
-    name: "the positions in heartbeats are not looked at",
+    name: "log positions in heartbeats are ignored",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -146,11 +154,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "if (position < 0) {",
       },
     ],
-    by: [...TABLES_DIFFER, "every request is answered"],
+    detectedBy: [...TABLE_AGREEMENT_RULES, "every request is answered"],
     seeds: 150,
   },
   {
-    name: "a question to a log is asked once only",
+    name: "a request for missing log entries is never retried",
     edits: [
       {
         file: "src/replication/fetcher.ts",
@@ -158,11 +166,11 @@ export const TABLES: readonly Mutant[] = [
         replace: "if (!this.#isOverdue(feed, request, nowMs) || nowMs >= 0) continue;",
       },
     ],
-    by: [...TABLES_DIFFER, "every request is answered", "every node joins"],
+    detectedBy: [...TABLE_AGREEMENT_RULES, "every request is answered", "every node joins"],
     seeds: 640,
   },
   {
-    name: "a name that says something else while it is not heard was released and registered",
+    name: "a name update that arrives in a snapshot is reported as a release and a registration",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -171,11 +179,11 @@ export const TABLES: readonly Mutant[] = [
           "    const table = this.#table(owner);\n    for (const { operation, sequence } of entries)\n      if (this.entryOf(owner, operation.name)?.sequence !== sequence) this.#drop(table, operation.name, RELEASED);\n    this.applySnapshotPart(owner, entries);\n",
       },
     ],
-    by: ["no false leave or release is reported"],
+    detectedBy: ["no false leave or release is reported"],
     seeds: 500,
   },
   {
-    name: "a snapshot without members takes none away",
+    name: "an empty snapshot does not remove stale group members",
     edits: [
       {
         file: "src/groups/group-table.ts",
@@ -184,11 +192,11 @@ export const TABLES: readonly Mutant[] = [
           "if (entries.length > 0) this.#removeAll(owner, (entry) => !kept.has(entry), RELEASED, events);",
       },
     ],
-    by: ["all nodes agree on the groups", "no work is left unfinished", "all read methods agree"],
+    detectedBy: ["all nodes agree on the groups", "no work is left unfinished", "all read methods agree"],
     seeds: 2_760,
   },
   {
-    name: "a holder of whom only others told is said to have released its name when its node goes",
+    name: "a holder known only through other nodes is reported as released when its node goes down",
     edits: [
       {
         file: "src/global/name-table.ts",
@@ -196,8 +204,8 @@ export const TABLES: readonly Mutant[] = [
         replace: "this.#forgetProvisional(owner, Number.POSITIVE_INFINITY);",
       },
     ],
-    by: ["no false leave or release is reported"],
-    plan: "a-holder-told-ahead-whose-node-goes.json",
+    detectedBy: ["no false leave or release is reported"],
+    plan: "node-of-indirectly-known-name-holder-goes-down.json",
     seeds: 2_500,
   },
 ];

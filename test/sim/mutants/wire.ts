@@ -1,12 +1,15 @@
 import type { Mutant } from "./mutant.ts";
 
-const LOST = ["no message is lost when nothing goes wrong", "no broadcast is lost when nothing goes wrong"];
-const OVER = ["a call that is over is not begun"];
+const MESSAGE_LOSS_RULES = [
+  "no message is lost when nothing goes wrong",
+  "no broadcast is lost when nothing goes wrong",
+];
+const CANCELLED_CALL_RULES = ["a call that is over is not begun"];
 
 /** Of what leaves a node, and of what arrives: in which order, once, and not too late. */
 export const WIRE: readonly Mutant[] = [
   {
-    name: "what a process says overtakes what its node wrote",
+    name: "a process's message overtakes its node's earlier state changes",
     tier: "shell",
     edits: [
       {
@@ -20,11 +23,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "flush(): void {\n    this.#flushStateAtEndOfTurn();",
       },
     ],
-    by: ["who hears a message knows what its sender wrote before"],
+    detectedBy: ["who hears a message knows what its sender wrote before"],
     seeds: 270,
   },
   {
-    name: "what is for one overtakes what is for all",
+    name: "a direct message overtakes an earlier broadcast",
     tier: "shell",
     edits: [
       {
@@ -33,11 +36,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "const route",
       },
     ],
-    by: ["messages of a pair keep their order and come once"],
+    detectedBy: ["messages of a pair keep their order and come once"],
     seeds: 270,
   },
   {
-    name: "what is sent again gets a new number",
+    name: "a resent frame gets a new sequence number",
     tier: "shell",
     edits: [
       {
@@ -46,11 +49,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "if (frame.sequence >= 0) {",
       },
     ],
-    by: ["messages of a pair keep their order and come once"],
+    detectedBy: ["messages of a pair keep their order and come once"],
     seeds: 150,
   },
   {
-    name: "what the bus has not confirmed is not sent again",
+    name: "frames that the bus has not confirmed are not resent",
     tier: "shell",
     edits: [
       {
@@ -59,11 +62,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "this.#generation += 1;\n    return [];",
       },
     ],
-    by: LOST,
+    detectedBy: MESSAGE_LOSS_RULES,
     seeds: 600,
   },
   {
-    name: "the bus is asked only once what it has taken",
+    name: "the bus is asked only once to confirm sent frames",
     tier: "shell",
     edits: [
       {
@@ -72,11 +75,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "if (this.bytes > 0)",
       },
     ],
-    by: ["nothing waits for a bus that has taken it"],
+    detectedBy: ["nothing waits for a bus that has taken it"],
     seeds: 30,
   },
   {
-    name: "a call is begun though it was taken back",
+    name: "a cancelled call still starts",
     tier: "shell",
     edits: [
       {
@@ -85,11 +88,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: OVER,
+    detectedBy: CANCELLED_CALL_RULES,
     seeds: 570,
   },
   {
-    name: "a late call does not wait for what takes it back",
+    name: "a delayed call starts without waiting for a possible cancellation",
     tier: "shell",
     edits: [
       {
@@ -98,18 +101,18 @@ export const WIRE: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: OVER,
+    detectedBy: CANCELLED_CALL_RULES,
     seeds: 800,
   },
   {
-    name: "a call to a node that was given up is not taken back",
+    name: "a call to a node that is declared down is not cancelled remotely",
     tier: "shell",
     edits: [{ file: "src/runtime/calls.ts", find: "      call.remote?.cancel();\n", replace: "" }],
-    by: OVER,
+    detectedBy: CANCELLED_CALL_RULES,
     seeds: 800,
   },
   {
-    name: "what the bus has taken is sent again",
+    name: "frames that the bus has confirmed are resent",
     tier: "shell",
     edits: [
       {
@@ -118,11 +121,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "firstOpen",
       },
     ],
-    by: ["what the bus has taken is not sent again"],
+    detectedBy: ["what the bus has taken is not sent again"],
     seeds: 100,
   },
   {
-    name: "who opens a scope waits for a node that is down",
+    name: "opening a scope waits for a node that is down",
     tier: "shell",
     edits: [
       {
@@ -131,11 +134,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "void node;",
       },
     ],
-    by: ["no work is left unfinished", "every promise is settled"],
+    detectedBy: ["no work is left unfinished", "every promise is settled"],
     seeds: 400,
   },
   {
-    name: "who opens a scope does not wait for the others",
+    name: "opening a scope does not wait for the other nodes",
     tier: "shell",
     edits: [
       {
@@ -144,11 +147,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "if (!this.#port.joined(scope)) continue;",
       },
     ],
-    by: ["no clash without partition or crash"],
+    detectedBy: ["no clash without partition or crash"],
     seeds: 270,
   },
   {
-    name: "an update is made of what is gone by now",
+    name: "an update based on a stale revision succeeds",
     tier: "shell",
     edits: [
       {
@@ -157,11 +160,11 @@ export const WIRE: readonly Mutant[] = [
         replace: "entry.id !== command.id",
       },
     ],
-    by: ["no update is lost", "an update is made before it is answered"],
+    detectedBy: ["no update is lost", "an update is made before it is answered"],
     seeds: 150,
   },
   {
-    name: "the pieces of a message that was broken off count for ever",
+    name: "the fragments of an abandoned message stay counted forever",
     tier: "shell",
     edits: [
       {
@@ -170,7 +173,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "this.#incomplete.set(",
       },
     ],
-    by: ["no work is left unfinished"],
+    detectedBy: ["no work is left unfinished"],
     seeds: 550,
   },
 ];

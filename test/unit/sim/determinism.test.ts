@@ -15,38 +15,38 @@ function fingerprintOf(seed: string): string {
   return `${hash} ${events}`;
 }
 
-describe("a run repeats", () => {
-  test("a seed gives the same trace twice", () => {
+describe("simulator determinism", () => {
+  test("simulator produces the same trace twice for one seed", () => {
     const first = SAMPLE.map(fingerprintOf);
     expect(SAMPLE.map(fingerprintOf)).toEqual(first);
     expect(new Set(first).size).toBe(SAMPLE.length);
   });
 
-  test("a seed gives the same trace in another OS process", () => {
+  test("simulator produces the same trace for a seed in another OS process", () => {
     const root = new URL("../../../", import.meta.url).pathname;
     const program = `
       import { runSeed } from "${root}tools/sim/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => runSeed(seed)).map(({ hash, events }) => hash + " " + events);
       process.stdout.write(JSON.stringify(prints));`;
-    const words = [...CROWDED, "--import", "tsx", "--input-type=module", "-e", program];
-    const said = execFileSync(process.execPath, words, { cwd: root, encoding: "utf8" });
-    expect(JSON.parse(said)).toEqual(SAMPLE.map(fingerprintOf));
+    const args = [...CROWDED, "--import", "tsx", "--input-type=module", "-e", program];
+    const output = execFileSync(process.execPath, args, { cwd: root, encoding: "utf8" });
+    expect(JSON.parse(output)).toEqual(SAMPLE.map(fingerprintOf));
   });
 
-  test("a plan passes through JSON unchanged", () => {
+  test("simulation plan produces the same trace after a JSON round trip", () => {
     const plan = generate("through JSON");
     const again = JSON.parse(JSON.stringify(plan)) as Plan;
     expect(runSeed(again).hash).toBe(runSeed(plan).hash);
   });
 
-  test("another seed of the same plan gives another trace", () => {
+  test("simulation plan produces a different trace with a different seed", () => {
     const plan = generate("one");
     expect(runSeed({ ...plan, seed: "two" }).hash).not.toBe(runSeed(plan).hash);
   });
 });
 
-describe("one stream of chance for each purpose", () => {
-  /** Nothing but what is planned, so that nodes say the same but for the fault. */
+describe("independent random streams in the simulator", () => {
+  /** No operations or faults, so two runs differ only by what a test adds. */
   const quiet: Plan = {
     ...generate("streams"),
     nodes: 3,
@@ -64,13 +64,13 @@ describe("one stream of chance for each purpose", () => {
     return lines;
   }
 
-  test("what is asked for does not move what was said before it", () => {
+  test("adding an operation to a simulation does not change the trace before it", () => {
     const without = linesOf(quiet);
     const join = { kind: "join", atMs: 2_000, node: 0, group: "g", process: 0, meta: 1 } as const;
-    const with_ = linesOf({ ...quiet, operations: [join] });
+    const withJoin = linesOf({ ...quiet, operations: [join] });
     const early = (lines: readonly TraceLine[]) => lines.filter(({ atMs }) => atMs < 2_000);
-    expect(early(with_)).toEqual(early(without));
-    expect(with_.length).toBeGreaterThan(without.length);
+    expect(early(withJoin)).toEqual(early(without));
+    expect(withJoin.length).toBeGreaterThan(without.length);
   });
 
   test.each<Plan["faults"][number]>([
@@ -78,20 +78,20 @@ describe("one stream of chance for each purpose", () => {
     { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 },
     { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 },
     { kind: "drift", atMs: 1_000, forMs: 2_000, node: 1, rate: 1.05 },
-  ])("$kind elsewhere leaves the delays of other links as they were", (fault) => {
+  ])("simulated $kind fault does not change message delays on unrelated links", (fault) => {
     const joins = [1_200, 1_500, 1_900].map((atMs) => ({
       ...({ kind: "join", node: 2, group: "g", process: 0, meta: 1 } as const),
       atMs,
     }));
-    const ofTwo = (plan: Plan) =>
+    const receivedFromNode2 = (plan: Plan) =>
       linesOf(plan).filter(({ kind, from, text }) => kind === "receive" && from === 2 && text.includes(" g"));
     const plan = { ...quiet, operations: joins };
-    expect(ofTwo({ ...plan, faults: [fault] })).toEqual(ofTwo(plan));
-    expect(ofTwo(plan).length).toBeGreaterThanOrEqual(6);
+    expect(receivedFromNode2({ ...plan, faults: [fault] })).toEqual(receivedFromNode2(plan));
+    expect(receivedFromNode2(plan).length).toBeGreaterThanOrEqual(6);
   });
 });
 
-describe("nothing leaks into a run", () => {
+describe("determinism guard", () => {
   test.each<[string, () => unknown]>([
     ["Date.now", () => Date.now()],
     ["performance.now", () => performance.now()],
@@ -104,7 +104,7 @@ describe("nothing leaks into a run", () => {
     ["crypto.getRandomValues", () => crypto.getRandomValues(new Uint8Array(1))],
     ["AbortSignal.timeout", () => AbortSignal.timeout(1)],
     ["fetch", () => fetch("http://127.0.0.1:1")],
-  ])("%s throws, and is back afterwards", (_name, leak) => {
+  ])("determinism guard makes %s throw, and restores the globals afterwards", (_name, leak) => {
     expect(() => withDeterminismGuard(leak)).toThrow(NondeterminismError);
     const before = globalThis.setTimeout;
     withDeterminismGuard(() => undefined);
@@ -113,15 +113,15 @@ describe("nothing leaks into a run", () => {
     expect(crypto.randomUUID()).toHaveLength(36);
   });
 
-  test("chance that cannot be repeated throws", () => {
-    const chance: () => number = Reflect.get(Math, "random");
-    expect(() => withDeterminismGuard(() => (Reflect.get(Math, "random") as typeof chance)())).toThrow(
+  test("determinism guard makes Math.random throw, and restores it afterwards", () => {
+    const random: () => number = Reflect.get(Math, "random");
+    expect(() => withDeterminismGuard(() => (Reflect.get(Math, "random") as typeof random)())).toThrow(
       NondeterminismError,
     );
-    expect(Reflect.get(Math, "random")).toBe(chance);
+    expect(Reflect.get(Math, "random")).toBe(random);
   });
 
-  test("a leak in a run is a violation", () => {
+  test("simulator reports a read of the real clock as a violation", () => {
     const { violation } = runSeed("leak", { invariants: [() => ({ stepped: () => void Date.now() })] });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now was used in a simulated run");

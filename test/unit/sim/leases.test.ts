@@ -25,8 +25,8 @@ import { repeated } from "../marathon.ts";
 
 const SEEDS = repeated(30);
 
-/** Nothing but one name that is held for long, and asked for again by another. */
-const CALM: LeasePlan = {
+/** A plan without faults: one node holds a name for a long time, and another node tries to acquire it. */
+const FAULT_FREE_PLAN: LeasePlan = {
   ...generateLeasePlan("calm"),
   servers: 3,
   nodes: 3,
@@ -40,9 +40,12 @@ const CALM: LeasePlan = {
   faults: [],
 };
 
-/** The holder's clock is so slow that it counts on its lease when another has the name: a rule is broken, whatever nodes do. */
-const SLOW: LeasePlan = {
-  ...CALM,
+/**
+ * A plan that always fails: the holder's clock is so slow that it still trusts its lease after another node has
+ * acquired the name.
+ */
+const SLOW_CLOCK_PLAN: LeasePlan = {
+  ...FAULT_FREE_PLAN,
   nodes: 4,
   operations: [
     { kind: "lookup", atMs: 100, node: 2, name: "y", timeoutMs: 500 },
@@ -58,8 +61,8 @@ const SLOW: LeasePlan = {
   ],
 };
 
-describe("simulated leases", () => {
-  test("no rule is broken, and most of what can happen does", () => {
+describe("lease simulation", () => {
+  test("lease simulation violates no invariant and reaches its main coverage points", () => {
     const marks = new Set<string>();
     for (let seed = 0; seed < SEEDS; seed += 1) {
       const result = runLeasePlan(generateLeasePlan(`unit ${seed}`));
@@ -71,7 +74,7 @@ describe("simulated leases", () => {
     }
   });
 
-  test("a plan does the same each time, also when it comes from a file or is told", () => {
+  test("lease simulation gives the same result when repeated, reloaded from a file or traced", () => {
     for (let seed = 0; seed < 5; seed += 1) {
       const plan = generateLeasePlan(`unit ${seed}`);
       const first = runLeasePlan(plan);
@@ -83,33 +86,38 @@ describe("simulated leases", () => {
     }
   });
 
-  test("what would not repeat throws while a plan runs", () => {
-    const { violation } = runLeasePlan(CALM, () => void Date.now());
+  test("lease simulation reports a read of the real clock as a violation", () => {
+    const { violation } = runLeasePlan(FAULT_FREE_PLAN, () => void Date.now());
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now was used in a simulated run");
   });
 
-  test("who comes when a node has crashed has its place", () => {
-    const operation = { ...CALM.operations[1], node: 0 } as LeasePlan["operations"][number];
+  test("lease simulation runs a crashed node's operations on its replacement", () => {
+    const operation = { ...FAULT_FREE_PLAN.operations[1], node: 0 } as LeasePlan["operations"][number];
     const faults: LeaseFault[] = [{ kind: "crash", atMs: 500, forMs: 0, node: 0 }];
-    const told: string[] = [];
-    runLeasePlan({ ...CALM, operations: [operation], faults }, ({ text }) => told.push(text));
-    expect(told).toContain("n0′ starts");
-    expect(told.some((text) => text.startsWith("granted x"))).toBe(true);
+    const trace: string[] = [];
+    runLeasePlan({ ...FAULT_FREE_PLAN, operations: [operation], faults }, ({ text }) => trace.push(text));
+    expect(trace).toContain("n0′ starts");
+    expect(trace.some((text) => text.startsWith("granted x"))).toBe(true);
   });
 });
 
-describe("a story is told", () => {
-  test.each<[what: string, story: LeaseScenarioGenerator, marks: string[]]>([
-    ["of a release that comes late", delayedReleaseScenario, ["granted", "answer: stale"]],
-    ["of a token under way", tokenInFlightScenario, ["servers forget: lost", "a floor is given"]],
-    ["of a last answer that takes its time", slowLastReplyScenario, ["granted", "lost"]],
-  ])("%s, whatever is left to chance", (_what, story, marks) => {
+describe("scripted lease scenarios", () => {
+  test.each<[what: string, scenario: LeaseScenarioGenerator, marks: string[]]>([
+    ["a delayed release", delayedReleaseScenario, ["granted", "answer: stale"]],
+    ["a fencing token in flight", tokenInFlightScenario, ["servers forget: lost", "a floor is given"]],
+    ["a slow final reply", slowLastReplyScenario, ["granted", "lost"]],
+  ])("lease scenario with %s reaches its coverage points for any seed", (_what, scenario, marks) => {
     const draw = new RandomPicker(new SeededRandom("stories"));
     for (let count = 0; count < repeated(8); count += 1) {
       const servers = draw.pick([3, 5]);
       const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
-      const plan: LeasePlan = { ...CALM, ...shape, ...story(draw, shape, CALM.settings), seed: `${count}` };
+      const plan: LeasePlan = {
+        ...FAULT_FREE_PLAN,
+        ...shape,
+        ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
+        seed: `${count}`,
+      };
       expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
       const result = runLeasePlan(plan);
       expect(result.violation).toBeUndefined();
@@ -118,7 +126,7 @@ describe("a story is told", () => {
   });
 });
 
-describe("a fault of leases counts as felt only when somebody felt it", () => {
+describe("fault statistics of the lease simulation", () => {
   const late = { atMs: 1_000, forMs: 400 };
   test.each<[LeaseFault, LeaseFault]>([
     [
@@ -157,64 +165,77 @@ describe("a fault of leases counts as felt only when somebody felt it", () => {
       { kind: "late", atMs: 900, forMs: 1_000, node: 0, server: 0 },
       { kind: "late", atMs: 1_000, forMs: 2, node: 0, server: 0 },
     ],
-  ])("$kind", (felt, unfelt) => {
-    // Whoever asks for a name that only two of the servers say is taken asks who holds it.
-    const faults: LeaseFault[] =
-      felt.kind === "deaf" ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }] : [];
-    const { effective, injected } = runLeasePlan({ ...CALM, faults: [...faults, felt] });
-    expect(injected.get(felt.kind)).toBe(1);
-    expect(effective.has(felt.kind)).toBe(true);
-    const other = runLeasePlan({ ...CALM, faults: [unfelt] });
-    expect(other.injected.get(felt.kind)).toBe(1);
-    expect(other.effective.has(felt.kind)).toBe(false);
-  });
+  ])(
+    "lease simulation counts a $kind fault as effective only if it affects the run",
+    (effectiveFault, ineffectiveFault) => {
+      // A dropped link between nodes matters only if they communicate. A node contacts the holder when only two servers
+      // report the name as taken, so cut off the third.
+      const faults: LeaseFault[] =
+        effectiveFault.kind === "deaf"
+          ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }]
+          : [];
+      const { effective, injected } = runLeasePlan({
+        ...FAULT_FREE_PLAN,
+        faults: [...faults, effectiveFault],
+      });
+      expect(injected.get(effectiveFault.kind)).toBe(1);
+      expect(effective.has(effectiveFault.kind)).toBe(true);
+      const other = runLeasePlan({ ...FAULT_FREE_PLAN, faults: [ineffectiveFault] });
+      expect(other.injected.get(effectiveFault.kind)).toBe(1);
+      expect(other.effective.has(effectiveFault.kind)).toBe(false);
+    },
+  );
 });
 
-describe("a plan of leases from a file", () => {
+describe("parsing lease plans", () => {
   test.each<[what: string, plan: object, message: RegExp]>([
     [
-      "of the cluster",
+      "a cluster plan",
       generate("of the cluster"),
       /it was written for --workload cluster, and this is --workload leases/,
     ],
-    ["that is a list", [], /expected object/],
-    ["of a later format", { ...CALM, format: 2 }, /expected 1[\s\S]*at format/],
-    ["with an unknown fault", { ...CALM, faults: [{ kind: "flood", atMs: 1 }] }, /at faults\[0\]\.kind/],
+    ["an array", [], /expected object/],
+    ["a newer format version", { ...FAULT_FREE_PLAN, format: 2 }, /expected 1[\s\S]*at format/],
     [
-      "with a server that is not there",
-      { ...CALM, faults: [{ kind: "restart", atMs: 1, forMs: 0, server: 3, data: "lost" }] },
+      "an unknown fault kind",
+      { ...FAULT_FREE_PLAN, faults: [{ kind: "flood", atMs: 1 }] },
+      /at faults\[0\]\.kind/,
+    ],
+    [
+      "an out-of-range server index",
+      { ...FAULT_FREE_PLAN, faults: [{ kind: "restart", atMs: 1, forMs: 0, server: 3, data: "lost" }] },
       /only 3 servers[\s\S]*at faults\[0\]\.server/,
     ],
     [
-      "with a node that is not there",
-      { ...CALM, operations: [{ kind: "lookup", atMs: 1, node: 3, name: "x", timeoutMs: 1 }] },
+      "an out-of-range node index",
+      { ...FAULT_FREE_PLAN, operations: [{ kind: "lookup", atMs: 1, node: 3, name: "x", timeoutMs: 1 }] },
       /only 3 nodes[\s\S]*at operations\[0\]\.node/,
     ],
     [
-      "with a lease that nobody could hold",
-      { ...CALM, settings: { ttlMs: 1_000, clockRateBound: 0.9, serverStepMs: 40 } },
+      "settings that leave no usable lease time",
+      { ...FAULT_FREE_PLAN, settings: { ttlMs: 1_000, clockRateBound: 0.9, serverStepMs: 40 } },
       /leases\.clockRateBound[\s\S]*at settings/,
     ],
-  ])("%s is refused, and it is said what is wrong where", (_what, plan, message) => {
+  ])("lease plan parser rejects %s with a specific error", (_what, plan, message) => {
     expect(() => parseLeasePlan(JSON.stringify(plan))).toThrow(message);
   });
 
-  test("is none for the cluster, and it is said so", () => {
-    expect(() => parsePlan(JSON.stringify(CALM))).toThrow(
+  test("cluster plan parser rejects a lease plan and names the right workload", () => {
+    expect(() => parsePlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
       "it was written for --workload leases, and this is --workload cluster",
     );
   });
 });
 
-describe("a failing plan of leases", () => {
+describe("failure reports of the lease simulation", () => {
   let report: FailureReport<LeasePlan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await buildFailureReport(SLOW, TIERS.leases);
+    report = await buildFailureReport(SLOW_CLOCK_PLAN, TIERS.leases);
     text = report === undefined ? "" : formatReport(report);
   });
 
-  test("shrinks to what it needs, and to the lowest places", () => {
+  test("failing lease plan shrinks to the nodes, operations and faults that it needs", () => {
     expect(report?.invariant).toBe("no two hold a name");
     expect(report?.plan).toMatchObject({ servers: 3, nodes: 2, delayMs: [1, 1] });
     expect(report?.plan.operations.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
@@ -225,21 +246,21 @@ describe("a failing plan of leases", () => {
     expect([...kinds].sort()).toEqual(["cut", "drift"]);
   });
 
-  test("shrinks to fewer servers, if it fails with these", async () => {
-    const sings = { invariant: "canary", seen: "it sings", atMs: 4_000 };
+  test("failing lease plan shrinks to fewer servers if it still fails with them", async () => {
+    const canaryViolation = { invariant: "canary", seen: "it sings", atMs: 4_000 };
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
       run: (plan) => ({
         ...runLeasePlan(plan),
-        violation: plan.faults.some(({ kind }) => kind === "pause") ? sings : undefined,
+        violation: plan.faults.some(({ kind }) => kind === "pause") ? canaryViolation : undefined,
       }),
     };
-    const shrunk = await buildFailureReport({ ...SLOW, servers: 5 }, tier);
+    const shrunk = await buildFailureReport({ ...SLOW_CLOCK_PLAN, servers: 5 }, tier);
     expect(shrunk?.plan).toMatchObject({ servers: 3, nodes: 1, operations: [] });
     expect(shrunk?.plan.faults).toMatchObject([{ kind: "pause", node: 0 }]);
   });
 
-  test("is told with the rule, the plan, and how to run it again", () => {
+  test("lease failure report shows the invariant, the plan and the replay command", () => {
     expect(text).toContain("breaks a rule: no two hold a name");
     expect(text).toContain("npm run sim -- --workload leases --seed calm\n");
     expect(report && formatReport(report, "found.json")).toContain(
@@ -248,7 +269,7 @@ describe("a failing plan of leases", () => {
     expect(report && parseLeasePlan(formatPlan(report.plan))).toEqual(report?.plan);
   });
 
-  test("is told with a lane for each node and each server", () => {
+  test("lease failure report has a diagram column for each node and server", () => {
     expect(text).toMatch(/^ +ms {2}n0 +n1 +s0 +s1 +s2$/m);
     expect(text).toMatch(/fault: cut n\d – s\d, for \d+ ms$/m);
     expect(text).toMatch(/▶ .* n\d → s\d {2}acquire x \(claim \d+\)$/m);
@@ -259,12 +280,12 @@ describe("a failing plan of leases", () => {
     expect(text).not.toMatch(/^ +-\d.*(takes part|keeps out)/m);
   });
 
-  test("is drawn", () => {
+  test("lease failure diagram renders as SVG", () => {
     const svg = report === undefined ? "" : diagramToSvg(report.diagram);
     expect(svg).toMatch(/^<svg [\s\S]*>s2<\/text>[\s\S]*<\/svg>$/);
   });
 
-  test("shows who stands still and which server keeps out", async () => {
+  test("lease failure diagram marks paused nodes and unavailable servers", async () => {
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
       shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
@@ -281,7 +302,7 @@ describe("a failing plan of leases", () => {
       { kind: "crash", atMs: 2_200, forMs: 0, node: 2 },
       { kind: "serverPause", atMs: 2_300, forMs: 100, server: 0 },
     ];
-    const shown = await buildFailureReport({ ...CALM, faults }, tier);
+    const shown = await buildFailureReport({ ...FAULT_FREE_PLAN, faults }, tier);
     const lanes = shown?.diagram.lanes;
     const at = (atMs: number) => [0, 1, 2, 100, 101, 102].map((place) => lanes?.stateAt(place, atMs));
     expect(at(1_000)).toEqual(["up", "up", "up", "up", "up", "up"]);

@@ -20,15 +20,15 @@ const taken = (...tokens: readonly number[]) =>
   tokens.length === 0 ? ({ kind: "taken" } as const) : ({ kind: "taken", tokens } as const);
 const free = { kind: "free" } as const;
 
-describe("histories that have an order", () => {
+describe("linearizable histories", () => {
   test.each<[string, readonly NameOperation[]]>([
-    ["nothing at all", []],
+    ["an empty history", []],
     [
-      "one after another",
+      "sequential operations",
       [at(0, 1, free), at(2, 3, registered(5)), at(4, 5, found(5)), at(6, 7, released(5)), at(8, 9, free)],
     ],
     [
-      "a hand-over",
+      "a handover between two holders",
       [
         at(0, 1, registered(1)),
         at(2, 3, taken(1)),
@@ -38,24 +38,24 @@ describe("histories that have an order", () => {
       ],
     ],
     [
-      "a lookup that runs while it is registered may see either",
+      "either lookup result during a concurrent registration",
       [at(0, 10, registered(1)), at(2, 3, free), at(4, 5, found(1)), at(6, 7, found(1))],
     ],
+    ["a lookup that sees a registration still in progress", [at(0, 9, registered(1)), at(1, 2, found(1))]],
     [
-      "a lookup shows a holder whose registration has not returned",
-      [at(0, 9, registered(1)), at(1, 2, found(1))],
-    ],
-    [
-      "a lookup that began before a hand-over may still show the former one",
+      "the previous holder from a lookup that began before the handover",
       [at(0, 1, registered(1)), at(2, 9, found(1)), at(3, 4, released(1)), at(5, 6, registered(2))],
     ],
     [
-      "a registration that failed may have taken effect",
+      "a failed registration that took effect",
       [at(0, NEVER, registered(1)), at(5, 6, found(1)), at(7, NEVER, released(1)), at(8, 9, registered(2))],
     ],
-    ["or may not", [at(0, NEVER, registered(1)), at(5, 6, free), at(8, 9, registered(2))]],
     [
-      "a lease that ran out is shown until another has the name",
+      "a failed registration that had no effect",
+      [at(0, NEVER, registered(1)), at(5, 6, free), at(8, 9, registered(2))],
+    ],
+    [
+      "an expired lease that stays visible until the next registration",
       [
         at(0, 1, registered(1)),
         at(2, NEVER, released(1)),
@@ -64,33 +64,36 @@ describe("histories that have an order", () => {
         at(63, 64, found(2)),
       ],
     ],
-    ["refused, by whomever", [at(0, 1, registered(1)), at(2, 3, taken())]],
-    ["refused, by one that came and went", [at(2, 3, taken(2, 0))]],
-    ["refused, by one of two", [at(0, 1, registered(1)), at(2, 3, taken(2, 1))]],
+    ["a refusal that names no holder while the name is held", [at(0, 1, registered(1)), at(2, 3, taken())]],
+    ["a refusal of a free name caused by a short-lived competing claim", [at(2, 3, taken(2, 0))]],
     [
-      "refused while the other lets go",
+      "a refusal that lists the holder among two candidates",
+      [at(0, 1, registered(1)), at(2, 3, taken(2, 1))],
+    ],
+    [
+      "a refusal concurrent with the holder's release",
       [at(0, 1, registered(1)), at(2, 4, released(1)), at(3, 5, taken(1)), at(6, 7, free)],
     ],
-  ])("%s", (_what, history) => {
+  ])("linearizability checker accepts %s", (_what, history) => {
     expect(findLinearizabilityViolation(history)).toBeUndefined();
     expect(findLinearizabilityViolation([...history].reverse())).toBeUndefined();
   });
 });
 
-describe("histories that have none", () => {
+describe("non-linearizable histories", () => {
   test.each<[string, readonly NameOperation[]]>([
-    ["two hold it", [at(0, 1, registered(1)), at(2, 3, registered(2))]],
-    ["two hold it, at the same moment", [at(0, 3, registered(1)), at(0, 3, registered(2))]],
+    ["a second registration of a held name", [at(0, 1, registered(1)), at(2, 3, registered(2))]],
+    ["two concurrent registrations that both succeed", [at(0, 3, registered(1)), at(0, 3, registered(2))]],
     [
-      "nobody is found although somebody holds it",
+      "a lookup that finds no holder for a held name",
       [at(0, 1, registered(1)), at(2, 3, free), at(4, 5, released(1))],
     ],
     [
-      "the former holder after the next",
+      "a lookup that returns the previous holder after a handover",
       [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, registered(2)), at(6, 7, found(1))],
     ],
     [
-      "the former holder after a lookup that showed the next",
+      "a lookup that returns the previous holder after the new one was seen",
       [
         at(0, 1, registered(1)),
         at(2, 3, released(1)),
@@ -99,17 +102,35 @@ describe("histories that have none", () => {
         at(6, 7, found(1)),
       ],
     ],
-    ["a holder that never was", [at(0, 1, found(7))]],
-    ["found before it was asked for", [at(0, 1, found(7)), at(2, 3, registered(7))]],
-    ["found after it was released", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, found(1))]],
-    ["refused although it is free", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())]],
-    ["refused for somebody who does not hold it", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
-    ["refused for one that came and went, while it was held", [at(0, 1, registered(1)), at(2, 3, taken(0))]],
-    ["refused for one of two who do not", [at(0, 1, registered(1)), at(2, 3, taken(2, 3))]],
-    ["released twice", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, released(1))]],
-    ["free again without a release", [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, free)]],
+    ["a lookup that returns a holder that never registered", [at(0, 1, found(7))]],
     [
-      "a failed registration that came, went, and came again",
+      "a lookup that returns a holder before its registration began",
+      [at(0, 1, found(7)), at(2, 3, registered(7))],
+    ],
+    [
+      "a lookup that returns a holder after its release",
+      [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, found(1))],
+    ],
+    ["a refusal of a free name", [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, taken())]],
+    ["a refusal that names the wrong holder", [at(0, 1, registered(1)), at(2, 3, taken(2))]],
+    [
+      "a refusal that blames a short-lived claim while the name is held",
+      [at(0, 1, registered(1)), at(2, 3, taken(0))],
+    ],
+    [
+      "a refusal that lists two candidates but not the holder",
+      [at(0, 1, registered(1)), at(2, 3, taken(2, 3))],
+    ],
+    [
+      "two releases of one registration",
+      [at(0, 1, registered(1)), at(2, 3, released(1)), at(4, 5, released(1))],
+    ],
+    [
+      "a name that becomes free without a release",
+      [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, free)],
+    ],
+    [
+      "a failed registration that appears, disappears and reappears",
       [
         at(0, NEVER, registered(1)),
         at(1, 2, found(1)),
@@ -118,12 +139,12 @@ describe("histories that have none", () => {
         at(2, NEVER, released(1)),
       ],
     ],
-  ])("%s", (_what, history) => {
+  ])("linearizability checker rejects %s", (_what, history) => {
     expect(findLinearizabilityViolation(history)).toBeDefined();
     expect(findLinearizabilityViolation([...history].reverse())).toBeDefined();
   });
 
-  test("it is told how far an order could be found, and what does not fit", () => {
+  test("linearizability checker reports the longest valid prefix and the operation that does not fit", () => {
     const history = [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, found(9))];
     expect(findLinearizabilityViolation(history)).toEqual({
       explained: history.slice(0, 2),
@@ -132,9 +153,9 @@ describe("histories that have none", () => {
   });
 });
 
-describe("histories at random", () => {
-  /** Done one after another, each at a moment of its own, and then stretched around that moment. */
-  const sound = fc
+describe("random histories", () => {
+  /** Generates a valid sequential history, then widens each operation's time interval so that operations overlap. */
+  const linearizableHistory = fc
     .array(fc.tuple(fc.nat(3), fc.nat(8), fc.nat(8)), { minLength: 1, maxLength: 40 })
     .map((steps) => {
       let holder = 0;
@@ -156,14 +177,14 @@ describe("histories at random", () => {
       });
     });
 
-  test("what was done in some order is found to have one, however much it overlaps", () => {
+  test("linearizability checker accepts sequential histories whose intervals are widened to overlap", () => {
     fc.assert(
-      fc.property(sound, (history) => findLinearizabilityViolation(history) === undefined),
+      fc.property(linearizableHistory, (history) => findLinearizabilityViolation(history) === undefined),
       { numRuns: 300 },
     );
   });
 
-  test("it is judged as by trying all orders", () => {
+  test("linearizability checker agrees with a brute-force search", () => {
     const action = fc.oneof(
       fc.constant(free),
       fc.integer({ min: 1, max: 2 }).map(registered),
@@ -176,13 +197,15 @@ describe("histories at random", () => {
         const history = drawn.map(([began, took, isOpen, each]) =>
           at(began, isOpen ? NEVER : began + took, each),
         );
-        expect(findLinearizabilityViolation(history) === undefined).toBe(hasOrder(history, 0));
+        expect(findLinearizabilityViolation(history) === undefined).toBe(
+          isLinearizableByBruteForce(history, 0),
+        );
       }),
       { numRuns: 1_000 },
     );
   });
 
-  test("a history that is too tangled is not judged", () => {
+  test("linearizability checker throws SearchLimitError when too many operations overlap", () => {
     const many = Array.from({ length: 20 }, (_, token) => [
       at(0, 100, registered(token + 1)),
       at(0, 100, released(token + 1)),
@@ -191,14 +214,14 @@ describe("histories at random", () => {
   });
 });
 
-/** Every order, one after another. */
-function hasOrder(open: readonly NameOperation[], holder: number): boolean {
+/** Brute-force reference implementation: tries every order of the operations. */
+function isLinearizableByBruteForce(open: readonly NameOperation[], holder: number): boolean {
   if (open.every(({ endedMs }) => endedMs === NEVER)) return true;
   return open.some((next) => {
     if (open.some((other) => other !== next && other.endedMs < next.beganMs)) return false;
     const rest = open.filter((other) => other !== next);
     const after = stateAfter(holder, next);
-    return after !== undefined && hasOrder(rest, after);
+    return after !== undefined && isLinearizableByBruteForce(rest, after);
   });
 }
 

@@ -5,11 +5,11 @@ import { pathToFileURL } from "node:url";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { CANARY, MUTANTS } from "../../sim/mutants/all.ts";
 import { bundleMutant, mutate } from "../../sim/mutants/bundle.ts";
-import { type Finding, hunt } from "../../sim/mutants/hunt.ts";
+import { type DetectionResult, detectMutant } from "../../sim/mutants/detect.ts";
 import { MutantDoesNotApplyError } from "../../sim/mutants/mutant.ts";
-import { failuresOf, summaryOf } from "../../sim/mutants/report.ts";
+import { errorsOf, summaryOf } from "../../sim/mutants/report.ts";
+import type * as Simulate from "../../sim/mutants/simulate.ts";
 import { SURVIVORS } from "../../sim/mutants/survivors.ts";
-import type * as Trial from "../../sim/mutants/trial.ts";
 
 describe("planted bugs", () => {
   let folder = "";
@@ -18,76 +18,84 @@ describe("planted bugs", () => {
   });
   afterAll(() => rm(folder, { recursive: true }));
 
-  test("a mutant whose text is gone from the source is an error", async () => {
+  test("planting a bug fails if the text to replace is missing from the source", async () => {
     const edit = { file: "src/machine/node-machine.ts", find: "there is no such line", replace: "" };
     await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow(
       MutantDoesNotApplyError,
     );
   });
 
-  test("a mutant whose text occurs twice is an error", async () => {
+  test("planting a bug fails if the text to replace occurs more than once", async () => {
     const edit = { file: "src/machine/node-machine.ts", find: "this.#now", replace: "" };
     await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow(
       MutantDoesNotApplyError,
     );
   });
 
-  test("a mutant of a file that the simulator does not use is an error", async () => {
+  test("planting a bug fails if the simulator does not load the target file", async () => {
     const file = "tools/demo/main.ts";
-    // The whole text occurs exactly once, whatever it is.
+    // Search for the file's entire content, which always occurs exactly once.
     const find = await readFile(new URL(`../../../${file}`, import.meta.url), "utf8");
     await expect(
       bundleMutant({ ...CANARY, edits: [{ file, find, replace: "" }] }, "child", folder),
     ).rejects.toThrow(`${file} is no part of the simulator`);
   });
 
-  test("every mutant applies, and says what is to find it", async () => {
+  test("every planted bug applies to the source and lists the invariants that detect it", async () => {
     for (const mutant of [...MUTANTS, ...SURVIVORS]) {
-      expect(mutant.by).not.toEqual([]);
+      expect(mutant.detectedBy).not.toEqual([]);
       expect((await mutate(mutant)).size).toBeGreaterThan(0);
     }
   });
 
-  test("the canary is found at once", async () => {
-    const finding = await hunt(CANARY, folder, { seeds: 1, untilFound: true });
+  test("simulator detects a planted bug that always throws with the first seed", async () => {
+    const finding = await detectMutant(CANARY, folder, { seeds: 1, untilFound: true });
     expect(finding.found).toMatchObject({ seed: expect.any(Number), invariant: "no machine throws" });
-    expect(failuresOf(finding)).toEqual([]);
+    expect(errorsOf(finding)).toEqual([]);
   });
 
-  test.each(MUTANTS.filter(({ plan }) => plan !== undefined))(
-    "$name: its regression plan fails with it",
-    async (mutant) => {
+  test.each(MUTANTS.filter(({ plan }) => plan !== undefined).map((mutant) => [mutant.name, mutant] as const))(
+    "saved simulation plan detects the planted bug: %s",
+    async (_name, mutant) => {
       const plan = await readFile(new URL(`../../sim/regressions/${mutant.plan}`, import.meta.url), "utf8");
-      const bundle = await bundleMutant(mutant, "trial", folder);
-      const { tryPlan } = (await import(pathToFileURL(bundle).href)) as typeof Trial;
-      expect(mutant.by).toContain(await tryPlan(plan, mutant.tier));
+      const bundle = await bundleMutant(mutant, "simulate", folder);
+      const { tryPlan } = (await import(pathToFileURL(bundle).href)) as typeof Simulate;
+      expect(mutant.detectedBy).toContain(await tryPlan(plan, mutant.tier));
     },
   );
 
-  test("a seed that fails without any mutant is told with the command that runs it", () => {
-    const finding: Finding = {
+  test("mutation test report gives the replay command for a seed that fails without a planted bug", () => {
+    const finding: DetectionResult = {
       mutant: CANARY,
       found: undefined,
       failures: new Map(),
-      unsound: [7],
+      baselineFailures: [7],
       tried: 9,
     };
-    expect(failuresOf(finding).at(-1)).toContain("npm run sim -- --tier machine --seed mutants:7");
-    const ofLeases: Finding = { ...finding, mutant: { ...CANARY, tier: "leases" } };
-    expect(failuresOf(ofLeases).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
+    expect(errorsOf(finding).at(-1)).toContain("npm run sim -- --tier machine --seed mutants:7");
+    const leaseFinding: DetectionResult = { ...finding, mutant: { ...CANARY, tier: "leases" } };
+    expect(errorsOf(leaseFinding).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
   });
 
-  test("the summary counts the known survivors", () => {
-    const missed: Finding = { mutant: CANARY, found: undefined, failures: new Map(), unsound: [], tried: 1 };
+  test("mutation test summary counts the planted bugs that are known to go undetected", () => {
+    const missed: DetectionResult = {
+      mutant: CANARY,
+      found: undefined,
+      failures: new Map(),
+      baselineFailures: [],
+      tried: 1,
+    };
     const findings = [missed, { ...missed, found: { seed: 0, invariant: "a rule", seen: "" } }];
     expect(summaryOf(findings, 0)).toBe("Found 1 of 2 planted bugs.");
     expect(summaryOf(findings, 8)).toContain("Known survivors, not tried: 8");
   });
 
-  test("what does no harm survives, and what only another invariant finds does not count", async () => {
+  test("mutation test fails if a bug is undetected or detected only by an unexpected invariant", async () => {
     const harmless = { ...CANARY, edits: [] };
-    expect(failuresOf(await hunt(harmless, folder, { seeds: 1, untilFound: true }))).toHaveLength(1);
-    const misnamed = { ...CANARY, by: ["something else"] };
-    expect(failuresOf(await hunt(misnamed, folder, { seeds: 1, untilFound: true }))).toHaveLength(1);
+    expect(errorsOf(await detectMutant(harmless, folder, { seeds: 1, untilFound: true }))).toHaveLength(1);
+    const wrongInvariant = { ...CANARY, detectedBy: ["something else"] };
+    expect(errorsOf(await detectMutant(wrongInvariant, folder, { seeds: 1, untilFound: true }))).toHaveLength(
+      1,
+    );
   });
 });

@@ -19,8 +19,8 @@ type Operations = Plan["operations"];
 
 const room = { process: 0, topic: "room" } as const;
 
-/** Everybody subscribes, some go, and both nodes speak, in all ways. */
-const TALK: Plan = {
+/** Both nodes subscribe, broadcast in every mode, and later remove some subscriptions. */
+const PUBSUB_PLAN: Plan = {
   format: 1,
   seed: "talk in topics",
   nodes: 2,
@@ -59,12 +59,12 @@ const TALK: Plan = {
   faults: [],
 };
 
-async function brokenBy(plan: Plan): Promise<string | undefined> {
+async function violatedInvariant(plan: Plan): Promise<string | undefined> {
   return (await runShellSeed(plan)).violation?.invariant;
 }
 
-test("topics on real nodes keep every rule, and come by what their rules are about", async () => {
-  const { violation, marks } = await runShellSeed(parsePlan(JSON.stringify(TALK)));
+test("pub/sub simulation violates no invariant and covers every subscribe and broadcast mode", async () => {
+  const { violation, marks } = await runShellSeed(parsePlan(JSON.stringify(PUBSUB_PLAN)));
   expect(violation).toBe(undefined);
   for (const mark of [
     ...["all", "others", "local", "direct"].map((how) => `broadcasts: ${how}`),
@@ -77,21 +77,21 @@ test("topics on real nodes keep every rule, and come by what their rules are abo
     expect(marks).toContain(mark);
 });
 
-describe("topics on real nodes break a rule", () => {
-  test("when what is broadcast changes places", async () => {
+describe("simulator detects pub/sub bugs", () => {
+  test("simulator detects reordered broadcasts", async () => {
     const { broadcast } = NodePubSub.prototype;
-    let kept: (() => void) | undefined;
+    let delayed: (() => void) | undefined;
     vi.spyOn(NodePubSub.prototype, "broadcast").mockImplementation(function (this: NodePubSub, ...what) {
-      const later = kept;
-      kept = later === undefined ? () => broadcast.apply(this, what) : undefined;
+      const later = delayed;
+      delayed = later === undefined ? () => broadcast.apply(this, what) : undefined;
       if (later === undefined) return;
       broadcast.apply(this, what);
       later();
     });
-    expect(await brokenBy(TALK)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("messages of a pair keep their order and come once");
   });
 
-  test("when it comes twice", async () => {
+  test("simulator detects a broadcast that is delivered twice", async () => {
     const { receive } = GroupMessaging.prototype;
     vi.spyOn(GroupMessaging.prototype, "receive").mockImplementation(function (
       this: GroupMessaging,
@@ -100,10 +100,10 @@ describe("topics on real nodes break a rule", () => {
       receive.apply(this, what);
       receive.apply(this, what);
     });
-    expect(await brokenBy(TALK)).toBe("what is broadcast comes once for each subscription");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("what is broadcast comes once for each subscription");
   });
 
-  test("when the gate lets copies through", async () => {
+  test("simulator detects duplicate broadcast frames that are not filtered out", async () => {
     const { admit } = FrameGate.prototype;
     const admitted = new WeakMap<Uint8Array, NonNullable<ReturnType<FrameGate["admit"]>>>();
     vi.spyOn(FrameGate.prototype, "admit").mockImplementation(function (this: FrameGate, subject, data) {
@@ -112,10 +112,12 @@ describe("topics on real nodes break a rule", () => {
       return frame;
     });
     const faults: Plan["faults"] = [{ kind: "repeat", atMs: 5_500, forMs: 4_000, from: 0, to: 1 }];
-    expect(await brokenBy({ ...TALK, faults })).toBe("what is broadcast comes once for each subscription");
+    expect(await violatedInvariant({ ...PUBSUB_PLAN, faults })).toBe(
+      "what is broadcast comes once for each subscription",
+    );
   });
 
-  test("when some of it is lost", async () => {
+  test("simulator detects lost broadcasts", async () => {
     const { receive } = GroupMessaging.prototype;
     let count = 0;
     vi.spyOn(GroupMessaging.prototype, "receive").mockImplementation(function (
@@ -125,10 +127,10 @@ describe("topics on real nodes break a rule", () => {
       count += 1;
       if (count % 5 !== 0) receive.apply(this, what);
     });
-    expect(await brokenBy(TALK)).toBe("no broadcast is lost when nothing goes wrong");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost when nothing goes wrong");
   });
 
-  test("when one of several subscribers is passed over", async () => {
+  test("simulator detects a broadcast that skips one subscriber", async () => {
     const { of } = Subscriptions.prototype;
     vi.spyOn(Subscriptions.prototype, "of").mockImplementation(function (
       this: Subscriptions<unknown>,
@@ -136,10 +138,10 @@ describe("topics on real nodes break a rule", () => {
     ) {
       return [...of.call(this, topic)].slice(1);
     });
-    expect(await brokenBy(TALK)).toBe("no broadcast is lost when nothing goes wrong");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost when nothing goes wrong");
   });
 
-  test("when it goes to the subscribers of another topic", async () => {
+  test("simulator detects a broadcast delivered to another topic's subscribers", async () => {
     const { of } = Subscriptions.prototype;
     vi.spyOn(Subscriptions.prototype, "of").mockImplementation(function (
       this: Subscriptions<unknown>,
@@ -155,36 +157,36 @@ describe("topics on real nodes break a rule", () => {
       topic: "hall",
       as: "process",
     }));
-    expect(await brokenBy({ ...TALK, operations: [...hall, ...TALK.operations] })).toBe(
-      "only who subscribes to a topic hears it",
-    );
+    expect(
+      await violatedInvariant({ ...PUBSUB_PLAN, operations: [...hall, ...PUBSUB_PLAN.operations] }),
+    ).toBe("only who subscribes to a topic hears it");
   });
 
-  test("when who has unsubscribed goes on hearing it", async () => {
+  test("simulator detects a broadcast delivered after unsubscribe", async () => {
     vi.spyOn(LocalProcess.prototype, "exit").mockImplementation(() => {});
     vi.spyOn(NodeTopics.prototype, "remove").mockImplementation(() => {});
-    expect(await brokenBy(TALK)).toMatch(
+    expect(await violatedInvariant(PUBSUB_PLAN)).toMatch(
       /^who has unsubscribed is not called any more$|^only who subscribes/,
     );
   });
 
-  test("when subscriptions that have ended are counted", async () => {
+  test("simulator detects stats that count ended subscriptions", async () => {
     const { stats } = RunningNode.prototype;
     vi.spyOn(RunningNode.prototype, "stats").mockImplementation(function (this: RunningNode) {
       return { ...stats.call(this), subscriptions: 4 };
     });
-    expect(await brokenBy(TALK)).toBe("subscriptions are counted");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("subscriptions are counted");
   });
 
-  test("when a listener that has ended goes on running", async () => {
+  test("simulator detects a listener process that keeps running after unsubscribe", async () => {
     const { exit } = LocalProcess.prototype;
     vi.spyOn(LocalProcess.prototype, "exit").mockImplementation(function (this: LocalProcess, reason) {
       if (reason !== undefined) exit.call(this, reason);
     });
-    expect(await brokenBy(TALK)).toBe("no process is left behind");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no process is left behind");
   });
 
-  test("when others go on taking a node for one with subscribers", async () => {
+  test("simulator detects a node that still advertises a topic without subscribers", async () => {
     const { remove } = Subscriptions.prototype;
     vi.spyOn(Subscriptions.prototype, "remove").mockImplementation(function (
       this: Subscriptions<unknown>,
@@ -198,10 +200,12 @@ describe("topics on real nodes break a rule", () => {
       { kind: "subscribe", atMs: 3_000, node: 0, process: 1, topic: "hall", as: "process" },
       { kind: "unsubscribe", atMs: 4_000, node: 0, ...room, as: "process", by: "hand" },
     ];
-    expect(await brokenBy({ ...TALK, operations })).toBe("who has subscribers is known everywhere");
+    expect(await violatedInvariant({ ...PUBSUB_PLAN, operations })).toBe(
+      "who has subscribers is known everywhere",
+    );
   });
 
-  test("when who says it hears it", async () => {
+  test("simulator detects a broadcast delivered to its excluded sender", async () => {
     const { publish } = GroupMessaging.prototype;
     vi.spyOn(GroupMessaging.prototype, "publish").mockImplementation(function (
       this: GroupMessaging,
@@ -211,10 +215,10 @@ describe("topics on real nodes break a rule", () => {
     ) {
       return publish.call(this, group, message, options && { ...options, except: undefined });
     });
-    expect(await brokenBy(TALK)).toBe("who says it does not hear it");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("who says it does not hear it");
   });
 
-  test("when others than the node that is meant hear it", async () => {
+  test("simulator detects a direct broadcast delivered to the wrong node", async () => {
     const { publish } = GroupMessaging.prototype;
     vi.spyOn(GroupMessaging.prototype, "publish").mockImplementation(function (
       this: GroupMessaging,
@@ -224,22 +228,22 @@ describe("topics on real nodes break a rule", () => {
     ) {
       return publish.call(this, group, message, options && { ...options, only: undefined });
     });
-    expect(await brokenBy(TALK)).toBe("only the node that is meant hears it");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("only the node that is meant hears it");
   });
 
-  test("when what is missed is not counted", async () => {
+  test("simulator detects dropped messages that are missing from the stats", async () => {
     const { stats } = RunningNode.prototype;
     vi.spyOn(RunningNode.prototype, "stats").mockImplementation(function (this: RunningNode) {
-      const told = stats.call(this);
-      return { ...told, messages: { ...told.messages, mailboxFull: 0 } };
+      const real = stats.call(this);
+      return { ...real, messages: { ...real.messages, mailboxFull: 0 } };
     });
-    expect(await brokenBy(TALK)).toBe("what is missed adds up");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("what is missed adds up");
   });
 
   test.each([
-    ["is not told what it has missed", 0, "no broadcast is lost when nothing goes wrong"],
-    ["is told that it has missed more than it has", 2, "what is missed comes before what is heard"],
-  ])("when a listener %s", async (_what, factor, rule) => {
+    ["always zero", 0, "no broadcast is lost when nothing goes wrong"],
+    ["too high", 2, "what is missed comes before what is heard"],
+  ])("simulator detects a listener whose missed-message count is %s", async (_what, factor, rule) => {
     const { subscribe } = NodePubSub.prototype;
     vi.spyOn(NodePubSub.prototype, "subscribe").mockImplementation(function (
       this: NodePubSub,
@@ -248,14 +252,14 @@ describe("topics on real nodes break a rule", () => {
       options,
     ) {
       if (typeof to !== "function") return subscribe.call(this, topic, to, options);
-      const told: Listener = (message, context) =>
+      const miscounting: Listener = (message, context) =>
         to(message, { ...context, missed: context.missed * factor });
-      return subscribe.call(this, topic, told, options);
+      return subscribe.call(this, topic, miscounting, options);
     });
-    expect(await brokenBy(TALK)).toBe(rule);
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe(rule);
   });
 
-  test("in plans as they are drawn, too: when a message in ten goes astray", async () => {
+  test("randomly generated simulations detect the loss of one broadcast in ten", async () => {
     const { receive } = GroupMessaging.prototype;
     let count = 0;
     vi.spyOn(GroupMessaging.prototype, "receive").mockImplementation(function (
@@ -267,7 +271,7 @@ describe("topics on real nodes break a rule", () => {
     });
     const found = new Set<string>();
     for (let seed = 0; seed < 40 && found.size === 0; seed += 1) {
-      const rule = await brokenBy(generateShellPlan(`astray ${seed}`));
+      const rule = await violatedInvariant(generateShellPlan(`astray ${seed}`));
       if (rule !== undefined) found.add(rule);
     }
     expect([...found]).toEqual(["no broadcast is lost when nothing goes wrong"]);

@@ -16,15 +16,15 @@ import { TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
-/** Few, because `test/sim/fresh.test.ts` tries new ones with each change of the sources. */
+/** A few seeds are enough, because `test/sim/fresh.test.ts` tries new seeds whenever the source changes. */
 const SEEDS = repeated(6);
 
 afterEach(() => {
   vi.restoreAllMocks();
 });
 
-/** Two nodes that talk, with a frame that comes twice now and then. */
-const TALK: Plan = {
+/** One node sends messages to another, and some frames are duplicated. */
+const MESSAGING_PLAN: Plan = {
   format: 1,
   seed: "talk",
   nodes: 2,
@@ -47,47 +47,47 @@ const TALK: Plan = {
   faults: [{ kind: "repeat", atMs: 3_500, forMs: 1_000, from: 0, to: 1 }],
 };
 
-/** The rule that a run broke. */
-async function brokenBy(plan: Plan): Promise<string | undefined> {
+/** Runs the plan and returns the name of the violated invariant, if any. */
+async function violatedInvariant(plan: Plan): Promise<string | undefined> {
   return (await runShellSeed(plan)).violation?.invariant;
 }
 
-describe("plans on real nodes", () => {
-  test("keep every rule", async () => {
+describe("full-node simulation", () => {
+  test("full-node simulation violates no invariant on generated plans", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { violation, marks } = await runShellSeed(generateShellPlan(`shell ${seed}`));
       if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
       for (const mark of marks) reached.set(mark, (reached.get(mark) ?? 0) + 1);
     }
-    // What this tier is for is no rarity.
+    // The situations that this simulation exists to test must occur regularly.
     for (const mark of ["a clash of 2", "done: takeover", "done: transfer", "a call is answered"])
       expect(reached.get(mark), mark).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("stay calm where those for machines are, and lack nothing of them", () => {
+  test("full-node plans contain the state machine plan of the same seed and stay lossless if it is", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [generate(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
-      // How a node leaves, and what the bus carries, is for shells alone.
+      // Draining and bandwidth limits exist only in full-node plans, so ignore them here.
       const faults = more.faults
         .filter(({ kind }) => kind !== "narrow")
         .map((fault) => (fault.kind === "depart" ? { ...fault, drains: undefined } : fault));
       expect(faults).toEqual(expect.arrayContaining(plan.faults));
-      // Some that are calm else are about what becomes of messages while the bus is away.
+      // Some otherwise lossless plans add a bus outage on purpose, to test message delivery during it.
       const others = faults.filter(({ kind }) => kind !== "disconnect" && kind !== "busRestart");
       if (isLosslessPlan(plan)) expect(isLosslessPlan({ ...more, faults: others })).toBe(true);
     }
   });
 
-  test("can be written to a file and read again, as they are drawn", () => {
+  test("generated full-node plans are unchanged after formatting and parsing", () => {
     for (let seed = 1; seed <= repeated(50); seed += 1) {
       const plan = generateShellPlan(`short ${seed}`);
       expect(parsePlan(formatPlan(plan))).toEqual(plan);
     }
   });
 
-  test("do all that a plan can ask for", async () => {
+  test("full-node simulation runs takeover, conditional unregister, update and bulk join operations", async () => {
     const operations: Plan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },
@@ -98,11 +98,11 @@ describe("plans on real nodes", () => {
     ];
     const seen: string[] = [];
     const { violation } = await runShellSeed(
-      { ...TALK, operations, faults: [] },
+      { ...MESSAGING_PLAN, operations, faults: [] },
       { tell: ({ text }) => seen.push(text) },
     );
     expect(violation).toBe(undefined);
-    // The name is not released for a process that has lost it.
+    // An unregister for a process that has already lost the name must not release it.
     expect(seen.filter((text) => /^update x: done|^sees unregistered x .*released/.test(text))).toMatchObject(
       [
         expect.stringContaining("update x"),
@@ -114,14 +114,14 @@ describe("plans on real nodes", () => {
   });
 
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "once broke a rule: %s",
+    "full-node simulation passes the regression plan %s",
     async (file) => {
       const { violation } = await runShellSeed(parsePlan(readFileSync(join(regressions, file), "utf8")));
       expect(violation).toBe(undefined);
     },
   );
 
-  test("equal seeds do the same, with or without somebody who reads along", async () => {
+  test("full-node simulation gives the same result for a seed with and without tracing", async () => {
     const hashes = new Set<string>();
     for (const seed of ["a", "b", "c"]) {
       const plan = generate(seed);
@@ -132,16 +132,16 @@ describe("plans on real nodes", () => {
     expect(hashes.size).toBe(3);
   });
 
-  test("the gate drops the copies of frames that come twice", async () => {
-    const { violation, effects, marks } = await runShellSeed(TALK);
+  test("simulated nodes drop duplicated frames", async () => {
+    const { violation, effects, marks } = await runShellSeed(MESSAGING_PLAN);
     expect(violation).toBe(undefined);
     expect(effects["repeated"]).toBeGreaterThan(5);
     expect(marks).toContain("a copy of a frame was dropped");
   });
 });
 
-describe("plans on real nodes break a rule", () => {
-  test("when the gate lets copies through", async () => {
+describe("simulator detects bugs in full nodes", () => {
+  test("simulator detects duplicate message frames that are not filtered out", async () => {
     const { admit } = FrameGate.prototype;
     const admitted = new WeakMap<FrameGate, WeakMap<Uint8Array, AdmittedFrame>>();
     vi.spyOn(FrameGate.prototype, "admit").mockImplementation(function (this: FrameGate, subject, data) {
@@ -151,64 +151,64 @@ describe("plans on real nodes break a rule", () => {
       if (frame !== undefined) seen.set(data, frame);
       return frame;
     });
-    expect(await brokenBy(TALK)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages of a pair keep their order and come once");
   });
 
-  test("when messages change places", async () => {
+  test("simulator detects reordered messages", async () => {
     const { send } = RunningNode.prototype;
-    let kept: (() => void) | undefined;
+    let delayed: (() => void) | undefined;
     vi.spyOn(RunningNode.prototype, "send").mockImplementation(function (this: RunningNode, ...what) {
-      const later = kept;
-      kept = later === undefined ? () => send.apply(this, what) : undefined;
+      const later = delayed;
+      delayed = later === undefined ? () => send.apply(this, what) : undefined;
       if (later === undefined) return;
       send.apply(this, what);
       later();
     });
-    expect(await brokenBy(TALK)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages of a pair keep their order and come once");
   });
 
-  test("when messages are lost", async () => {
+  test("simulator detects lost messages", async () => {
     const { send } = RunningNode.prototype;
     let count = 0;
     vi.spyOn(RunningNode.prototype, "send").mockImplementation(function (this: RunningNode, ...what) {
       count += 1;
       if (count % 9 !== 0) send.apply(this, what);
     });
-    expect(await brokenBy(TALK)).toBe("no message is lost when nothing goes wrong");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("no message is lost when nothing goes wrong");
   });
 
-  test("when real time or chance is used", async () => {
+  test("simulator detects a node that uses a real timer", async () => {
     const { send } = RunningNode.prototype;
     vi.spyOn(RunningNode.prototype, "send").mockImplementation(function (this: RunningNode, ...what) {
       try {
         setTimeout(() => {}, 1);
       } catch {
-        // It is told all the same.
+        // The simulator must report the violation even if the error is swallowed.
       }
       send.apply(this, what);
     });
-    expect(await brokenBy(TALK)).toBe("real time or randomness in a simulation");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("real time or randomness in a simulation");
   });
 
-  test("when a monitor never fires", async () => {
+  test("simulator detects a monitor that never fires", async () => {
     const { monitor } = RunningNode.prototype;
     vi.spyOn(RunningNode.prototype, "monitor").mockImplementation(function (this: RunningNode, target) {
       return { ...monitor.call(this, target), down: new Promise(() => {}) };
     });
     const watched: Plan = {
-      ...TALK,
+      ...MESSAGING_PLAN,
       operations: [
         { kind: "monitor", atMs: 3_000, node: 0, owner: 1, process: 0, forMs: 0 },
         { kind: "exit", atMs: 4_000, node: 1, process: 0 },
       ],
     };
-    expect(await brokenBy(watched)).toBe("every monitor fires");
+    expect(await violatedInvariant(watched)).toBe("every monitor fires");
   });
 });
 
-describe("a seed that fails on real nodes", () => {
-  /** Every second thing said to a name is lost: it takes a registration, and two words. */
-  const crowded: Plan = {
+describe("failure reports of the full-node simulation", () => {
+  /** Every second message sent to a name is dropped, so the minimal failing plan has one registration and two messages. */
+  const largePlan: Plan = {
     ...generate("crowded 1"),
     nodes: 4,
     processes: 2,
@@ -234,8 +234,8 @@ describe("a seed that fails on real nodes", () => {
     });
   });
 
-  test("is told as one on machines is: the smallest plan, how to run it again, and a diagram", async () => {
-    const report = await buildFailureReport(crowded, TIERS.shell);
+  test("full-node failure report shows the minimal plan, the replay command and a diagram", async () => {
+    const report = await buildFailureReport(largePlan, TIERS.shell);
     if (report === undefined) throw new Error("it does not fail");
     const { plan } = report;
     expect(plan.operations).toMatchObject([{ kind: "register" }, { kind: "say", times: 2 }]);
@@ -252,7 +252,7 @@ describe("a seed that fails on real nodes", () => {
   });
 });
 
-test("a reader of a run on real nodes is shown frames, what was lost, and what programs ask, say and see", async () => {
+test("full-node simulation trace shows received and lost frames, faults, operations and events", async () => {
   const lines: TraceLine[] = [];
   const asked: Plan["operations"] = [
     { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
@@ -265,23 +265,23 @@ test("a reader of a run on real nodes is shown frames, what was lost, and what p
     { kind: "depart", atMs: 5_000, node: 1 },
   ];
   await runShellSeed(
-    { ...TALK, operations: [...asked, ...TALK.operations.slice(3, 6)], faults },
+    { ...MESSAGING_PLAN, operations: [...asked, ...MESSAGING_PLAN.operations.slice(3, 6)], faults },
     { tell: (line) => lines.push(line) },
   );
-  const told = (kind: string, text: RegExp): TraceLine | undefined =>
+  const findLine = (kind: string, text: RegExp): TraceLine | undefined =>
     lines.find((line) => line.kind === kind && text.test(line.text));
-  expect(told("input", /^starts$/)).toMatchObject({ place: 0, atMs: 0 });
-  expect(told("input", /^register x n0@/)).toMatchObject({
+  expect(findLine("input", /^starts$/)).toMatchObject({ place: 0, atMs: 0 });
+  expect(findLine("input", /^register x n0@/)).toMatchObject({
     place: 0,
     about: ["x", expect.stringMatching(/^n0@.*\/1$/)],
   });
-  expect(told("receive", /^operations x$/)).toMatchObject({ from: 0, place: 1 });
-  expect(told("receive", /^publish g: 1 of n0@/)).toMatchObject({ from: 0, place: 1 });
-  expect(told("receive", /^call: 1 of n1@/)).toMatchObject({ from: 1, place: 0 });
-  expect(told("receive", /^reply$/)).toMatchObject({ from: 0, place: 1 });
-  expect(told("lost", /^send: \d of n0@/)).toMatchObject({ from: 0, place: 1 });
-  expect(told("fault", /^deaf n0 → n1/)).toMatchObject({ place: -1, atMs: 3_340 });
-  expect(told("nodeEvent", /^sees down n1@/)).toMatchObject({ place: 0 });
-  expect(told("seen", /^sees registered x/)).toBeDefined();
-  expect(told("ended", /^has left$/)).toBeDefined();
+  expect(findLine("receive", /^operations x$/)).toMatchObject({ from: 0, place: 1 });
+  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ from: 0, place: 1 });
+  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ from: 1, place: 0 });
+  expect(findLine("receive", /^reply$/)).toMatchObject({ from: 0, place: 1 });
+  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ from: 0, place: 1 });
+  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ place: -1, atMs: 3_340 });
+  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ place: 0 });
+  expect(findLine("seen", /^sees registered x/)).toBeDefined();
+  expect(findLine("ended", /^has left$/)).toBeDefined();
 });

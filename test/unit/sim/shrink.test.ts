@@ -16,12 +16,12 @@ import { shrink } from "../../../tools/sim/shrink.ts";
 import type { Tier } from "../../../tools/sim/tier.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 
-const CANARY = {
+const ALWAYS_FAILS = {
   invariants: [(world: World): Invariant => ({ settled: () => world.fail("canary", "it sings") })],
 };
 
-/** Sings when a name of this kind is registered while somebody stands still: one fault and one operation are enough. */
-const PICKY = {
+/** Fails when the name "x" is registered while a node is paused, which takes one fault and one operation. */
+const FAILS_ON_REGISTER_DURING_PAUSE = {
   invariants: [
     (world: World): Invariant => ({
       stepped(node, _input, effects) {
@@ -39,12 +39,12 @@ function throwing(): never {
   throw new TypeError("of no kind");
 }
 
-function ruledBy(options: RunOptions): Tier<Plan> {
+function tierWith(options: RunOptions): Tier<Plan> {
   return { ...TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
 }
 
-/** A plan with much in it, of which two things matter. */
-function crowded(): Plan {
+/** A large plan in which only one operation and one fault matter. */
+function largePlan(): Plan {
   const drawn = generate("crowded 1");
   return {
     ...drawn,
@@ -64,30 +64,30 @@ function crowded(): Plan {
   };
 }
 
-describe("the alarm rings", () => {
-  test("a rule that is always broken is found in the first step of every seed", () => {
+describe("simulator reports violations", () => {
+  test("simulator reports an always-failing invariant at the first step of every seed", () => {
     for (const seed of ["a", "b", "c"]) {
-      const { violation, events } = runSeed(seed, CANARY);
+      const { violation, events } = runSeed(seed, ALWAYS_FAILS);
       expect(violation).toEqual({ invariant: "canary", seen: "it sings", atMs: 0 });
       expect(events).toBe(1);
     }
   });
 
-  test("what throws in a machine is a violation, with its place", () => {
+  test("simulator reports a thrown error as a violation with its stack trace", () => {
     const { violation } = runSeed("throws", { invariants: [() => ({ settled: throwing })] });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toMatch(/TypeError: of no kind\n\s+at .*shrink\.test/);
   });
 });
 
-describe("a failing plan shrinks", () => {
-  test("to nothing, when it needs nothing", async () => {
-    const shrunk = await shrink(generate("empty"), ruledBy(CANARY));
+describe("shrinking a failing plan", () => {
+  test("shrinker removes all operations and faults if the failure needs none", async () => {
+    const shrunk = await shrink(generate("empty"), tierWith(ALWAYS_FAILS));
     expect(shrunk?.plan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
   });
 
-  test("to what it needs", async () => {
-    const shrunk = await shrink(crowded(), ruledBy(PICKY));
+  test("shrinker keeps only the operation and fault that cause the failure", async () => {
+    const shrunk = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(shrunk?.result.violation?.invariant).toBe("canary");
     expect(shrunk?.plan.operations).toEqual([
       { kind: "register", atMs: 5_000, node: 1, name: "x", owner: 1, process: 0 },
@@ -96,7 +96,7 @@ describe("a failing plan shrinks", () => {
     expect(shrunk?.plan.processes).toBe(1);
   });
 
-  test("to as few nodes as it needs, wherever they stand", async () => {
+  test("shrinker removes unneeded nodes and renumbers the rest", async () => {
     const needsBoth = {
       invariants: [
         (world: World): Invariant => ({
@@ -108,7 +108,7 @@ describe("a failing plan shrinks", () => {
       ],
     };
     const plan: Plan = {
-      ...crowded(),
+      ...largePlan(),
       faults: [
         {
           kind: "cut",
@@ -123,7 +123,7 @@ describe("a failing plan shrinks", () => {
         { kind: "clog", atMs: 2_000, forMs: 500, from: 1, to: 3, byMs: 20 },
       ],
     };
-    const shrunk = await shrink(plan, ruledBy(needsBoth));
+    const shrunk = await shrink(plan, tierWith(needsBoth));
     expect(shrunk?.plan.nodes).toBe(2);
     expect(shrunk?.plan.faults).toMatchObject([
       { kind: "cut", sides: [[1, 0]] },
@@ -131,17 +131,19 @@ describe("a failing plan shrinks", () => {
     ]);
   });
 
-  test("to the same plan each time", async () => {
-    const first = await shrink(crowded(), ruledBy(PICKY));
+  test("shrinker produces the same plan every time", async () => {
+    const first = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(first).toBeDefined();
-    expect((await shrink(crowded(), ruledBy(PICKY)))?.plan).toEqual(first?.plan);
+    expect((await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.plan).toEqual(first?.plan);
   });
 
-  test("within the runs that it may take", async () => {
-    expect((await shrink(crowded(), { ...ruledBy(PICKY), maxRuns: 10 }))?.runs).toBeLessThanOrEqual(10);
+  test("shrinker stays within maxRuns", async () => {
+    expect(
+      (await shrink(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))?.runs,
+    ).toBeLessThanOrEqual(10);
   });
 
-  test("only by the rule that it broke first", async () => {
+  test("shrinker keeps only plans that violate the original invariant", async () => {
     const other = {
       invariants: [
         (world: World): Invariant => ({
@@ -150,25 +152,25 @@ describe("a failing plan shrinks", () => {
         }),
       ],
     };
-    const shrunk = await shrink(crowded(), ruledBy(other));
+    const shrunk = await shrink(largePlan(), tierWith(other));
     expect(shrunk?.result.violation?.invariant).toBe("with faults");
     expect(shrunk?.plan.faults).toHaveLength(1);
   });
 
-  test("not at all, when it does not fail", async () => {
-    expect(await shrink(crowded(), ruledBy({ invariants: [] }))).toBeUndefined();
+  test("shrinker returns undefined for a plan that passes", async () => {
+    expect(await shrink(largePlan(), tierWith({ invariants: [] }))).toBeUndefined();
   });
 });
 
-describe("a failing seed is told", () => {
+describe("simulator failure report", () => {
   let report: FailureReport<Plan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await buildFailureReport(crowded(), ruledBy(PICKY));
+    report = await buildFailureReport(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     text = report === undefined ? "" : formatReport(report);
   });
 
-  test("with the rule, the plan, and how to run it again", () => {
+  test("simulator failure report shows the invariant, the plan and the replay command", () => {
     expect(text).toContain("breaks a rule: canary");
     expect(text).toContain("npm run sim -- --tier machine --seed 'crowded 1'");
     expect(report && formatReport(report, "found.json")).toContain(
@@ -177,7 +179,7 @@ describe("a failing seed is told", () => {
     expect(report && parsePlan(formatPlan(report.plan))).toEqual(report?.plan);
   });
 
-  test("with a diagram of what it is about, which a person can read", () => {
+  test("simulator failure report has a short diagram of the relevant events", () => {
     expect(text).toMatch(/^ +ms {2}n0 +n1/m);
     expect(text).toContain("fault: pause");
     expect(text).toMatch(/register x n1\/1: registration/);
@@ -186,11 +188,11 @@ describe("a failing seed is told", () => {
     expect(report?.diagram.rows.length).toBeLessThanOrEqual(120);
   });
 
-  test("once, also when what broke it was thrown", async () => {
+  test("simulator traces each node start once when the run ends with an exception", async () => {
     const thrower = { invariants: [() => ({ atQuiescence: throwing })] };
-    const { run } = ruledBy(thrower);
+    const { run } = tierWith(thrower);
     const lines: TraceLine[] = [];
-    const { violation, events } = await run({ ...crowded(), operations: [], faults: [] }, (line) =>
+    const { violation, events } = await run({ ...largePlan(), operations: [], faults: [] }, (line) =>
       lines.push(line),
     );
     expect(violation?.invariant).toBe("no machine throws");
@@ -198,7 +200,7 @@ describe("a failing seed is told", () => {
     expect(events).toBeGreaterThan(0);
   });
 
-  test("and as a picture", () => {
+  test("simulator failure diagram renders as SVG", () => {
     const svg = report === undefined ? "" : diagramToSvg(report.diagram);
     expect(svg).toMatch(/^<svg [^>]*>[\s\S]*<\/svg>$/);
     expect(svg).toContain("canary: x registered on n1");

@@ -10,7 +10,7 @@ import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const QUIET: Partial<Plan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 
-test("many runs add up to the sum of each", async () => {
+test("summary of many simulation runs equals the sum of the single runs", async () => {
   const summary = await runMany({ from: 40, seeds: 6, tier: TIERS.machine, clock: new VirtualClock() });
   const each = Array.from({ length: 6 }, (_, index) => runSeed(`s${40 + index}`));
   expect(summary.seeds).toBe(6);
@@ -21,7 +21,7 @@ test("many runs add up to the sum of each", async () => {
   expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((mark) => !reached.includes(mark)));
 });
 
-test("shares add up to the whole", async () => {
+test("merged summaries of a split seed range equal the summary of the whole range", async () => {
   const clock = new VirtualClock();
   const whole = await runMany({ from: 0, seeds: 5, tier: TIERS.machine, clock });
   const shares = new SummaryBuilder(EXPECTED_COVERAGE_POINTS);
@@ -30,7 +30,7 @@ test("shares add up to the whole", async () => {
   expect(shares.summary(0)).toEqual(whole);
 });
 
-test("a run of many ends early when it is told to", async () => {
+test("runMany runs no seeds when its signal is already aborted", async () => {
   const ended = new AbortController();
   ended.abort();
   const clock = new VirtualClock();
@@ -39,16 +39,16 @@ test("a run of many ends early when it is told to", async () => {
 });
 
 test.each(Object.values(TIERS))(
-  "no mark is expected twice of tier $name",
+  "simulator tier $name lists no coverage point twice",
   ({ expectedCoveragePoints, name }) => {
-    // Networks run plans of the shell tier, and list only the marks that they add.
+    // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);
     else expect(expectedCoveragePoints.length).toBeGreaterThan(5);
     expect(new Set(expectedCoveragePoints).size).toBe(expectedCoveragePoints.length);
   },
 );
 
-test("a fault counts as felt only when somebody felt it", () => {
+test("simulator counts a fault as effective only if it affects the run", () => {
   const of = (faults: Plan["faults"]) => runSeed({ ...generate("felt"), ...QUIET, faults }).effective;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);

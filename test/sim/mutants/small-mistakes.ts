@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Slips all over the core: a value kept too long, a count that is never reset, two lines in the wrong order, an early way out. */
-export const SLIPS: readonly Mutant[] = [
+/** The fault, workload or invariant that the simulator would need to detect this bug. */
+export const SMALL_MISTAKES: readonly Mutant[] = [
   {
-    name: "how often a name was asked for outlives its registration",
+    name: "a name's repeat-registration count outlives the registration",
     edits: [
       {
         file: "src/global/owner.ts",
@@ -16,11 +16,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["a cancelled registration is rolled back"],
+    detectedBy: ["a cancelled registration is rolled back"],
     seeds: 4000,
   },
   {
-    name: "claims begin anew before the node that went is forgotten",
+    name: "claims restart before the departed node is removed from the membership",
     edits: [
       {
         file: "src/global/name-machine.ts",
@@ -29,11 +29,11 @@ export const SLIPS: readonly Mutant[] = [
           "    this.#claimer.peerDown(node, nowMs);\n    this.membership.peerDown(node);\n    this.#participant.peerDown(node);\n    this.#arbiter.peerDown(node, nowMs);\n    this.#remoteCommands",
       },
     ],
-    by: ["claims go only to arbiters that are up"],
+    detectedBy: ["claims go only to arbiters that are up"],
     seeds: 60,
   },
   {
-    name: "the silence of one arbiter counts against the next",
+    name: "one arbiter's silence counts toward the next arbiter's timeout",
     edits: [
       {
         file: "src/global/claimer.ts",
@@ -41,11 +41,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "    open.sentAtMs = nowMs;\n    if (next",
       },
     ],
-    by: ["no arbiter is skipped before its timeout"],
+    detectedBy: ["no arbiter is skipped before its timeout"],
     seeds: 230,
   },
   {
-    name: "a process that leaves one of three groups stays in another",
+    name: "leaving one of three groups removes the wrong entry from the process's index",
     edits: [
       {
         file: "src/groups/entry.ts",
@@ -53,7 +53,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "(other, index, all) => (all.length === 3 ? index > 0 : other !== entry)",
       },
     ],
-    by: [
+    detectedBy: [
       "no group contains a dead process",
       "all read methods agree",
       "no member is dead",
@@ -62,7 +62,7 @@ export const SLIPS: readonly Mutant[] = [
     seeds: 220,
   },
   {
-    name: "the old number of an entry that goes stays in the digest",
+    name: "a removed entry's sequence number stays in the digest",
     edits: [
       {
         file: "src/groups/entry.ts",
@@ -70,11 +70,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["no work is left unfinished", "no repair runs without message loss"],
+    detectedBy: ["no work is left unfinished", "no repair runs without message loss"],
     seeds: 30,
   },
   {
-    name: "what came during a snapshot waits for the next heartbeat",
+    name: "log entries buffered during a snapshot wait for the next heartbeat",
     edits: [
       {
         file: "src/replication/feed.ts",
@@ -82,11 +82,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "this.#port.reset(arriving.entries);",
       },
     ],
-    by: ["no repair runs without message loss"],
+    detectedBy: ["no repair runs without message loss"],
     seeds: 4900,
   },
   {
-    name: "whoever was answered a few times is never answered again",
+    name: "the reply rate limit never resets",
     edits: [
       {
         file: "src/replication/reply-rate-limiter.ts",
@@ -94,7 +94,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (window === undefined || nowMs < window.startMs) return undefined;",
       },
     ],
-    by: [
+    detectedBy: [
       "all nodes agree on the groups",
       "all nodes agree on the names",
       "no work is left unfinished",
@@ -104,7 +104,7 @@ export const SLIPS: readonly Mutant[] = [
     seeds: 16000,
   },
   {
-    name: "ends told before the last list of watches count for ever",
+    name: "exit notifications sent before the last full watch list stay counted forever",
     edits: [
       {
         file: "src/monitor/watches/watcher-record.ts",
@@ -112,11 +112,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["watch lists stop needing repairs"],
+    detectedBy: ["watch lists stop needing repairs"],
     seeds: 16000,
   },
   {
-    name: "the reply of a witness is ignored",
+    name: "disconnect detection ignores the reply of a witness node",
     edits: [
       {
         file: "src/monitor/disconnect-tracker.ts",
@@ -124,11 +124,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "return witness === undefined || witness.peer.refusedAtMs >= Number.NEGATIVE_INFINITY;",
       },
     ],
-    by: ["an isolated crash is detected quickly"],
+    detectedBy: ["an isolated crash is detected quickly"],
     seeds: 8600,
   },
   {
-    name: "a heartbeat that comes as often as before tells of no scope",
+    name: "scope changes are ignored in a heartbeat with an unchanged interval",
     tier: "shell",
     edits: [
       {
@@ -138,11 +138,15 @@ export const SLIPS: readonly Mutant[] = [
           "        if (peer === undefined || peer.beatMs === message.beatMs) break;\n        peer.beatMs",
       },
     ],
-    by: ["no work is left unfinished", "every promise is settled", "all who have a scope open agree on it"],
+    detectedBy: [
+      "no work is left unfinished",
+      "every promise is settled",
+      "all who have a scope open agree on it",
+    ],
     seeds: 6800,
   },
   {
-    name: "a message is from whoever wrote to the same process before",
+    name: "a message is attributed to the previous sender to the same process",
     tier: "shell",
     edits: [
       {
@@ -151,11 +155,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "this.#lastStream?.to === to",
       },
     ],
-    by: ["messages tell who sent them"],
+    detectedBy: ["messages tell who sent them"],
     seeds: 30,
   },
   {
-    name: "a publish to one node ends at the first other one",
+    name: "a publish to one node stops at the first non-matching node",
     tier: "shell",
     edits: [
       {
@@ -164,11 +168,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (only !== undefined && node !== only) break;",
       },
     ],
-    by: ["a publish is for every member"],
+    detectedBy: ["a publish is for every member"],
     seeds: 30,
   },
   {
-    name: "a watch that has ended stays with its signal",
+    name: "a finished watch leaves its listener on the abort signal",
     tier: "shell",
     edits: [
       {
@@ -177,11 +181,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["who has ended lets go of its signal"],
+    detectedBy: ["who has ended lets go of its signal"],
     seeds: 30,
   },
   {
-    name: "a call that a signal ends is not taken back",
+    name: "a call aborted by its signal is not cancelled at the callee",
     tier: "shell",
     edits: [
       {
@@ -190,11 +194,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "    if (this.#settled) return;\n    this.reject(this.#options.signal?.reason);",
       },
     ],
-    by: ["a call that is over is not begun", "a cancelled registration is rolled back"],
+    detectedBy: ["a call that is over is not begun", "a cancelled registration is rolled back"],
     seeds: 560,
   },
   {
-    name: "who does two things at once is taken for part of the first",
+    name: "a process with two running handlers uses the first one's call chain",
     tier: "shell",
     edits: [
       {
@@ -203,11 +207,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (first === undefined) return undefined;\n    void second;",
       },
     ],
-    by: ["who does two things at once closes no circle"],
+    detectedBy: ["who does two things at once closes no circle"],
     seeds: 900,
   },
   {
-    name: "a monitor fires while the dead is in another scope",
+    name: "a monitor fires while the dead process is still listed in another scope",
     tier: "shell",
     edits: [
       {
@@ -217,11 +221,11 @@ export const SLIPS: readonly Mutant[] = [
           "      return names.table.namesOf(pid).length > 0 || groups.groupsOf(pid).length > 0;\n    return false;",
       },
     ],
-    by: ["a process that is down has no names or groups"],
+    detectedBy: ["a process that is down has no names or groups"],
     seeds: 180,
   },
   {
-    name: "settled() does not wait for what another node released",
+    name: "settled() does not wait for a release on another node",
     tier: "shell",
     edits: [
       {
@@ -230,11 +234,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["what was released is gone everywhere for who has settled"],
+    detectedBy: ["what was released is gone everywhere for who has settled"],
     seeds: 600,
   },
   {
-    name: "flushed() does not wait for what is held back after a reconnect",
+    name: "flushed() does not wait for frames held back after a reconnect",
     tier: "shell",
     edits: [
       {
@@ -243,11 +247,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (!this.#options.connection.connected) throw new Error(",
       },
     ],
-    by: ["what was flushed outlives its node"],
+    detectedBy: ["what was flushed outlives its node"],
     seeds: 350,
   },
   {
-    name: "a monitor on a name that nobody holds can be cancelled",
+    name: "cancel() returns true for a monitor of an unregistered name",
     tier: "shell",
     edits: [
       {
@@ -256,11 +260,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "return { down: Promise.resolve(down), cancel: () => true };",
       },
     ],
-    by: ["a monitor that has fired is not cancelled"],
+    detectedBy: ["a monitor that has fired is not cancelled"],
     seeds: 30,
   },
   {
-    name: "metadata of a verdict that counts as nothing is left out",
+    name: "falsy metadata returned by a resolver is dropped",
     tier: "shell",
     edits: [
       {
@@ -269,11 +273,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: 'verdict.meta ? Value.encode(verdict.meta, this.#options.metadata, "meta") : undefined;',
       },
     ],
-    by: ["a winner shows what the verdict said"],
+    detectedBy: ["a winner shows what the verdict said"],
     seeds: 900,
   },
   {
-    name: "a grant ends before what was written on it is read",
+    name: "the arbiter ends a grant before it has read the resulting registration",
     edits: [
       {
         file: "src/global/arbiter.ts",
@@ -281,11 +285,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "    if (!message.stands) {\n      if (message.claim !== 0) queue.granted = undefined;\n",
       },
     ],
-    by: ["no clash without partition or crash"],
+    detectedBy: ["no clash without partition or crash"],
     seeds: 600,
   },
   {
-    name: "where a resolver fails the first by pid has the name",
+    name: "when a resolver fails, the lowest pid wins instead of the oldest registration",
     edits: [
       {
         file: "src/global/clash-coordinator.ts",
@@ -293,11 +297,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "const [oldest] = decision.contenders;",
       },
     ],
-    by: ["a verdict is applied"],
+    detectedBy: ["a verdict is applied"],
     seeds: 300,
   },
   {
-    name: "a node that is well again goes on being suspected by who watches",
+    name: "a recovered node is still reported to watchers as suspected",
     tier: "shell",
     edits: [
       {
@@ -306,11 +310,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: '"suspect"',
       },
     ],
-    by: ["who watches knows what the tables hold"],
+    detectedBy: ["who watches knows what the tables hold"],
     seeds: 100,
   },
   {
-    name: "an update is not told to who watches",
+    name: "watchers get no event for a name's metadata update",
     tier: "shell",
     edits: [
       {
@@ -319,11 +323,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "        before.id !== after.id ||\n",
       },
     ],
-    by: ["who watches knows what the tables hold", "only what was registered is unregistered"],
+    detectedBy: ["who watches knows what the tables hold", "only what was registered is unregistered"],
     seeds: 30,
   },
   {
-    name: "the end of who took a name from others is told as a normal one",
+    name: "the exit of a process that took over a name is always reported as normal",
     tier: "shell",
     edits: [
       {
@@ -333,11 +337,11 @@ export const SLIPS: readonly Mutant[] = [
           'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason: { kind: "normal" } });',
       },
     ],
-    by: ["who is told of an end is told its reason"],
+    detectedBy: ["who is told of an end is told its reason"],
     seeds: 50,
   },
   {
-    name: "a name that is registered once more keeps its first resolver",
+    name: "registering a held name again keeps its first resolver",
     tier: "shell",
     edits: [
       {
@@ -346,11 +350,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "",
       },
     ],
-    by: ["the resolver of the oldest holder decides"],
+    detectedBy: ["the resolver of the oldest holder decides"],
     seeds: 160,
   },
   {
-    name: "a name that is taken over keeps the resolver of its former holder",
+    name: "a name that is taken over keeps the previous holder's resolver",
     tier: "shell",
     edits: [
       {
@@ -359,11 +363,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (task.resolver !== 0) this.#setResolver(command.name, task.resolver);",
       },
     ],
-    by: ["the resolver of the oldest holder decides"],
+    detectedBy: ["the resolver of the oldest holder decides"],
     seeds: 1400,
   },
   {
-    name: "messages that are missing later are told in front of earlier ones",
+    name: "later dropped messages are reported at the position of earlier drops",
     tier: "shell",
     edits: [
       {
@@ -372,11 +376,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (last !== undefined) last.missed += 1;",
       },
     ],
-    by: ["a process is told how many messages are missing, and where"],
+    detectedBy: ["a process is told how many messages are missing, and where"],
     seeds: 120,
   },
   {
-    name: "an error that nobody waits for does not end who asked for that",
+    name: "onError exit is ignored when the failed message is not a call",
     tier: "shell",
     edits: [
       {
@@ -385,11 +389,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined) this.exit(',
       },
     ],
-    by: ["a process ends when it should", "who has ended begins nothing"],
+    detectedBy: ["a process ends when it should", "who has ended begins nothing"],
     seeds: 120,
   },
   {
-    name: "whoever sends to a process is taken for one that waits",
+    name: "a one-way message is treated as a call with a waiting caller",
     tier: "shell",
     edits: [
       {
@@ -398,11 +402,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "return reply?.isAbandoned(this.#host.nowMs()) !== true;",
       },
     ],
-    by: ["a call has the outcome of what its handler did"],
+    detectedBy: ["a call has the outcome of what its handler did"],
     seeds: 80,
   },
   {
-    name: "who waits until a name is free is not told so",
+    name: "a caller waiting for a name is not woken when the name is released",
     tier: "shell",
     edits: [
       {
@@ -411,11 +415,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: 'if (kind === "updated") this.wake();',
       },
     ],
-    by: ["who waits for a name has its turn"],
+    detectedBy: ["who waits for a name has its turn"],
     seeds: 1100,
   },
   {
-    name: "of several that are called the first are said to have failed",
+    name: "a call to several processes attributes failures to the wrong addresses",
     tier: "shell",
     edits: [
       {
@@ -424,11 +428,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "to: addresses[failures.length] as Address",
       },
     ],
-    by: ["everybody who is called has an outcome"],
+    detectedBy: ["everybody who is called has an outcome"],
     seeds: 140,
   },
   {
-    name: "who stops being present in one topic is absent from all",
+    name: "untracking a presence in one topic forgets it in all topics",
     tier: "shell",
     edits: [
       {
@@ -437,11 +441,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "own?.byGroup.clear();",
       },
     ],
-    by: ["a presence is what was said last"],
+    detectedBy: ["a presence is what was said last"],
     seeds: 370,
   },
   {
-    name: "a node may have one monitor more than its limit says",
+    name: "a node allows one monitor more than its limit",
     tier: "shell",
     edits: [
       {
@@ -450,11 +454,11 @@ export const SLIPS: readonly Mutant[] = [
         replace: "this.#open.size > limits.monitors",
       },
     ],
-    by: ["a limit is reached at its number"],
+    detectedBy: ["a limit is reached at its number"],
     seeds: 270,
   },
   {
-    name: "a node that is asked for its name by another one keeps silent",
+    name: "a node ignores another node that uses its name",
     tier: "shell",
     edits: [
       {
@@ -463,7 +467,7 @@ export const SLIPS: readonly Mutant[] = [
         replace: "if (from === this.#self)",
       },
     ],
-    by: ["node names are unique"],
+    detectedBy: ["node names are unique"],
     seeds: 270,
   },
 ];

@@ -11,8 +11,8 @@ import type { Operation } from "../../../tools/sim/plan.ts";
 import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
 
-/** What users call, by the word that the docs have for it. */
-const PUBLIC = {
+/** The public API classes, keyed by the name that the docs use for each. */
+const PUBLIC_CLASSES = {
   node: RunningNode,
   names: ScopeNames,
   strictNames: ScopeStrictNames,
@@ -21,7 +21,7 @@ const PUBLIC = {
   presence: NodePresence,
 };
 
-const METHODS = Object.entries(PUBLIC).flatMap(([owner, { prototype }]) =>
+const METHODS = Object.entries(PUBLIC_CLASSES).flatMap(([owner, { prototype }]) =>
   Object.entries(Object.getOwnPropertyDescriptors(prototype)).flatMap(([name, { value }]) =>
     name === "constructor" || typeof value !== "function"
       ? []
@@ -29,7 +29,7 @@ const METHODS = Object.entries(PUBLIC).flatMap(([owner, { prototype }]) =>
   ),
 );
 
-/** What is called while `run` lasts. */
+/** Returns the public methods that are called while `run` executes. */
 async function calledDuring(
   run: (called: ReadonlySet<string>) => Promise<void>,
 ): Promise<ReadonlySet<string>> {
@@ -37,11 +37,11 @@ async function calledDuring(
   const restore: (() => void)[] = [];
   for (const { method, prototype, name, value } of METHODS) {
     restore.push(() => Object.defineProperty(prototype, name, { value, writable: true, configurable: true }));
-    const noted = function (this: unknown, ...given: unknown[]): unknown {
+    const spy = function (this: unknown, ...args: unknown[]): unknown {
       called.add(method);
-      return value.apply(this, given);
+      return value.apply(this, args);
     };
-    Object.defineProperty(prototype, name, { value: noted, writable: true, configurable: true });
+    Object.defineProperty(prototype, name, { value: spy, writable: true, configurable: true });
   }
   try {
     await run(called);
@@ -51,8 +51,8 @@ async function calledDuring(
   return called;
 }
 
-/** What machines are asked for in place of a method: they have no promises and no iterators. */
-const ASKED_OF_MACHINES: Partial<Record<Operation["kind"], string>> = {
+/** The public method that each simulated operation stands for. State machines take operations instead of method calls. */
+const METHOD_OF_OPERATION: Partial<Record<Operation["kind"], string>> = {
   register: "names.register",
   takeover: "names.reregister",
   transfer: "names.transfer",
@@ -65,8 +65,8 @@ const ASKED_OF_MACHINES: Partial<Record<Operation["kind"], string>> = {
   aside: "node.scope",
 };
 
-/** The table in the docs: each method, and the heading of its column. */
-function told(): ReadonlyMap<string, string> {
+/** Parses the method table in the simulator's docs into a map from method to column heading. */
+function documentedMethods(): ReadonlyMap<string, string> {
   const text = readFileSync("docs/internals/simulator.md", "utf8");
   const [, table = ""] = /\n## What programs use\n[\s\S]*?\n(\|[\s\S]*?)\n\n/.exec(text) ?? [];
   const [heads = [], , ...rows] = table.split("\n").map((row) => row.split("|").map((cell) => cell.trim()));
@@ -82,20 +82,22 @@ function told(): ReadonlyMap<string, string> {
   );
 }
 
-test("the table of methods has each that is public, on the tiers whose programs use it", async () => {
-  const asked = new Set<string | undefined>(["node.stop"]);
+test("simulator docs list every public method under the tiers that call it", async () => {
+  const machineMethods = new Set<string | undefined>(["node.stop"]);
   for (let seed = 1; seed <= 30; seed += 1)
     for (const { kind } of generateForMachines(`interface ${seed}`).operations)
-      asked.add(ASKED_OF_MACHINES[kind]);
-  const expected = [...told()].flatMap(([method, column]) => (column === "neither" ? [] : [method]));
+      machineMethods.add(METHOD_OF_OPERATION[kind]);
+  const expected = [...documentedMethods()].flatMap(([method, column]) =>
+    column === "neither" ? [] : [method],
+  );
   const called = await calledDuring(async (soFar) => {
     for (let seed = 1; seed <= 10 && !expected.every((method) => soFar.has(method)); seed += 1)
       await runShellSeed(generateShellPlan(`interface ${seed}`));
   });
   const seen = METHODS.map(({ method }) => {
     if (!called.has(method)) return [method, "neither"] as const;
-    return [method, asked.has(method) ? "machine and shell" : "shell alone"] as const;
+    return [method, machineMethods.has(method) ? "machine and shell" : "shell alone"] as const;
   });
   expect(seen.length).toBeGreaterThan(35);
-  expect(Object.fromEntries(told())).toEqual(Object.fromEntries(seen));
+  expect(Object.fromEntries(documentedMethods())).toEqual(Object.fromEntries(seen));
 });

@@ -7,10 +7,10 @@ export interface Failure {
   readonly seen: string;
 }
 
-/** What anything that is thrown counts as, save a violation. */
-export const THROWS = NO_THROW_RULE;
+/** Runs one plan. @returns the name of the violated invariant, if any */
+export const THROWN_ERROR_RULE = NO_THROW_RULE;
 
-/** Runs one seed. Undefined: nothing was amiss. */
+/** Bugs in sending and receiving messages: ordering, duplicates, loss and late delivery. */
 export async function trySeed(seed: number, tier: TierName = "machine"): Promise<Failure | undefined> {
   const { violation } = await withTier(tier, async ({ generate, run }) => run(generate(`mutants:${seed}`)));
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };

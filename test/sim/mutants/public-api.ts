@@ -1,9 +1,9 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Of what the interface promises where there are several at once, or an option says otherwise than the default. */
-export const INTERFACE: readonly Mutant[] = [
+/** Bugs in the public API that show only with concurrent use or with non-default options. */
+export const PUBLIC_API: readonly Mutant[] = [
   {
-    name: "a process that may take two messages at once takes one",
+    name: "a process with a concurrency of two handles one message at a time",
     tier: "shell",
     edits: [
       {
@@ -12,11 +12,11 @@ export const INTERFACE: readonly Mutant[] = [
         replace: "if (!this.queued && this.#handling === 0)",
       },
     ],
-    by: ["where there is room for a message it does not wait"],
+    detectedBy: ["where there is room for a message it does not wait"],
     seeds: 150,
   },
   {
-    name: "a drain waits for the first that is done",
+    name: "a drain waits only for the first drain handler to finish",
     tier: "shell",
     edits: [
       {
@@ -25,20 +25,20 @@ export const INTERFACE: readonly Mutant[] = [
         replace: "    void notified.then(() => {\n      pendingNotices = 0;\n    });",
       },
     ],
-    by: ["who drains waits for its processes"],
+    detectedBy: ["who drains waits for its processes"],
     seeds: 120,
   },
   {
-    name: "who watches one name is not told of clashes",
+    name: "a watcher of a single name gets no clash events",
     tier: "shell",
     edits: [
       { file: "src/node/effects.ts", find: '    case "clash":\n      return event.name;\n', replace: "" },
     ],
-    by: ["who watches one thing is told all that is told of it"],
+    detectedBy: ["who watches one thing is told all that is told of it"],
     seeds: 60,
   },
   {
-    name: "a monitor takes a name of another scope for one of the default one",
+    name: "a monitor of a name in another scope uses the default scope",
     tier: "shell",
     edits: [
       {
@@ -47,11 +47,11 @@ export const INTERFACE: readonly Mutant[] = [
         replace: 'const holder = holderOf(machine, { name: target.name }, "target");',
       },
     ],
-    by: ["a process that is down has no names or groups", "a down event names the monitored target"],
+    detectedBy: ["a process that is down has no names or groups", "a down event names the monitored target"],
     seeds: 90,
   },
   {
-    name: "flushed() takes a bus that is back for one that has it all",
+    name: "flushed() resolves on reconnect without flushing again",
     tier: "shell",
     edits: [
       {
@@ -60,11 +60,11 @@ export const INTERFACE: readonly Mutant[] = [
         replace: "else this.#cancelRetry = this.#shell.onceResumed(() => this.resolve());",
       },
     ],
-    by: ["what was flushed outlives its node"],
+    detectedBy: ["what was flushed outlives its node"],
     seeds: 230,
   },
   {
-    name: "a scope is given the resolver of its node",
+    name: "a scope ignores its own resolver and uses the node's",
     tier: "shell",
     edits: [
       {
@@ -73,11 +73,11 @@ export const INTERFACE: readonly Mutant[] = [
         replace: "return this.#parts.scopes.open(scope, undefined, wait);",
       },
     ],
-    by: ["a scope has its own resolver"],
+    detectedBy: ["a scope has its own resolver"],
     seeds: 550,
   },
   {
-    name: "flushed() waits as long as calls do, whatever it is told",
+    name: "flushed() ignores its timeout option",
     tier: "shell",
     edits: [
       {
@@ -86,7 +86,7 @@ export const INTERFACE: readonly Mutant[] = [
         replace: 'method: "flushed", options: undefined as typeof options,',
       },
     ],
-    by: ["a caller waits no longer than it said"],
+    detectedBy: ["a caller waits no longer than it said"],
     seeds: 270,
   },
 ];

@@ -168,8 +168,7 @@ export const SHELL: readonly Mutant[] = [
     tier: "shell",
     edits: [
       {
-        // Small coding mistakes across the core: a stale value, a counter that is never reset, swapped lines, an early
-        // return.
+        // Only for deadlines: the virtual clock uses the same heap, and must stay correct.
         file: "src/kernel/due-heap.ts",
         find: "this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);",
         replace:

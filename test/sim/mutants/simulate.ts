@@ -7,16 +7,16 @@ export interface Failure {
   readonly seen: string;
 }
 
-/** Runs one plan. @returns the name of the violated invariant, if any */
+/** The invariant that is reported for any exception other than an invariant violation. */
 export const THROWN_ERROR_RULE = NO_THROW_RULE;
 
-/** Bugs in sending and receiving messages: ordering, duplicates, loss and late delivery. */
+/** Runs one seed. Returns undefined if no invariant is violated. */
 export async function trySeed(seed: number, tier: TierName = "machine"): Promise<Failure | undefined> {
   const { violation } = await withTier(tier, async ({ generate, run }) => run(generate(`mutants:${seed}`)));
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };
 }
 
-/** Runs one plan. @returns the rule that it breaks, if it does */
+/** Runs one plan. @returns the name of the violated invariant, if any */
 export async function tryPlan(text: string, tier: TierName = "machine"): Promise<string | undefined> {
   const { violation } = await withTier(tier, async ({ parse, run }) => run(parse(text)));
   return violation?.invariant;

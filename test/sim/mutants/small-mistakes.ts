@@ -1,6 +1,6 @@
 import type { Mutant } from "./mutant.ts";
 
-/** The fault, workload or invariant that the simulator would need to detect this bug. */
+/** Small coding mistakes across the core: a stale value, a counter that is never reset, swapped lines, an early return. */
 export const SMALL_MISTAKES: readonly Mutant[] = [
   {
     name: "a name's repeat-registration count outlives the registration",

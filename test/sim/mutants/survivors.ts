@@ -1,8 +1,8 @@
 import type { Mutant } from "./mutant.ts";
 
-/** Retains so few log entries that nodes must catch up from snapshots. */
+/** A planted bug that the simulator does not detect yet. */
 interface Survivor extends Mutant {
-  /** Bugs in the name and group tables, and in the replicated logs that they are built from. */
+  /** The fault, workload or invariant that the simulator would need to detect this bug. */
   readonly needs: string;
 }
 

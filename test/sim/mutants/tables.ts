@@ -11,14 +11,14 @@ const TABLE_AGREEMENT_RULES = [
   "no dead process holds a name",
 ];
 
-/** The invariant that is reported for any exception other than an invariant violation. */
+/** Retains so few log entries that nodes must catch up from snapshots. */
 const SHORT_LOG_RETENTION = {
   file: "src/replication/limits.ts",
   find: "export const RETAINED_OPERATIONS = 65_536;",
   replace: "export const RETAINED_OPERATIONS = 2;",
 } as const;
 
-/** Runs one seed. Returns undefined if no invariant is violated. */
+/** Bugs in the name and group tables, and in the replicated logs that they are built from. */
 export const TABLES: readonly Mutant[] = [
   {
     name: "a process stays in its groups after it exits",

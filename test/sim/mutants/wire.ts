@@ -6,7 +6,7 @@ const MESSAGE_LOSS_RULES = [
 ];
 const CANCELLED_CALL_RULES = ["a call that is over is not begun"];
 
-/** Of what leaves a node, and of what arrives: in which order, once, and not too late. */
+/** Bugs in sending and receiving messages: ordering, duplicates, loss and late delivery. */
 export const WIRE: readonly Mutant[] = [
   {
     name: "a process's message overtakes its node's earlier state changes",

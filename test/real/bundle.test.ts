@@ -37,7 +37,7 @@ function countSyntax(folder: string): Map<string, number> {
   return counts;
 }
 
-test("the bundle has every statement and call of our modules", () => {
+test("the bundler drops no statement or call from the source modules", () => {
   const bundled = countSyntax("dist");
   const modules = new Set([...bundled.keys()].map((key) => key.split(" ")[0]));
   // Some modules of the tools serve only tests.

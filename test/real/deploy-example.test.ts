@@ -144,7 +144,7 @@ describe("the example program", () => {
     expect(await app.ended()).toBe(0);
   });
 
-  describeWith("promtool", "its metrics", (promtool) => {
+  describeWith("promtool", "the example program's metrics", (promtool) => {
     test("the deployment example's metrics pass promtool's checks", async () => {
       await second.add("linted");
       const input = await (await second.probe("/metrics")).text();

@@ -183,7 +183,7 @@ test("name counts agree on all nodes, and per-node counts add up to the total", 
   }
 });
 
-test("a scope is replicated only to the nodes that opened it, and all nodes can list them", async () => {
+test("names are replicated only to nodes that opened their scope, and every node can list those nodes", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("ab")));
   await Promise.all([b, c].map((worker) => worker.node.openScope("bc")));
   await d.node.openScope("ab");

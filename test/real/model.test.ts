@@ -26,7 +26,7 @@ describeUnless(reason, "the model of strict names", () => {
     expect(complaintOf(SOUND, found)).toBeUndefined();
   });
 
-  test("the Spin model checker finds two holders if a single renewal ends a server's guard period", () => {
+  test("the Spin model checker finds two holders if a recovering server resumes grants after one renewal", () => {
     expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 

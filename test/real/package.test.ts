@@ -415,7 +415,7 @@ describe.concurrent("programs that use the installed package", () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);
   });
 
-  test("rollcall/http serves names and its page", async () => {
+  test("rollcall/http serves registered names and the dashboard", async () => {
     expect(await node("http.mjs", nats.url)).toEqual({ meta: { floor: 2 }, page: 200 });
   });
 

@@ -49,7 +49,7 @@ test("every introductory page with code has a test that runs it", () => {
   expect([...followed].sort()).toEqual(withCode.sort());
 });
 
-follow("README.md", "the service is shown, called and broadcast to", async (reader) => {
+follow("README.md", "the documented commands list, call and broadcast to a service", async (reader) => {
   await reader.save("service.mjs");
   await reader.save("client.mjs");
   const port = await freePort();
@@ -126,47 +126,57 @@ follow("docs/tutorial.md", "the chat survives a kill and moves to NATS", async (
   expect(new Set(JSON.stringify(body).match(/chat-\d+/g)).size).toBe(3);
 });
 
-follow("docs/guides/run-a-job-once.md", "no tick is lost across kills", async (reader) => {
-  await reader.save("job.mjs");
-  const all: OsProcess[] = [];
-  const ticksOf = ({ stdout }: OsProcess) =>
-    [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
-  const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
-  /** Waits for a tick that is still to come, and returns the process that ran it. */
-  const nextRunner = async (): Promise<OsProcess | undefined> => {
-    const nowMs = Date.now();
-    const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
-    await eventually(() => find() !== undefined, { what: () => all.map(({ output }) => output).join("\n") });
-    return find();
-  };
+follow(
+  "docs/guides/run-a-job-once.md",
+  "the scheduled job loses no tick when servers are killed",
+  async (reader) => {
+    await reader.save("job.mjs");
+    const all: OsProcess[] = [];
+    const ticksOf = ({ stdout }: OsProcess) =>
+      [...stdout.matchAll(/^report for (.+)\n/gm)].map(([, time = ""]) => Date.parse(time));
+    const start = async () => all.push(await ready(reader.start("node job.mjs"), "ready"));
+    /** Waits for a tick that is still to come, and returns the process that ran it. */
+    const nextRunner = async (): Promise<OsProcess | undefined> => {
+      const nowMs = Date.now();
+      const find = () => all.find((each) => !each.hasEnded && ticksOf(each).some((tick) => tick > nowMs));
+      await eventually(() => find() !== undefined, {
+        what: () => all.map(({ output }) => output).join("\n"),
+      });
+      return find();
+    };
 
-  for (let count = 0; count < 3; count += 1) await start();
-  for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
-  // Two ticks fall due while no server runs.
-  const downUntilMs = Date.now() + 2_000;
-  await eventually(() => Date.now() > downUntilMs);
-  await start();
-  await nextRunner();
+    for (let count = 0; count < 3; count += 1) await start();
+    for (let kills = 0; kills < 3; kills += 1) await (await nextRunner())?.kill();
+    // Two ticks fall due while no server runs.
+    const downUntilMs = Date.now() + 2_000;
+    await eventually(() => Date.now() > downUntilMs);
+    await start();
+    await nextRunner();
 
-  const ticks = all.flatMap(ticksOf);
-  const distinct = [...new Set(ticks)].sort((left, right) => left - right);
-  expect(distinct.length).toBeGreaterThan(5);
-  expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
-  expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
-});
+    const ticks = all.flatMap(ticksOf);
+    const distinct = [...new Set(ticks)].sort((left, right) => left - right);
+    expect(distinct.length).toBeGreaterThan(5);
+    expect(distinct).toEqual(distinct.map((_, index) => Math.min(...ticks) + index * 1_000));
+    expect(ticks.length - distinct.length, "at most one repeat for each kill").toBeLessThanOrEqual(3);
+  },
+);
 
-follow("docs/guides/one-owner-per-user.md", "the limit holds across servers and kills", async (reader) => {
-  await reader.save("login.mjs");
-  const login = (device: string, answer: string) =>
-    ready(reader.start(`node login.mjs ann ${device}`), answer);
-  const servers = [
-    await login("phone", "ann has phone (owner"),
-    await login("laptop", "ann has phone, laptop (owner"),
-    await login("tablet", "refused: Too many devices."),
-  ];
-  await Promise.all(servers.map((server) => server.kill()));
-  await interrupt(await login("tablet", "refused: Too many devices."));
-});
+follow(
+  "docs/guides/one-owner-per-user.md",
+  "the rate limit holds across servers and kills",
+  async (reader) => {
+    await reader.save("login.mjs");
+    const login = (device: string, answer: string) =>
+      ready(reader.start(`node login.mjs ann ${device}`), answer);
+    const servers = [
+      await login("phone", "ann has phone (owner"),
+      await login("laptop", "ann has phone, laptop (owner"),
+      await login("tablet", "refused: Too many devices."),
+    ];
+    await Promise.all(servers.map((server) => server.kill()));
+    await interrupt(await login("tablet", "refused: Too many devices."));
+  },
+);
 
 follow("docs/guides/deploy.md", "the program and its bundle serve probes and drain", async (reader) => {
   await reader.save("app.mjs");

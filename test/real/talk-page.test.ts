@@ -36,7 +36,7 @@ async function visit(node: string, name: string, options: BrowserContextOptions 
   return visitor;
 }
 
-test("the talk page strips invisible characters from names, and fits long names on a phone", async () => {
+test("the talk example's page strips invisible characters from names, and fits long names on a phone", async () => {
   const ann = await visit("talk-1", "Ann", PHONE);
   const bob = await visit("talk-2", "Bob");
   await bob.rename("W".repeat(24));
@@ -57,7 +57,7 @@ test("the talk page strips invisible characters from names, and fits long names 
   await everybodySees([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
 });
 
-test("all talk pages show the latest rating of a visitor with two tabs, including pages opened later", async () => {
+test("all pages of the talk example show the latest rating of a visitor with two tabs, including pages opened later", async () => {
   const ann = await visit("talk-1", "Ann");
   const again = await ann.copy(talk.node("talk-3").url);
   await again.connectedTo("talk-3");
@@ -74,14 +74,14 @@ test("all talk pages show the latest rating of a visitor with two tabs, includin
   await late.seesAverage("3.0");
 });
 
-test("the talk page notifies a visitor who exceeds the emoji rate limit", async () => {
+test("the talk example's page notifies a visitor who exceeds the emoji rate limit", async () => {
   const ann = await visit("talk-1", "Ann");
   const cheering = `for (let each = 0; each < 60; each += 1) document.querySelector("#emoji button").click()`;
   await ann.page.evaluate(cheering);
   await ann.hint("Not sent, because that was too many at once.");
 });
 
-test("avatars and controls on the talk page have enough contrast in light and dark mode", async () => {
+test("avatars and controls on the talk example's page have enough contrast in light and dark mode", async () => {
   const ann = await visit("talk-1", "Ann");
   await everybodySees([ann], ["Ann talk-1"]);
   await ann.seesNode("talk-2", "reachable");
@@ -123,7 +123,7 @@ const CONTRASTS = `(() => {
   };
 })()`;
 
-test("the talk page explains why the nodes refuse its origin", async () => {
+test("the talk example's page explains why the nodes refuse its origin", async () => {
   const { url } = talk.node("talk-1");
   const ann = await TalkVisitor.open(browser, url.replace("127.0.0.1", ALIAS));
   const { origin, port } = new URL(url);
@@ -131,7 +131,7 @@ test("the talk page explains why the nodes refuse its origin", async () => {
   await ann.status("lost", `talk-1 refused this page: open ${known} instead of http://${ALIAS}:${port}`);
 });
 
-test("the talk page shows visitors of all nodes, fails over after a kill, and sees the node return", async () => {
+test("the talk example's page shows visitors of all nodes, fails over after a kill, and sees the node return", async () => {
   const ann = await visit("talk-1", "Ann");
   const bob = await visit("talk-2", "Bob", PHONE);
   const cid = await visit("talk-3", "Cid", { colorScheme: "dark" });

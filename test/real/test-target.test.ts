@@ -14,6 +14,6 @@ test.each([
   ["../support/service-stage.ts", true],
   ["../support/shells.ts", false],
   ["../unit/features/objects/alarms.test.ts", false],
-])("whether %s and its helpers import only entry points is detected as %s", (file, expected) => {
+])("the check that %s and its helpers import only public entry points returns %s", (file, expected) => {
   expect(isPublicOnly(fileURLToPath(new URL(file, import.meta.url)))).toBe(expected);
 });

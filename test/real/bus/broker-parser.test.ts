@@ -68,7 +68,7 @@ function split(bytes: Buffer, cuts: readonly number[]): Buffer[] {
 }
 
 describe("the broker's parser", () => {
-  test("the broker's parser reads the same commands wherever the stream is split", () => {
+  test("the embedded broker's parser reads the same commands wherever the stream is split", () => {
     fc.assert(
       fc.property(
         fc.array(command, { maxLength: 12 }),
@@ -85,7 +85,7 @@ describe("the broker's parser", () => {
     );
   });
 
-  test("the broker's parser reads the same commands byte by byte", () => {
+  test("the embedded broker's parser reads the same commands when fed byte by byte", () => {
     const { sink, commands } = recorder();
     const parser = new CommandParser(sink, BROKER_LIMITS);
     for (const byte of Buffer.from("PING\r\nPUB a.b r 5\r\n\r\nPI\n\r\nSUB x 1\r\n"))
@@ -130,7 +130,7 @@ describe("the broker's parser", () => {
     ["PUB a 1048577\r\n", "Maximum Payload Violation"],
     [`SUB ${"x".repeat(4_100)} 1\r\n`, "Maximum Control Line Exceeded"],
     ["x".repeat(5_000), "Maximum Control Line Exceeded"],
-  ])("the broker's parser refuses %j: %s", (wire, violation) => {
+  ])("the embedded broker's parser rejects %j with the error %s", (wire, violation) => {
     const { sink, commands } = recorder();
     expect(new CommandParser(sink, BROKER_LIMITS).push(Buffer.from(wire, "latin1"))).toBe(violation);
     expect(commands).toEqual([]);

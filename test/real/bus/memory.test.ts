@@ -118,7 +118,7 @@ describe("MemoryNetwork faults", () => {
     expect(a.texts).toEqual(["again"]);
   });
 
-  test("a simulated partition silently drops messages, and probes across it get no responders", () => {
+  test("a simulated partition silently drops messages, and subjects across it have no responders", () => {
     const [a, b, c] = [connect("a", ["p.a", "t"]), connect("b", ["p.b", "t"]), connect("c", ["p.c", "t"])];
     a.publish("t", "under way");
     network.partition([["a"], ["b", "c"]]);
@@ -137,7 +137,7 @@ describe("MemoryNetwork faults", () => {
     expect([b.texts, c.texts]).toEqual([["healed"], ["same side", "healed"]]);
   });
 
-  test("a simulated black hole drops probes, except for subjects without any subscriber", () => {
+  test("a simulated black hole suppresses no-responders replies, unless the subject has no subscriber at all", () => {
     const a = connect("a");
     connect("b", ["p.b"]);
     network.partition([["a"], ["b"]], { blackHole: true });

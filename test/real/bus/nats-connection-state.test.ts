@@ -157,7 +157,7 @@ describe("state tracking of a NATS connection", () => {
 });
 
 describe("probe replies and advisories", () => {
-  test("only an empty 503 reply to a probe means no responders, and it counts once", () => {
+  test("only an empty NATS 503 reply to a liveness probe means no responders, and it counts once", () => {
     peer.connection.probe("p.b");
     expect(client.published).toEqual(["p.b → _INBOX.x.1"]);
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "");
@@ -170,7 +170,7 @@ describe("probe replies and advisories", () => {
     expect(peer.noResponders).toEqual(["p.b"]);
   });
 
-  test("the table of pending probes is bounded, and evicts the oldest first", () => {
+  test("the table of pending liveness probes is bounded, and evicts the oldest first", () => {
     for (let index = 0; index < 2_000; index += 1) peer.connection.probe(`p.${index}`);
     for (const reply of client.published.map((line) => line.split(" → ")[1] ?? "")) {
       client.deliver("_INBOX.x.*", reply, "", 503);
@@ -179,7 +179,7 @@ describe("probe replies and advisories", () => {
     expect(peer.noResponders.at(-1)).toBe("p.1999");
   });
 
-  test("replies to probes sent before a reconnect are ignored", async () => {
+  test("replies to liveness probes sent before a reconnect are ignored", async () => {
     peer.connection.probe("p.b");
     await client.emitStatus("disconnect");
     client.info = infoOf(2);

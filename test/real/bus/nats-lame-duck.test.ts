@@ -118,7 +118,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
   });
 
-  test("a client reconnects if its old NATS server exits before the switchover marker arrives", async () => {
+  test("a client reconnects if its old NATS server exits before the switchover completes", async () => {
     const { cluster, first, mover, retire, untilSecondMarker } = await startMover();
     cluster.cut(0, 1, "stall");
     retire();
@@ -172,7 +172,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("a client tries another NATS server if its switchover marker never arrives", async () => {
+  test("a client tries another NATS server if its test message never crosses to the new one", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));

@@ -177,7 +177,7 @@ describe("credentials files", () => {
   });
 });
 
-test("NATS secrets lose a trailing newline, but keep their spaces", async () => {
+test("a trailing newline is stripped from NATS secrets, but spaces are kept", async () => {
   const pair = nkeys.createUser();
   const byPassword = await startServer('authorization { user: u, password: " right " }');
   await connectPeer({ servers: byPassword.url, user: "\ufeffu\n", pass: " right \r\n" });

@@ -78,7 +78,7 @@ test("CLI flags may precede the command, and a command reports when it finds no 
   expect(other.stderr).toContain('Found no other node of cluster "other" on NATS');
   expect(other.stderr).toContain("ROLLCALL_CLUSTER or --cluster");
 });
-test("`publish` reaches the members of a group, which `join` prints one by one until Ctrl-C", async () => {
+test("the `publish` command reaches group members, and `join` prints each message until Ctrl-C", async () => {
   await using member = new Cli(["join", "room", "--meta", '{"nick":"ann"}'], shop.variables);
   await using telling = new Cli(["join", "room", "--json"], shop.variables);
   await eventually(() => shop.node.groups.count("room") === 2);

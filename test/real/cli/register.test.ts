@@ -61,7 +61,7 @@ test("`rollcall register` terminates its command and exits with 5 when it loses 
   }
 });
 
-test("child processes of a command under `rollcall register` exit when either of the two exits", async () => {
+test("subprocesses of a `rollcall register` job exit when the job or `register` itself exits", async () => {
   const script = "sleep 300 & echo $!; sleep 300 & echo $!; wait";
   const variables = { ROLLCALL_BUS_PORT: String(await freePort()) };
   await using runner = new Cli(["register", "job", "--", "sh", "-c", script], variables);

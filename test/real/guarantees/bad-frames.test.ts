@@ -71,7 +71,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running)).malformed >= expected);
   });
 
-  test("X1: truncated and altered frames are dropped", async () => {
+  test("X1: truncated and corrupted bus frames are dropped", async () => {
     const before = totalOf(await droppedBy(cluster.running));
     for (const { subject, data } of sample(observer.messages, 60)) {
       for (const length of [10, 37, 38, data.length >> 1, data.length - 1])

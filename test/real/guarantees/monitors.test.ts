@@ -62,7 +62,7 @@ describe("with short timeouts and a proxy for each worker", () => {
     await downOf(a, await a.node.monitor(gone));
   });
 
-  test("M1: a monitor never confuses a process with one on the restarted node, and never fires early", async () => {
+  test("M1: a monitor does not fire early, or for a process of the restarted node", async () => {
     const old = await c.node.spawn();
     const [onPid, onNode] = [await a.node.monitor(old), await a.node.monitor({ node: cluster.id(c) })];
     const former = cluster.id(c);

@@ -157,7 +157,7 @@ describe("with nodes that hang", () => {
   afterAll(() => cluster[Symbol.asyncDispose]());
 
   // `test/unit/cluster/arbiters.test.ts` checks in virtual time how long a hung or missing node is waited for.
-  test("A4: registrations continue while a node hangs, even for names that it arbitrates", async () => {
+  test("A4: registrations continue while a node hangs, even for names that the hung node coordinates", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     await Promise.all(Array.from({ length: 40 }, (_, index) => a.node.register(`hung-${index}`, pid)));

@@ -203,7 +203,7 @@ describe("a partition into two nodes and one, and its heal", () => {
   });
 
   test.each(["throws", "junk", "never"] as const)(
-    "A3: a faulty conflict resolver (%s) falls back to the default winner, and is logged and counted",
+    "A3: if a conflict resolver fails (%s), the default winner is used and the error is logged",
     async (scope) => {
       const { first, second } = contenders(scope);
       await agree([a, b, c], (worker) => holderOf(worker, "n", scope), first);

@@ -12,7 +12,7 @@ function blockWith(text: string): string {
   return block;
 }
 
-test("the documented chat shows messages and both clients' presence", async () => {
+test("the chat example in the channels guide shows messages and both clients' presence", async () => {
   const programs = new Programs("channels");
   onTestFinished(() => programs.end());
   const [port, busPort] = [await freePort(), await freePort()];

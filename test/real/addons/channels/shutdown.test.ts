@@ -68,7 +68,7 @@ test.each([
   await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
 });
 
-test("node.drain() sends a running call's reply, and then closes with 1012", async () => {
+test("node.drain() sends a running channel call's reply, and then closes the WebSocket with 1012", async () => {
   const client = await busyClient();
   await expectToWaitForHandlers(staged.node.drain(), staged.app.drain());
   expect(await client.whenClosed()).toEqual(RESTART);
@@ -86,7 +86,7 @@ test("draining channels keeps a pending reply for the client's next long poll", 
   expect(await client.poll()).toMatchObject({ status: 410 });
 });
 
-test("node.drain() closes all sockets within a short deadline", async () => {
+test("node.drain() closes all channel sockets within a short deadline", async () => {
   const clients = await Promise.all(Array.from({ length: 20 }, () => RawSocket.open(staged.url)));
   const draining = staged.node.drain({ deadlineMs: 90 });
   // The deadline leaves time for only one batch.

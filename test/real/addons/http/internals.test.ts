@@ -164,7 +164,7 @@ test("object hosts and singleton candidates ignore unrelated members of their gr
   stranger.exit();
 });
 
-test("Socket.IO servers send nothing to other members of their group, until one acts as an emitter", async () => {
+test("Socket.IO servers send no frames to unrelated members of their internal group, except emitters", async () => {
   const received: unknown[] = [];
   const stranger = there.node.spawn((frame) => void received.push(frame));
   there.node.groups.join("socket.io:late", stranger, { meta: {} });
@@ -210,7 +210,7 @@ test("an HTTP session is removed from a group that Socket.IO or channels begin t
 });
 
 test.each(["here", "there"])(
-  "an HTTP session receives no internal broadcasts of channels, even right after they start %s",
+  "an HTTP session misses even the first internal broadcasts of channels that start %s",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();

@@ -40,7 +40,7 @@ async function open(url: string, options = {}): Promise<Page> {
 }
 
 describe("the live page and its connection", () => {
-  test("the live page reports a lost connection, and resumes after reconnecting", async () => {
+  test("the live dashboard reports a lost connection, and resumes after reconnecting", async () => {
     const service = await startService(node, { port: 0 });
     await using proxy = await TcpProxy.start(service.port);
     await node.names.register("first", node.spawn());
@@ -61,7 +61,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live page asks for a token if required, and lets an authorized user evict a name", async () => {
+  test("the live dashboard asks for a token if required, and lets an authorized user evict a name", async () => {
     const tokens = [
       { scope: "read", token: READ },
       { scope: "admin", token: ADMIN },
@@ -95,7 +95,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live page lists a subset of 100,000 names, but counts and searches all", async () => {
+  test("the live dashboard lists a subset of 100,000 names, but counts and searches all", async () => {
     const holder = node.spawn();
     for (let from = 0; from < MANY; from += 1_000)
       await Promise.all(
@@ -116,7 +116,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live page serves only its own files, with a strict Content-Security-Policy", async () => {
+  test("the live dashboard serves only its own files, with a strict Content-Security-Policy", async () => {
     const service = await startService(node, { port: 0 });
     const answer = await fetch(`${service.url}/`);
     expect(answer.headers.get("content-security-policy")).toMatch(

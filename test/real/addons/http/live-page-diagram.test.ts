@@ -32,7 +32,7 @@ afterAll(async () => {
   await stage?.[Symbol.asyncDispose]();
 });
 
-test("the cluster diagram clips no node, and does not show a stopped node as partitioned", async () => {
+test("the dashboard's cluster diagram clips no node, and does not show a stopped node as partitioned", async () => {
   const [first] = await Promise.all(NAMES.map((name) => stage.serve({}, { name })));
   const last = await stage.serve({}, { name: "leaving" });
   const visits: Visit[] = [];
@@ -57,7 +57,7 @@ test("the cluster diagram clips no node, and does not show a stopped node as par
   }
 });
 
-test("the cluster diagram shows the object count of a node without names", async () => {
+test("the dashboard's cluster diagram shows the object count of a node without names", async () => {
   const { node, service } = await stage.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);

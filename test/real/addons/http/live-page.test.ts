@@ -64,7 +64,7 @@ describe("the live page during a partition", () => {
     for (const { page } of Object.values(visits)) expect(await fits(page)).toBe(true);
   };
 
-  test("the live page shows reachable nodes and name holders", async () => {
+  test("the live dashboard shows reachable nodes and name holders", async () => {
     await everywhere("#headline", "All 5 nodes are reachable");
     await everywhere("#status-text", /^Live/);
     await everywhere("#ready-text", "Ready");
@@ -82,7 +82,7 @@ describe("the live page during a partition", () => {
     await expectToFit();
   });
 
-  test("the live page escapes markup and invisible characters in names", async () => {
+  test("the live dashboard escapes markup and invisible characters in names", async () => {
     const { page } = visits.desktop;
     await says(page, "#name-rows", MARKUP);
     await says(page, "#name-rows", "pay\\u{202e}gnillib\\u{202c}/\\u{200b}due");
@@ -96,7 +96,7 @@ describe("the live page during a partition", () => {
     await row.locator("summary").click();
   });
 
-  test("the live page shows a partition while it lasts", async () => {
+  test("the live dashboard shows a partition while it lasts", async () => {
     stage.split();
     await everywhere("#headline", /^\d of 5 nodes (is|are) reachable/);
     await everywhere("#headline", "3 of 5 nodes are reachable");
@@ -120,7 +120,7 @@ describe("the live page during a partition", () => {
     await expectToFit();
   });
 
-  test("the live page shows earlier events to a browser that opens it late", async () => {
+  test("the live dashboard shows earlier events to a browser that opens it late", async () => {
     const late = await visit(browser, `${stage.service.url}/`, DESKTOP);
     await says(late.page, "#headline", "3 of 5 nodes are reachable");
     await says(late.page, "#details", /delhi and perth stopped answering .* and 9 memberships removed/);
@@ -129,7 +129,7 @@ describe("the live page during a partition", () => {
     await late.page.context().close();
   });
 
-  test("the live page shows a healed partition, and how each name conflict was resolved", async () => {
+  test("the live dashboard shows a healed partition, and how each name conflict was resolved", async () => {
     stage.heal();
     await everywhere("#headline", "All 5 nodes are reachable again");
     await everywhere("#clash-rows", /billing.*delhi keeps it, cairo loses it/);
@@ -140,7 +140,7 @@ describe("the live page during a partition", () => {
     await expectToFit();
   });
 
-  test("the live page's timeline can be paused and filtered", async () => {
+  test("the live dashboard's timeline can be paused and filtered", async () => {
     const { page } = visits.desktop;
     await page.getByRole("button", { name: "Hold" }).click();
     await stage.node("lima").names.register("late", stage.node("lima").spawn());
@@ -158,7 +158,7 @@ describe("the live page during a partition", () => {
     await says(page, "#names-note", "2 names of 19");
   });
 
-  test("the live page shows where objects and singletons run, and which fail to start", async () => {
+  test("the live dashboard shows where objects and singletons run, and which fail to start", async () => {
     const { page } = visits.desktop;
     expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
     const Room = defineObject("room", {
@@ -182,7 +182,7 @@ describe("the live page during a partition", () => {
     await expectToFit();
   });
 
-  test("the live page logs no browser errors, and contacts no other host", () => {
+  test("the live dashboard logs no browser errors, and contacts no other host", () => {
     for (const { complaints } of Object.values(visits)) expect(complaints).toEqual([]);
   });
 });
@@ -244,7 +244,7 @@ describe("the rows of the live page", () => {
 
   const row = (list: string, text: string) => page.locator(`${list} summary`, { hasText: text }).first();
 
-  test("one click on the live page reveals an object type's slow method across all hosts", async () => {
+  test("one click on the live dashboard reveals an object type's slow method across all hosts", async () => {
     expect([web, worker].map((node) => node.stats().objects.active > 0)).toEqual([true, true]);
     await row("#object-rows", "cart").click();
     await says(page, ".methods tbody", /^checkout 1 0 [\d.]+ m?s ≤ /);
@@ -254,7 +254,7 @@ describe("the rows of the live page", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live page shows object keys and states only to an admin, as plain text", async () => {
+  test("the live dashboard shows object keys and states only to an admin, as plain text", async () => {
     await row("#object-rows", "Keys and states").click();
     await says(page, ".states", "need an admin token");
     await giveToken(page, ADMIN);
@@ -275,7 +275,7 @@ describe("the rows of the live page", () => {
     await page.locator(".keys").waitFor({ state: "detached" });
   });
 
-  test("a group row on the live page opens by keyboard, and keeps focus when it moves", async () => {
+  test("a group row on the live dashboard opens by keyboard, and keeps focus when it moves", async () => {
     for (const group of ["large", "large", MARKUP])
       worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
     await says(page, "#group-rows", /^large 2 .*<img/);
@@ -287,7 +287,7 @@ describe("the rows of the live page", () => {
     await page.locator(".members").waitFor({ state: "detached" });
   });
 
-  test("the live page shows the load of nodes without an HTTP service, except for old versions", async () => {
+  test("the live dashboard shows the load of nodes without an HTTP service, except for old versions", async () => {
     const busy = worker.spawn(() => new Promise(() => {}));
     for (let sent = 0; sent < 8; sent += 1) worker.send(busy, sent);
     await row("#node-list", "worker").click();
@@ -300,14 +300,14 @@ describe("the rows of the live page", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live page counts a remote strict singleton as a strict name", async () => {
+  test("the live dashboard counts a remote strict singleton as a strict name", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);
     await says(page, "#name-rows", /^billing CP ?singleton worker/);
   });
 
-  test("a switch on the live page shows internal groups and command-line nodes", async () => {
+  test("a switch on the live dashboard shows internal groups and command-line nodes", async () => {
     const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
     expect((await rollcallHere(["nodes"], variables)).stdout).toContain("worker");
     await eventually(() => web.nodes().length === 3);

@@ -107,7 +107,7 @@ describe("a session owned by another server", () => {
     await eventually(() => back.hasEnded);
   });
 
-  test("a WebSocket on another server can take over a session, which survives a drop for its grace period", async () => {
+  test("a session can move to a WebSocket on another server, and survives a brief disconnect", async () => {
     const { at } = await openedAt(home);
     const address = `/v1/sessions/${at.id}/socket`;
     using socket = await SocketClient.connect(other.service.url, address);
@@ -152,7 +152,7 @@ describe("a session owned by another server", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("the error for a session on an older server version names that cause", async () => {
+  test("the error for a session of an older server version explains why it is not found", async () => {
     const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
     expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
     expect(body["detail"]).toContain("belongs to a server of an older version");
@@ -192,7 +192,7 @@ describe("the forwarding server", () => {
     expect(handed.every(({ status }) => status === 200)).toBe(true);
   });
 
-  test("forwarded requests are limited in both directions, and the excess gets an error", async () => {
+  test("a server limits the session requests that it forwards and accepts, and refuses the excess", async () => {
     const full = await stage.serve({ limits: { connections: 2 } });
     const { away } = await openedAt(full);
     const { at } = await openedAt(home);

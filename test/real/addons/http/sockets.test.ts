@@ -153,7 +153,7 @@ describe("WebSocket authorization", () => {
     ["without a token", [], "401"],
     ["with a wrong token", ["rollcall.token.0123456789abcdef"], "401"],
     ["with a read-only token", [`rollcall.token.${READER}`], "403"],
-  ])("a WebSocket %s is refused", async (_what, protocols, status) => {
+  ])("a WebSocket connection %s is refused", async (_what, protocols, status) => {
     await expect(SocketClient.connect(guarded.service.url, "/v1/socket", protocols)).rejects.toThrow(status);
   });
 
@@ -162,7 +162,7 @@ describe("WebSocket authorization", () => {
     ["/v1/sessions/unknown/socket", "404"],
     ["/v1/socket?graceMs=-1", "400"],
     ["/v1/socket?graceMs=x", "400"],
-  ])("a WebSocket at %s is refused", async (path, status) => {
+  ])("a WebSocket connection to the invalid URL %s is refused", async (path, status) => {
     await expect(SocketClient.connect(here.service.url, path)).rejects.toThrow(status);
   });
 

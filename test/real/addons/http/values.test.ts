@@ -235,7 +235,7 @@ describe("required response headers", () => {
     ["a wrong method", `DELETE /v1/sessions HTTP/1.1\r\n${CLOSE}\r\n${KNOWN}`, 405, "allow: POST"],
     ["a method that no route supports", `PATCH /livez HTTP/1.1\r\n${CLOSE}`, 405, "allow: GET, HEAD"],
     [
-      "an unsupported WebSocket handshake",
+      "a WebSocket handshake with POST",
       `POST /v1/socket HTTP/1.1\r\n${UPGRADE}\r\n${KNOWN}`,
       405,
       "allow: GET",

@@ -146,7 +146,7 @@ test("a PostgreSQL batch is traced under one of its own saves, and cleanup is no
   ]);
 });
 
-test("Redis writes that share a WAIT stay in their own traces", async () => {
+test("Redis saves that share one WAIT command stay in their own traces", async () => {
   const spans = new RecordedSpans();
   const shells = new Shells("redis");
   const node = await shells.start("a", { telemetry: openTelemetry() });

@@ -210,7 +210,7 @@ test("strict names and singletons are traced, and their internals are not", asyn
   );
 });
 
-test("a span does not leak into the next message", async () => {
+test("a trace span does not leak into the handler of the next message", async () => {
   const { shells, a, b } = await start();
   const plain = await shells.start("plain");
   const { pid } = b.spawn(() => trace.getActiveSpan() !== undefined);
@@ -250,7 +250,7 @@ test.each<[string, Telemetry]>([
   expect(shells.log.some(({ message }) => message.includes("telemetry"))).toBe(what !== "there is no SDK");
 });
 
-test("the HTTP service continues a valid traceparent, and serves the metrics", async () => {
+test("the HTTP service continues the trace of a traceparent header, and serves metrics", async () => {
   const stage = await ServiceStage.start();
   try {
     const { node, service } = await stage.serve({}, { name: "web", telemetry: openTelemetry() });

@@ -36,7 +36,7 @@ describe.concurrent("requests", () => {
     await eventually(() => adapterOf(a.io).stats().pendingRequests === 0);
   });
 
-  test("fetchSockets describes sockets despite cyclic data", async () => {
+  test("Socket.IO fetchSockets() works even if a socket's data is cyclic", async () => {
     const [a, b] = await fixture().pair();
     const [near, far] = [await fixture().guest(a, ["x"]), await fixture().guest(b, ["x"])];
     await fixture().guest(b);
@@ -69,7 +69,7 @@ describe.concurrent("requests", () => {
     await expect(ask(200)).rejects.toThrow("timed out");
   });
 
-  test("serverSideEmit reaches the other servers only", async () => {
+  test("Socket.IO serverSideEmit() reaches all servers except the sender", async () => {
     const [a, b, c] = await fixture().trio();
     const told: unknown[] = [];
     for (const [index, { io }] of [a, b, c].entries()) {

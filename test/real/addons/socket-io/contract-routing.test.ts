@@ -59,7 +59,7 @@ describe.concurrent("routing", () => {
     expect(heard).toEqual(["namespace", "id"]);
   });
 
-  test("a Socket.IO emit stays ahead of socketsLeave, even before the join has replicated", async () => {
+  test("a Socket.IO emit is delivered before a later socketsLeave(), even if the join has not replicated", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await fixture().guest(b);
     proxy.stall();

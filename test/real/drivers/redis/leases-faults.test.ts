@@ -340,7 +340,7 @@ describe("connections", () => {
   });
 });
 
-test("a session whose lease was granted to a rival has expired, even within the same millisecond", async () => {
+test("a Redis lease session counts as expired as soon as a rival is granted its lease", async () => {
   const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: 50, serverStepMs: 0 });
   const rival = await fixture.member(store, "rival");
@@ -385,7 +385,7 @@ test("a session whose lease was granted to a rival has expired, even within the 
   expect(granted).toBeGreaterThan(0);
 });
 
-test("a request for a name with a full wait queue is refused, and gets no ticket", async () => {
+test("a lease request is refused if the name's wait queue in Redis is full", async () => {
   const server = await fixture.server();
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
   const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];

@@ -152,7 +152,7 @@ test("a large Redis save keeps its connection when a small request behind it tim
   expect(proxy.connections).toBe(1);
 });
 
-test("the object store notices a later change of the Redis eviction policy, at once after a reconnect", async () => {
+test("the object store notices when the Redis eviction policy changes, at once after a reconnect", async () => {
   const client = newClient(server.port);
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);

@@ -99,7 +99,7 @@ test("the Redis object store's error names an unreachable server and the reason"
   );
 });
 
-test("a full Redis object store reports it, and still allows claims, reads and deletes", async () => {
+test("a Redis server that is out of memory refuses saves, but allows object takeover, reads and deletes", async () => {
   const server = await start();
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);

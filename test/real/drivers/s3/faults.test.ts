@@ -46,7 +46,7 @@ test("an S3 save whose response was lost succeeds if the stored file confirms it
   expect(await read(store, ID)).toBe("saved");
 });
 
-test("an S3 save whose response was lost is not reported as refused if the next owner has read it", async () => {
+test("an S3 save with a lost response is not reported as failed if the next owner has read it", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   let writes = 0;
@@ -319,7 +319,7 @@ describe("dueShards", () => {
     expect(requests).toBeLessThan(10);
   });
 
-  test("the S3 alarm scan skips the distant alarms of a crowded shard", async () => {
+  test("the S3 alarm scan skips a shard's many alarms that are far in the future", async () => {
     const { found, requests } = await search((shard) => (shard === 0 || shard === 2 ? 5_000 : 0));
     expect(found).toEqual(DUE);
     expect(requests).toBeLessThan(8);

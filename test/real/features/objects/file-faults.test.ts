@@ -173,7 +173,7 @@ describe("damage", () => {
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("dueShards includes an unreadable shard, and its objects still start", async () => {
+  test("the file store's alarm scan includes an unreadable shard, whose objects still start", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await swap(alarms, () => fs.writeFile(alarms, ""));
     expect(await store.dueShards?.("list", 10)).toEqual([7]);

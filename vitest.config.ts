@@ -4,7 +4,7 @@ import { defineConfig } from "vitest/config";
 import { BaseSequencer, type TestSpecification } from "vitest/node";
 import { SkippedReporter } from "./scripts/skipped.ts";
 import { ENTRY_POINTS, useBuild } from "./scripts/test-target.ts";
-import { CROWDED } from "./test/support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "./test/support/node-flags.ts";
 
 // The `unit` project needs only Node.js and stays fast, so `npm run check` runs it. The `real` project starts servers
 // and OS processes.
@@ -14,7 +14,7 @@ const unit = ["test/unit/**/*.test.ts", "test/style/**/*.test.ts"];
  * Test files that take 30 s or more start first, so that none runs alone at the end. Files that mostly wait, for an
  * election or a lease expiry, alternate with CPU-heavy files to keep all CPUs busy.
  */
-const WAITING = [
+const MOSTLY_WAITING = [
   "real/drivers/s3/contract",
   "real/drivers/jetstream/faults",
   "real/strict-",
@@ -27,7 +27,7 @@ const WAITING = [
   "real/bus-partition",
   "real/guarantees/",
 ];
-const WORKING = [
+const CPU_HEAVY = [
   "real/talk-page",
   "real/printed-programs",
   "sim/fresh",
@@ -62,8 +62,8 @@ class LongestFirst extends BaseSequencer {
       for (const file of found) left.delete(file);
       return found;
     };
-    const waiting = WAITING.flatMap(take);
-    const working = WORKING.flatMap(take);
+    const waiting = MOSTLY_WAITING.flatMap(take);
+    const working = CPU_HEAVY.flatMap(take);
     const rounds = Math.max(waiting.length, working.length);
     const long = Array.from({ length: rounds }, (_, index) => [waiting[index], working[index]]).flat();
     return [
@@ -88,7 +88,7 @@ const server = { deps: { external: [new RegExp(`^${ROOT.replaceAll(/[^\w/]/g, "\
 const setupFiles = ["test/support/leak-hooks.ts"];
 
 /** These timeouts only stop hanging tests. They are far above the time that any test takes on a busy machine. */
-const PATIENCE = { testTimeout: 600_000, hookTimeout: 600_000 };
+const TIMEOUTS = { testTimeout: 600_000, hookTimeout: 600_000 };
 
 export default defineConfig({
   test: {
@@ -106,10 +106,10 @@ export default defineConfig({
           name: "unit",
           include: unit,
           pool: "forks",
-          execArgv: [...CROWDED],
+          execArgv: [...TEST_WORKER_FLAGS],
           // Reloading the library for each file would take longer than the tests, and its modules have no global state.
           isolate: false,
-          ...PATIENCE,
+          ...TIMEOUTS,
         },
       },
       {
@@ -123,7 +123,7 @@ export default defineConfig({
           exclude: unit,
           globalSetup: "test/programs/setup.ts",
           pool: "forks",
-          execArgv: [...CROWDED],
+          execArgv: [...TEST_WORKER_FLAGS],
           isolate: false,
           env: {
             // Debian installs servers in folders that are not on an ordinary user's PATH.
@@ -132,7 +132,7 @@ export default defineConfig({
             // certificates.
             NODE_EXTRA_CA_CERTS: "",
           },
-          ...PATIENCE,
+          ...TIMEOUTS,
         },
       },
     ],

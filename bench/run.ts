@@ -2,7 +2,7 @@
 import { readFileSync, writeFileSync } from "node:fs";
 import { delimiter, resolve } from "node:path";
 import { NatsServer } from "../test/support/nats-server.ts";
-import { CROWDED } from "../test/support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "../test/support/node-flags.ts";
 import { PostgresServer } from "../test/support/postgres-server.ts";
 import { type Build, buildWorkers } from "./build.ts";
 import { type Benchmark, PLACES } from "./contest.ts";
@@ -113,7 +113,7 @@ async function runBenchmark(
     benchmark: name,
     quick: options.quick,
     nodeOptions: (index) => [
-      ...(options.quick ? CROWDED : []),
+      ...(options.quick ? TEST_WORKER_FLAGS : []),
       ...profiling(options.profile, `${name}-${index}`),
     ],
   });

@@ -1,7 +1,7 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
-import { endWithUs } from "../../test/support/end-with-us.ts";
+import { killOnExit } from "../../test/support/kill-on-exit.ts";
 import type { Commands } from "./node.ts";
 
 const PROGRAM = fileURLToPath(new URL("./node.ts", import.meta.url));
@@ -21,7 +21,7 @@ export class NodeProcess implements Disposable {
       env: { ...process.env, TSX_TSCONFIG_PATH: TSCONFIG },
       serialization: "advanced",
     });
-    endWithUs(this.#child);
+    killOnExit(this.#child);
     this.#died = once(this.#child, "exit").then(([code, signal]) => {
       throw new Error(`${name} died (${signal ?? `exit code ${code}`})`);
     });

@@ -1,13 +1,13 @@
 import { test as base, describe } from "vitest";
 import { describeAlarms } from "./objects-store/alarms.ts";
-import { describeHistories } from "./objects-store/histories.ts";
+import { describeConcurrency } from "./objects-store/concurrency.ts";
+import type { ObjectStoreHarness, StoreFixture } from "./objects-store/fixture.ts";
 import { describeKeys } from "./objects-store/keys.ts";
 import { describeListing } from "./objects-store/listing.ts";
 import { describeSaves } from "./objects-store/saves.ts";
-import type { ObjectStoreHarness, Stage } from "./objects-store/stage.ts";
 import { describeTurns } from "./objects-store/turns.ts";
 
-export type { ObjectStoreHarness } from "./objects-store/stage.ts";
+export type { ObjectStoreHarness } from "./objects-store/fixture.ts";
 
 /**
  * Defines the contract tests that every object store must pass.
@@ -16,7 +16,7 @@ export type { ObjectStoreHarness } from "./objects-store/stage.ts";
  */
 export function describeObjectStore(name: string, makeHarness: () => Promise<ObjectStoreHarness>): void {
   describe(name, () => {
-    const test = base.extend<Stage>({
+    const test = base.extend<StoreFixture>({
       // biome-ignore lint/correctness/noEmptyPattern: vitest reads what a fixture needs from this pattern.
       clients: async ({}, use) => {
         await using harness = await makeHarness();
@@ -30,6 +30,6 @@ export function describeObjectStore(name: string, makeHarness: () => Promise<Obj
     describeKeys(test);
     describeAlarms(test);
     describeListing(test);
-    describeHistories(test);
+    describeConcurrency(test);
   });
 }

@@ -5,7 +5,13 @@ import { type NatsCluster, startNatsCluster } from "../support/nats-server.ts";
 import type { LoadReport } from "../support/worker/load.ts";
 import type { Worker } from "../support/worker-client.ts";
 import { WorkerCluster } from "../support/worker-cluster.ts";
-import { beginLoads, endLoads, expectAllNames, expectUnions, progress } from "../support/worker-load.ts";
+import {
+  beginLoads,
+  endLoads,
+  expectAllGroupMembers,
+  expectAllNames,
+  progress,
+} from "../support/worker-load.ts";
 
 const DOWN_MS = 1_000;
 /** Long grace periods, so that the outage stays within them on a busy machine. */
@@ -54,7 +60,7 @@ function testNothingIsLost(workers: () => readonly Worker[], reports: () => read
   });
 
   test("group memberships are complete on all nodes after a bus outage", async () => {
-    await expectUnions(workers(), reports());
+    await expectAllGroupMembers(workers(), reports());
   });
 
   test("a bus outage causes no name conflict", () => {

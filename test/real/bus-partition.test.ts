@@ -2,8 +2,14 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Clash, Pid } from "../../src/index.ts";
 import type { LoadReport } from "../support/worker/load.ts";
 import type { Worker } from "../support/worker-client.ts";
-import { agree, type NodeSetup, QUICK, WorkerCluster } from "../support/worker-cluster.ts";
-import { beginLoads, endLoads, expectAllNames, expectUnions, progress } from "../support/worker-load.ts";
+import { agree, FAST_FAILURE_DETECTION, type NodeSetup, WorkerCluster } from "../support/worker-cluster.ts";
+import {
+  beginLoads,
+  endLoads,
+  expectAllGroupMembers,
+  expectAllNames,
+  progress,
+} from "../support/worker-load.ts";
 
 /** Names that every side registers. */
 const CLASHES = 40;
@@ -88,7 +94,7 @@ function testHealedCluster(result: () => PartitionResult): void {
 
   test("after a partition heals, every group has exactly the members from all sides", async () => {
     const { cluster, reports } = result();
-    await expectUnions(cluster.workers, reports);
+    await expectAllGroupMembers(cluster.workers, reports);
   });
 
   test("after a partition heals, each conflicting name has one holder, and the losers exit with the reason", async () => {
@@ -110,7 +116,7 @@ function testHealedCluster(result: () => PartitionResult): void {
 }
 
 describe.concurrent.each<[string, NodeSetup]>([
-  ["with shortened times", { failureDetection: QUICK }],
+  ["with shortened times", { failureDetection: FAST_FAILURE_DETECTION }],
   ["with the default times", {}],
 ])("three nodes are partitioned into two sides, and healed (%s)", (_times, setup) => {
   let result: PartitionResult;
@@ -135,7 +141,7 @@ describe.concurrent("three nodes are partitioned into three sides, and healed", 
   let result: PartitionResult;
 
   beforeAll(async () => {
-    result = await cutAndHeal({ failureDetection: QUICK }, ([a, b, c]) => [[a], [b], [c]]);
+    result = await cutAndHeal({ failureDetection: FAST_FAILURE_DETECTION }, ([a, b, c]) => [[a], [b], [c]]);
   });
   afterAll(() => result?.cluster[Symbol.asyncDispose]());
 

@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { freePort } from "../support/free-port.ts";
-import { SHORT_LIVED } from "../support/node-flags.ts";
+import { SHORT_LIVED_FLAGS } from "../support/node-flags.ts";
 
 /**
  * A program that modifies built-in prototypes, as some libraries do. It prints `true` for each value that survives a
@@ -78,7 +78,7 @@ test.concurrent.each<[string, string, readonly string[]]>([
   ["Node was started with --disable-proto=delete", "none", ["--disable-proto=delete"]],
 ])("options and message values work when %s", async (_title, change, flags) => {
   const words = [
-    ...SHORT_LIVED,
+    ...SHORT_LIVED_FLAGS,
     ...flags,
     "--input-type=module",
     "--eval",

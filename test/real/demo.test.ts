@@ -3,7 +3,7 @@ import { once } from "node:events";
 import { afterEach, expect, test } from "vitest";
 import { shippedProgram } from "../programs/program.ts";
 import { eventually } from "../support/eventually.ts";
-import { SHORT_LIVED } from "../support/node-flags.ts";
+import { SHORT_LIVED_FLAGS } from "../support/node-flags.ts";
 
 const started: ChildProcess[] = [];
 const nodes = new Set<number>();
@@ -56,9 +56,13 @@ test("the demo prints its usage and exits with 2 on an unknown option", async ()
 
 function startDemo(args: readonly string[]) {
   const { NATS_URL: _, ...environment } = process.env;
-  const demo = spawn(process.execPath, [...SHORT_LIVED, shippedProgram("tools/demo/main.js"), ...args], {
-    env: environment,
-  });
+  const demo = spawn(
+    process.execPath,
+    [...SHORT_LIVED_FLAGS, shippedProgram("tools/demo/main.js"), ...args],
+    {
+      env: environment,
+    },
+  );
   started.push(demo);
   const output = { text: "" };
   for (const stream of [demo.stdout, demo.stderr]) {

@@ -9,7 +9,7 @@ import {
   startNode,
 } from "../../src/index.ts";
 import { simulate } from "../../src/testing.ts";
-import { rollcallHere } from "../support/cli/in-process.ts";
+import { rollcallInProcess } from "../support/cli/in-process.ts";
 import { NatsServer } from "../support/nats-server.ts";
 
 let server: NatsServer;
@@ -57,7 +57,7 @@ test("a node configured from the environment joins the same cluster as the comma
     "echo",
     node.spawn((message) => message),
   );
-  expect(await rollcallHere(["call", "echo", "hello"], variables)).toMatchObject({
+  expect(await rollcallInProcess(["call", "echo", "hello"], variables)).toMatchObject({
     code: 0,
     stdout: "hello\n",
   });

@@ -11,14 +11,14 @@ import { CHANNEL_MISUSES, CHANNEL_PROGRAMS } from "../support/channel-programs.t
 import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
 import { NatsServer } from "../support/nats-server.ts";
-import { CROWDED, SHORT_LIVED } from "../support/node-flags.ts";
+import { SHORT_LIVED_FLAGS, TEST_WORKER_FLAGS } from "../support/node-flags.ts";
 import { describeWith } from "../support/optional.ts";
 import { OsProcess } from "../support/os-process.ts";
 import { PackedArchive } from "../support/packed-archive.ts";
 import { says, visit } from "../support/page-visit.ts";
 import { PostgresServer } from "../support/postgres-server.ts";
 import { RedisServer } from "../support/redis-server.ts";
-import { WeedServer } from "../support/weed-server.ts";
+import { SeaweedFsServer } from "../support/seaweedfs-server.ts";
 
 const run = promisify(execFile);
 const ROOT = fileURLToPath(new URL("../../", import.meta.url));
@@ -30,7 +30,7 @@ let program: string;
 let nats: NatsServer;
 let redis: RedisServer;
 let postgres: PostgresServer;
-let weed: WeedServer | undefined;
+let weed: SeaweedFsServer | undefined;
 
 // Starts first, so that the other tests run while SeaweedFS warms up.
 beforeAll(async () => {
@@ -39,7 +39,7 @@ beforeAll(async () => {
     NatsServer.start({ jetstream: true }),
     RedisServer.start(),
     PostgresServer.start(),
-    command === undefined ? undefined : WeedServer.start(command),
+    command === undefined ? undefined : SeaweedFsServer.start(command),
   ]);
   return () => Promise.all([nats, redis, postgres, weed].map((server) => server?.[Symbol.asyncDispose]()));
 });
@@ -66,9 +66,11 @@ beforeAll(async () => {
 afterAll(() => archive.remove());
 
 const rollcall = (folder: string, ...words: readonly string[]) =>
-  run(process.execPath, [...CROWDED, join(folder, "node_modules/rollcall/dist/cli/main.js"), ...words]).catch(
-    (error) => error,
-  );
+  run(process.execPath, [
+    ...TEST_WORKER_FLAGS,
+    join(folder, "node_modules/rollcall/dist/cli/main.js"),
+    ...words,
+  ]).catch((error) => error);
 
 test("the npm archive contains only runtime files and documentation", async () => {
   const files = await readdir(join(program, "node_modules", "rollcall"), { recursive: true });
@@ -265,7 +267,13 @@ export async function typed(node: ClusterNode): Promise<string> {
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);
     expect(stdout).toContain("All good!");
     // `require` gets an ES module. Node.js supports that, but older versions of TypeScript do not.
-    await run(process.execPath, [...CROWDED, join(BIN, "attw"), archive.file, "--profile", "esm-only"]);
+    await run(process.execPath, [
+      ...TEST_WORKER_FLAGS,
+      join(BIN, "attw"),
+      archive.file,
+      "--profile",
+      "esm-only",
+    ]);
   });
 });
 
@@ -334,10 +342,10 @@ describe("channels in a browser", () => {
 
   test("the chat example runs in a browser with the installed package", async () => {
     await using _server = await serve("chat.js");
-    const { page, complaints } = await open("chat");
+    const { page, problems } = await open("chat");
     await page.mouse.click(1, 1);
     await says(page, "body", "ann: hi");
-    expect(complaints.filter((text) => !text.includes("WebSocket connection"))).toEqual([]);
+    expect(problems.filter((text) => !text.includes("WebSocket connection"))).toEqual([]);
   });
 
   test("the todo list example survives a restart, also with React and long polling", async () => {
@@ -375,7 +383,7 @@ describe.concurrent("programs that use the installed package", () => {
     const options = { cwd: program, env, timeout: PROGRAM_MS, killSignal: "SIGKILL" } as const;
     return JSON.parse((await run(command, words, options)).stdout);
   }
-  const node = (...words: readonly string[]) => resultOf(process.execPath, ...SHORT_LIVED, ...words);
+  const node = (...words: readonly string[]) => resultOf(process.execPath, ...SHORT_LIVED_FLAGS, ...words);
 
   test("every sub-path of the package is imported by a test program", async () => {
     const names = await readdir(new URL("package", import.meta.url));

@@ -25,11 +25,11 @@ import { openTelemetry } from "../../src/otel.ts";
 import { postgresObjects } from "../../src/postgres.ts";
 import { redisLeases, redisObjects } from "../../src/redis.ts";
 import { s3Objects } from "../../src/s3.ts";
-import { rollcallHere } from "../support/cli/in-process.ts";
+import { rollcallInProcess } from "../support/cli/in-process.ts";
 import { eventually } from "../support/eventually.ts";
 import { freePort } from "../support/free-port.ts";
 import { RedisServer } from "../support/redis-server.ts";
-import { type Served, ServiceStage } from "../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../support/service-fixture.ts";
 
 const SECRET = "Xq7swordfish9Z";
 const PIN = 4_929_173_650;
@@ -96,19 +96,19 @@ const Account = rollcall.defineObject("account", {
 const exporter = new InMemorySpanExporter();
 const lines: unknown[] = [];
 const log = (...line: readonly unknown[]) => void lines.push(line);
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let served: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
+  fixture = await ServiceFixture.start();
   const tracerProvider = new NodeTracerProvider({ spanProcessors: [new SimpleSpanProcessor(exporter)] });
   const logger = { debug: log, info: log, warn: log, error: log };
-  served = await stage.serve({ logger }, { logger, telemetry: openTelemetry({ tracerProvider }) });
+  served = await fixture.serve({ logger }, { logger, telemetry: openTelemetry({ tracerProvider }) });
   served.node.host(Account);
 });
 
 afterAll(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** Returns all console, log and trace output since the last call, plus every printed form of this error. */
@@ -330,7 +330,9 @@ test.each([
   ["completion", `password=${SECRET}`],
   ["join", "group", "--meta", '{"a":swordfish}'],
 ])("command line errors do not echo a secret: %s %s", async (...words) => {
-  const { code, stderr, stdout } = await rollcallHere(words, { ROLLCALL_BUS_PORT: String(await freePort()) });
+  const { code, stderr, stdout } = await rollcallInProcess(words, {
+    ROLLCALL_BUS_PORT: String(await freePort()),
+  });
   expect(code).toBe(2);
   expect(stderr + stdout).not.toMatch(LEAK);
   expect(stderr).not.toBe("");

@@ -13,7 +13,7 @@ import type { Summary } from "../../tools/sim/summary.ts";
 import type { Tier } from "../../tools/sim/tier.ts";
 import { TIERS, type TierName, withTier } from "../../tools/sim/tiers.ts";
 import { shippedProgram } from "../programs/program.ts";
-import { CROWDED, STDERR_AS_TERMINAL } from "../support/node-flags.ts";
+import { STDERR_AS_TERMINAL, TEST_WORKER_FLAGS } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
 
 /**
@@ -21,7 +21,7 @@ import { OsProcess } from "../support/os-process.ts";
  * compiler.
  */
 const begin = (words: readonly string[], flags: readonly string[] = []) =>
-  new OsProcess(["--opt", ...CROWDED, ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
+  new OsProcess(["--opt", ...TEST_WORKER_FLAGS, ...flags, shippedProgram("tools/sim/cli/main.js"), ...words]);
 
 async function run(...words: readonly string[]) {
   const simulator = begin(words);

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "../support/eventually.ts";
 import { JetstreamCluster } from "../support/jetstream-cluster.ts";
 import type { ServerProcess } from "../support/server-process.ts";
-import { type LeaseStage, StrictCluster } from "../support/strict-cluster.ts";
+import { type LeaseFixture, StrictCluster } from "../support/strict-cluster.ts";
 import type { Worker } from "../support/worker-client.ts";
 
 /** A timeout for calls that must fail for another reason. It is longer than the test can take. */
@@ -22,7 +22,7 @@ const REDIS: ServerCounts = { servers: 3, needed: 2, reachedWithOne: 1, reachedW
 /** A JetStream stream counts as one lease server, however many replicas it has. */
 const JETSTREAM: ServerCounts = { servers: 1, needed: 1, reachedWithOne: 0, reachedWithTwo: 1 };
 
-type Start = () => Promise<LeaseStage>;
+type Start = () => Promise<LeaseFixture>;
 const onRedis: Start = () => StrictCluster.start(2, 3_000);
 const onJetstream: Start = () => JetstreamCluster.start(2, 15_000);
 

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { judgeStorm, planStorm } from "../support/storm-judge.ts";
-import { JetstreamStage } from "../support/storm-stage.ts";
+import { planStorm, runAndCheckStorm } from "../support/storm-check.ts";
+import { JetstreamStormFixture } from "../support/storm-fixture.ts";
 
 /** Longer than a leader election, or each election would end all leases. */
 const TTL_MS = 15_000;
@@ -10,8 +10,8 @@ test(
   `C1, C2, C3: strict names stay exclusive and linearizable while JetStream servers and nodes are killed and paused (STORM_SEED=${PLAN.seed})`,
   async () => {
     expect.hasAssertions();
-    await using stage = await JetstreamStage.start(TTL_MS);
-    await judgeStorm(stage, PLAN);
+    await using fixture = await JetstreamStormFixture.start(TTL_MS);
+    await runAndCheckStorm(fixture, PLAN);
   },
   PLAN.seconds * 1_000 + 300_000,
 );

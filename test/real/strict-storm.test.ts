@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
-import { judgeStorm, planStorm } from "../support/storm-judge.ts";
-import { RedisStage } from "../support/storm-stage.ts";
+import { planStorm, runAndCheckStorm } from "../support/storm-check.ts";
+import { RedisStormFixture } from "../support/storm-fixture.ts";
 
 /** A short TTL, so that many leases expire and are taken over. */
 const TTL_MS = 1_000;
@@ -10,8 +10,8 @@ test(
   `C1, C2, C3: strict names stay exclusive and linearizable while Redis servers and nodes are killed and paused (STORM_SEED=${PLAN.seed})`,
   async () => {
     expect.hasAssertions();
-    await using stage = await RedisStage.start(TTL_MS);
-    await judgeStorm(stage, PLAN);
+    await using fixture = await RedisStormFixture.start(TTL_MS);
+    await runAndCheckStorm(fixture, PLAN);
   },
   PLAN.seconds * 1_000 + 300_000,
 );

@@ -2,10 +2,10 @@ import type { Browser } from "playwright-core";
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
+import { HttpOnlyProxy } from "../support/http-only-proxy.ts";
 import { NatsServer } from "../support/nats-server.ts";
-import { PlainProxy } from "../support/plain-proxy.ts";
 import { Talk } from "../support/talk.ts";
-import { Complaints, everybodySees, TalkVisitor } from "../support/talk-visitor.ts";
+import { expectAllVisitorsSee, PageErrors, TalkVisitor } from "../support/talk-visitor.ts";
 
 let browser: Browser;
 let nats: NatsServer;
@@ -39,18 +39,18 @@ test.each([
 ] as const)(
   "the talk example's page polls if WebSockets are blocked ($tunnels), and fails over when its node gets $signal",
   async ({ next, own, signal, tunnels }) => {
-    await using network = await PlainProxy.start(tunnels);
-    const complaints = new Complaints();
+    await using network = await HttpOnlyProxy.start(tunnels);
+    const problems = new PageErrors();
     const proxy = { server: network.url, bypass: "<-loopback>" };
     const webSockets: string[] = [];
-    const ann = await TalkVisitor.openOn(browser, plain.node(own), { proxy, complaints, webSockets });
-    const bob = await TalkVisitor.openOn(browser, plain.node(next), { complaints });
+    const ann = await TalkVisitor.openOn(browser, plain.node(own), { proxy, problems, webSockets });
+    const bob = await TalkVisitor.openOn(browser, plain.node(next), { problems });
     expect(webSockets).toHaveLength(1);
     expect(network.tunnels).toBeGreaterThan(0);
     expect(network.polls).toBeGreaterThan(0);
     await ann.rename("Ann");
     await bob.rename("Bob");
-    await everybodySees([ann, bob], [`Ann ${own}`, `Bob ${next}`]);
+    await expectAllVisitorsSee([ann, bob], [`Ann ${own}`, `Bob ${next}`]);
     await ann.rate(7);
     await bob.seesAverage("7.0");
     await bob.cheer("😂");
@@ -58,12 +58,12 @@ test.each([
 
     const { pid } = plain.node(own);
     process.kill(pid, signal);
-    await ann.hasSaid(`${own} does not answer, moving on …`);
+    await ann.hasShownStatus(`${own} does not answer, moving on …`);
     await ann.connectedTo(next);
-    await everybodySees([ann, bob], [`Ann ${next}`, `Bob ${next}`]);
+    await expectAllVisitorsSee([ann, bob], [`Ann ${next}`, `Bob ${next}`]);
     // The page remembers the fallback, and tries no further WebSocket.
     expect(webSockets).toHaveLength(1);
-    expect(complaints.all).toEqual([]);
+    expect(problems.all).toEqual([]);
     if (signal === "SIGSTOP") process.kill(pid, "SIGCONT");
   },
 );
@@ -77,20 +77,20 @@ test("the talk example's page switches to another node when its node hangs", asy
   await bob.connectedTo("talk-2");
   await ann.rename("Ann");
   await bob.rename("Bob");
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-2"]);
   const { pid } = talk.node("talk-2");
   process.kill(pid, "SIGSTOP");
-  await bob.hasSaid("talk-2 does not answer, moving on …");
+  await bob.hasShownStatus("talk-2 does not answer, moving on …");
   await bob.connectedTo("talk-3");
   // The page did not retry the hung node, which would take longer than the first attempt.
   const { port } = new URL(talk.node("talk-2").url);
   expect(webSockets.filter((url) => new URL(url).port === port)).toHaveLength(1);
   // The visitor's new connection is shown long before the old node is declared dead.
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-3"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-3"]);
   await ann.seesNode("talk-2", "gone");
   process.kill(pid, "SIGCONT");
   await ann.seesNode("talk-2", "reachable");
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-3"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-3"]);
 });
 
 test("the talk example's page fails over even if the hung node hosts the embedded bus", async () => {
@@ -104,11 +104,11 @@ test("the talk example's page fails over even if the hung node hosts the embedde
   await bob.connectedTo("talk-2");
   await ann.rename("Ann");
   await bob.rename("Bob");
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-2"]);
   const { pid } = first.node("talk-1");
   process.kill(pid, "SIGSTOP");
   await ann.connectedTo("talk-2");
-  await everybodySees([ann, bob], ["Ann talk-2", "Bob talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-2", "Bob talk-2"]);
   await ann.rate(9);
   await bob.seesAverage("9.0");
   process.kill(pid, "SIGCONT");
@@ -131,5 +131,5 @@ test("the talk example's page reports the loss of all nodes, and resumes when on
   expect(await talk.ended()).toBe(1);
   await using _again = await Talk.start([...args, "--only", "2"], { NATS_URL: nats.url });
   await ann.connectedTo("talk-2");
-  await everybodySees([ann], ["Ann talk-2"]);
+  await expectAllVisitorsSee([ann], ["Ann talk-2"]);
 });

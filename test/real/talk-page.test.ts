@@ -3,7 +3,7 @@ import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { openBrowser } from "../support/chromium.ts";
 import { freePort } from "../support/free-port.ts";
 import { Talk } from "../support/talk.ts";
-import { Complaints, everybodySees, SOON, TalkVisitor } from "../support/talk-visitor.ts";
+import { expectAllVisitorsSee, PAGE_TIMEOUT, PageErrors, TalkVisitor } from "../support/talk-visitor.ts";
 
 /** A host name for this machine that no node accepts as its origin. */
 const ALIAS = "talk.example";
@@ -11,7 +11,7 @@ const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true };
 
 let talk: Talk;
 let browser: Browser;
-const complaints = new Complaints();
+const problems = new PageErrors();
 
 beforeAll(async () => {
   talk = await Talk.start(["--port", `${await freePort()}`, "--bus-port", `${await freePort()}`]);
@@ -30,7 +30,7 @@ afterEach(async () => {
 });
 
 async function visit(node: string, name: string, options: BrowserContextOptions = {}): Promise<TalkVisitor> {
-  const visitor = await TalkVisitor.open(browser, talk.node(node).url, { ...options, complaints });
+  const visitor = await TalkVisitor.open(browser, talk.node(node).url, { ...options, problems });
   await visitor.connectedTo(node);
   await visitor.rename(name);
   return visitor;
@@ -40,12 +40,12 @@ test("the talk example's page strips invisible characters from names, and fits l
   const ann = await visit("talk-1", "Ann", PHONE);
   const bob = await visit("talk-2", "Bob");
   await bob.rename("W".repeat(24));
-  await ann.page.getByText("WWWW").first().waitFor(SOON);
+  await ann.page.getByText("WWWW").first().waitFor(PAGE_TIMEOUT);
   const overflow = "document.documentElement.scrollWidth - document.documentElement.clientWidth";
   expect(await ann.page.evaluate(overflow)).toBe(0);
 
   await bob.rename("\u202eeve\u200b (uoy)");
-  await everybodySees([ann, bob], ["Ann talk-1", "eve (uoy) talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "eve (uoy) talk-2"]);
   expect(await bob.page.getByLabel("Your name").inputValue()).toBe("eve (uoy)");
   await bob.rename("\u200b\u200d");
   await bob.hint("This name is not allowed. It must have visible characters.");
@@ -54,7 +54,7 @@ test("the talk example's page strips invisible characters from names, and fits l
 
   // The last of many quick renames takes effect, even though they exceed the rate limit.
   for (let each = 0; each < 9; each += 1) await bob.rename(`Bob ${each}`);
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
 });
 
 test("all pages of the talk example show the latest rating of a visitor with two tabs, including pages opened later", async () => {
@@ -83,7 +83,7 @@ test("the talk example's page notifies a visitor who exceeds the emoji rate limi
 
 test("avatars and controls on the talk example's page have enough contrast in light and dark mode", async () => {
   const ann = await visit("talk-1", "Ann");
-  await everybodySees([ann], ["Ann talk-1"]);
+  await expectAllVisitorsSee([ann], ["Ann talk-1"]);
   await ann.seesNode("talk-2", "reachable");
   for (const colorScheme of ["light", "dark"] as const) {
     await ann.page.emulateMedia({ colorScheme });
@@ -136,7 +136,7 @@ test("the talk example's page shows visitors of all nodes, fails over after a ki
   const bob = await visit("talk-2", "Bob", PHONE);
   const cid = await visit("talk-3", "Cid", { colorScheme: "dark" });
   const all = [ann, bob, cid];
-  await everybodySees(all, ["Ann talk-1", "Bob talk-2", "Cid talk-3"]);
+  await expectAllVisitorsSee(all, ["Ann talk-1", "Bob talk-2", "Cid talk-3"]);
   await bob.seesNode("talk-2", "here");
   for (const other of ["talk-1", "talk-3"]) await bob.seesNode(other, "reachable");
 
@@ -153,9 +153,9 @@ test("the talk example's page shows visitors of all nodes, fails over after a ki
   await ann.seesEmoji("🤯");
 
   process.kill(talk.node("talk-2").pid, "SIGKILL");
-  await bob.hasSaid("talk-2 is gone, moving on …");
+  await bob.hasShownStatus("talk-2 is gone, moving on …");
   await bob.connectedTo("talk-3");
-  await everybodySees(all, ["Ann talk-1", "Bob talk-3", "Cid talk-3"]);
+  await expectAllVisitorsSee(all, ["Ann talk-1", "Bob talk-3", "Cid talk-3"]);
   for (const each of all) await each.seesAverage("6.5");
   for (const each of all) await each.seesNode("talk-2", "gone");
   await bob.seesNode("talk-3", "here");
@@ -171,14 +171,14 @@ test("the talk example's page shows visitors of all nodes, fails over after a ki
   await using back = await Talk.start(command.split(" "));
   expect(back.output).toContain("The node has joined the others.");
   for (const each of all) await each.seesNode("talk-2", "reachable");
-  const dan = await TalkVisitor.open(browser, back.node("talk-2").url, { complaints });
+  const dan = await TalkVisitor.open(browser, back.node("talk-2").url, { problems });
   await dan.connectedTo("talk-2");
   await dan.rename("Dan");
-  await everybodySees([...all, dan], ["Ann talk-1", "Bob talk-3", "Cid talk-3", "Dan talk-2"]);
+  await expectAllVisitorsSee([...all, dan], ["Ann talk-1", "Bob talk-3", "Cid talk-3", "Dan talk-2"]);
   await cid.close();
-  await everybodySees([ann, bob], ["Ann talk-1", "Bob talk-3", "Dan talk-2"]);
+  await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-3", "Dan talk-2"]);
   await dan.close();
   expect(await back.end()).toBe(130);
   await ann.seesNode("talk-2", "gone");
-  expect(complaints.all).toEqual([]);
+  expect(problems.all).toEqual([]);
 });

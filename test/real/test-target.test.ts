@@ -11,7 +11,7 @@ test("a test that imports only entry points runs against the bundle, except in s
 });
 
 test.each([
-  ["../support/service-stage.ts", true],
+  ["../support/service-fixture.ts", true],
   ["../support/shells.ts", false],
   ["../unit/features/objects/alarms.test.ts", false],
 ])("the check that %s and its helpers import only public entry points returns %s", (file, expected) => {

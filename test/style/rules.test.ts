@@ -3,9 +3,9 @@ import { join } from "node:path/posix";
 import { parseSync } from "vite";
 import { describe, expect, test } from "vitest";
 import { ALLOWED } from "./allowed.ts";
-import { importCircles } from "./circles.ts";
+import { importCycles } from "./import-cycles.ts";
 import { INSIDE, MAX_INSIDE_NAMES, SIDEWAYS } from "./layers.ts";
-import { type Breach, FILE_LINES, FUNCTION_LINES, findBreaches, packagesImported } from "./rules.ts";
+import { FILE_LINES, FUNCTION_LINES, findViolations, packagesImported, type Violation } from "./rules.ts";
 
 const root = new URL("../../", import.meta.url).pathname;
 
@@ -21,9 +21,9 @@ function sourcesIn(folder: string): readonly { readonly file: string; readonly s
 const library = ["src", "tools"].flatMap(sourcesIn);
 const importers = library.map(({ file, source }) => ({ file, packages: packagesImported(file, source) }));
 const around = ["test", "bench", "examples"].flatMap(sourcesIn);
-const breaches = [
-  ...library.flatMap(({ file, source }) => findBreaches(file, source, "library")),
-  ...around.flatMap(({ file, source }) => findBreaches(file, source, "around")),
+const violations = [
+  ...library.flatMap(({ file, source }) => findViolations(file, source, "library")),
+  ...around.flatMap(({ file, source }) => findViolations(file, source, "around")),
 ];
 
 describe("the repository follows its style rules", () => {
@@ -33,14 +33,14 @@ describe("the repository follows its style rules", () => {
   });
 
   test("no file breaks a style rule, except as listed in the allow-list", () => {
-    const isAllowed = (breach: Breach) =>
-      ALLOWED.some(({ file, what }) => file === breach.file && what === breach.what);
-    expect(breaches.filter((breach) => !isAllowed(breach)).map(written)).toEqual([]);
+    const isAllowed = (violation: Violation) =>
+      ALLOWED.some(({ file, what }) => file === violation.file && what === violation.what);
+    expect(violations.filter((violation) => !isAllowed(violation)).map(written)).toEqual([]);
   });
 
   test("every entry of the style allow-list is needed and has a reason", () => {
     const isNeeded = (file: string, what: string) =>
-      breaches.some((breach) => breach.file === file && breach.what === what);
+      violations.some((violation) => violation.file === file && violation.what === what);
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
   });
 
@@ -60,7 +60,7 @@ describe("the repository follows its style rules", () => {
 
   // Type imports count too, because files that depend on each other must be read together.
   test("no import cycle has more than two files", () => {
-    expect(importCircles(library).filter(({ length }) => length > 2)).toEqual([]);
+    expect(importCycles(library).filter(({ length }) => length > 2)).toEqual([]);
   });
 
   // Stack traces, heap snapshots and searches show only the class name, so it must be unique.
@@ -156,9 +156,9 @@ describe("style checker", () => {
     ["function length", `const f = () => {${lines(FUNCTION_LINES + 1)}};`],
     ["function length", `class A { method() {${lines(FUNCTION_LINES + 1)}} }`],
   ])("style checker reports %s (case %#)", (what, source) => {
-    expect(findBreaches("src/kernel/planted.ts", source, "library").map((breach) => breach.what)).toContain(
-      what,
-    );
+    expect(
+      findViolations("src/kernel/planted.ts", source, "library").map((violation) => violation.what),
+    ).toContain(what);
   });
 
   test.each<[string, string, string]>([
@@ -199,7 +199,7 @@ describe("style checker", () => {
     ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
   ])('layer check reports "%s"', (what, file, source) => {
-    expect(findBreaches(file, source, "library")).toEqual([{ file, what, line: 1 }]);
+    expect(findViolations(file, source, "library")).toEqual([{ file, what, line: 1 }]);
   });
 
   test.each<[string, string]>([
@@ -213,7 +213,7 @@ describe("style checker", () => {
     ["a function of exactly the maximum length", `const f = () => {${lines(FUNCTION_LINES)}};`],
     ["a file of exactly the maximum length", `${lines(FILE_LINES)}f();`],
   ])("style checker reports nothing for %s", (_what, source) => {
-    expect(findBreaches("src/kernel/planted.ts", source, "library")).toEqual([]);
+    expect(findViolations("src/kernel/planted.ts", source, "library")).toEqual([]);
   });
 
   test.each<[string, string]>([
@@ -224,18 +224,18 @@ describe("style checker", () => {
     ["src/cli/a.ts", "../index.ts"],
     ["tools/sim/a.ts", "../../src/node/a.ts"],
   ])("layer check allows %s to import %s", (file, imported) => {
-    expect(findBreaches(file, `import { a } from "${imported}";`, "library")).toEqual([]);
+    expect(findViolations(file, `import { a } from "${imported}";`, "library")).toEqual([]);
   });
 
   test("style checker allows timers outside the library, but not Math.random", () => {
     const source = "setTimeout(f, Math.random());";
-    expect(findBreaches("test/a.test.ts", source, "around").map((breach) => breach.what)).toEqual([
+    expect(findViolations("test/a.test.ts", source, "around").map((violation) => violation.what)).toEqual([
       "Math.random",
     ]);
   });
 
   test("style checker reports the line number of a violation", () => {
-    expect(findBreaches("src/kernel/a.ts", "f();\n\nconst a = b!;\n", "library")).toEqual([
+    expect(findViolations("src/kernel/a.ts", "f();\n\nconst a = b!;\n", "library")).toEqual([
       { file: "src/kernel/a.ts", what: "non-null !", line: 3 },
     ]);
   });
@@ -253,7 +253,7 @@ describe("style checker", () => {
       file("e", "f"),
       file("f", "g"),
     ];
-    expect(importCircles(sources)).toEqual([["src/a.ts", "src/b.ts", "src/c.ts"]]);
+    expect(importCycles(sources)).toEqual([["src/a.ts", "src/b.ts", "src/c.ts"]]);
   });
 
   test("packagesImported returns package names without their sub-paths", () => {
@@ -263,6 +263,6 @@ describe("style checker", () => {
   });
 });
 
-function written({ file, line, what }: Breach): string {
+function written({ file, line, what }: Violation): string {
   return `${file}:${line}: ${what}`;
 }

@@ -3,7 +3,7 @@ import { parseSync } from "vite";
 import { ADDON_IMPORTS, ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
 
 /** One violation of a style rule, with its location. */
-export interface Breach {
+export interface Violation {
   readonly file: string;
   readonly what: string;
   readonly line: number;
@@ -62,14 +62,14 @@ const BANNED_EVERYWHERE = new Set([
 ]);
 
 /** @param file path from the root of the repository, with slashes */
-export function findBreaches(file: string, source: string, strictness: Strictness): readonly Breach[] {
+export function findViolations(file: string, source: string, strictness: Strictness): readonly Violation[] {
   const { program, comments, errors } = parseSync(file, source);
   if (errors.length > 0) throw new Error(`${file} cannot be parsed: ${errors[0]?.message}`);
   const lineOf = lineCounter(source);
-  const breaches: Breach[] = [];
+  const violations: Violation[] = [];
   const report = (what: string, at: number) => {
     if (strictness === "library" || BANNED_EVERYWHERE.has(what))
-      breaches.push({ file, what, line: lineOf(at) });
+      violations.push({ file, what, line: lineOf(at) });
   };
   for (const note of BANNED_NOTES) {
     for (const { value, start } of comments) if (value.includes(note)) report(note, start);
@@ -77,12 +77,12 @@ export function findBreaches(file: string, source: string, strictness: Strictnes
   const lines = source.trimEnd().split("\n").length;
   if (lines > FILE_LINES) report("file length", source.length);
   visit(program as unknown as SyntaxNode, (node) => {
-    for (const what of breachesOfNode(node, file)) report(what, node.start);
+    for (const what of violationsOfNode(node, file)) report(what, node.start);
     if (FUNCTIONS.has(node.type) && lineOf(node.end) - lineOf(node.start) + 1 > FUNCTION_LINES) {
       report("function length", node.start);
     }
   });
-  return breaches;
+  return violations;
 }
 
 /** Returns the names of the packages that a file imports, without Node.js built-ins. */
@@ -105,7 +105,7 @@ export interface SyntaxNode {
 
 const FUNCTIONS = new Set(["FunctionDeclaration", "FunctionExpression", "ArrowFunctionExpression"]);
 
-function breachesOfNode(node: SyntaxNode, file: string): readonly string[] {
+function violationsOfNode(node: SyntaxNode, file: string): readonly string[] {
   switch (node.type) {
     case "TSAnyKeyword":
       return ["any"];
@@ -149,13 +149,13 @@ function breachesOfCall(node: SyntaxNode): readonly string[] {
 
 function breachesOfImport(specifier: string | undefined, file: string): readonly string[] {
   if (specifier === undefined) return [];
-  if (specifier.startsWith(".")) return breachesOfLayers(file, join(dirname(file), specifier));
+  if (specifier.startsWith(".")) return layerViolations(file, join(dirname(file), specifier));
   const banned = BANNED_MODULES.get(specifier.replace(/^node:/, ""));
   return banned === undefined ? [] : [banned];
 }
 
 /** A folder of `src` may import only from lower layers. Imports within a folder are unrestricted. */
-function breachesOfLayers(file: string, imported: string): readonly string[] {
+function layerViolations(file: string, imported: string): readonly string[] {
   const from = folderOf(file);
   const to = folderOf(imported);
   if (from === undefined || from === to) return [];

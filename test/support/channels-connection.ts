@@ -5,7 +5,7 @@ import { parseOptions } from "../../src/addons/channels/options.ts";
 import { ChannelServer } from "../../src/addons/channels/server.ts";
 import type { Channels, ChannelsOptions, User } from "../../src/channels.ts";
 import type { ClusterNode } from "../../src/index.ts";
-import { loggerTo } from "./channels-stage.ts";
+import { loggerTo } from "./channels-fixture.ts";
 import { pendingStops } from "./leaks.ts";
 import { addRooms, connectByName } from "./rooms.ts";
 
@@ -49,8 +49,8 @@ export class RecordingTransport implements Transport {
 
 /** Creates a channels app with the test rooms, whose clients connect in memory instead of over sockets. */
 export function serveWithoutSockets(node: ClusterNode, options: Partial<ChannelsOptions<User>> = {}) {
-  const complaints: string[] = [];
-  const settings = parseOptions(node, { connect: connectByName, logger: loggerTo(complaints), ...options });
+  const problems: string[] = [];
+  const settings = parseOptions(node, { connect: connectByName, logger: loggerTo(problems), ...options });
   const server = new ChannelServer(settings);
   const { services } = server;
   const app = addRooms(new Builder(server) as unknown as Channels<User, never>);
@@ -62,7 +62,7 @@ export function serveWithoutSockets(node: ClusterNode, options: Partial<Channels
     const send = (...frame: readonly unknown[]): void => connection.receive(JSON.stringify(frame));
     return { connection, send, transport };
   };
-  return { app, complaints, connect, services, settings };
+  return { app, problems, connect, services, settings };
 }
 
 export type Served = ReturnType<typeof serveWithoutSockets>;

@@ -65,7 +65,7 @@ export abstract class RecordingClient implements Disposable {
 }
 
 /** A recording client built on `rollcall/channels/client`. */
-export class OwnClient extends RecordingClient {
+export class RollcallRecordingClient extends RecordingClient {
   readonly #client;
 
   constructor(name: string, url: string) {
@@ -93,7 +93,7 @@ export class OwnClient extends RecordingClient {
 }
 
 /** A recording client built on the `phoenix` package. It never retries a call. */
-export class StockClient extends RecordingClient {
+export class PhoenixRecordingClient extends RecordingClient {
   readonly #client: PhoenixClient;
   readonly #room: Channel;
   readonly #ledger: Channel;

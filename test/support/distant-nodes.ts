@@ -6,13 +6,13 @@ export type Nodes = [ClusterNode, ClusterNode, ClusterNode];
 export type Workload = (sim: Simulation, nodes: Nodes) => Promise<unknown>;
 
 /** One-way delays for round trips of almost 2 s. */
-export const FAR = [900, 1_000] as const;
+export const LONG_DELAY_MS = [900, 1_000] as const;
 
-/** Runs a workload on three idle nodes in virtual time. The default network delay is `FAR`. */
+/** Runs a workload on three idle nodes in virtual time. The default network delay is `LONG_DELAY_MS`. */
 export async function run(workload: Workload, options: Partial<SimulateOptions> = {}): Promise<void> {
   await simulate({
     seeds: 1,
-    delayMs: FAR,
+    delayMs: LONG_DELAY_MS,
     ...options,
     async workload(sim) {
       await sim.sleep(5_000);

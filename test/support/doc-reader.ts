@@ -2,7 +2,7 @@ import { chmod, mkdir, readFile, writeFile } from "node:fs/promises";
 import { delimiter, join, resolve } from "node:path";
 import manifest from "../../package.json" with { type: "json" };
 import { freePort } from "./free-port.ts";
-import { SHORT_LIVED } from "./node-flags.ts";
+import { SHORT_LIVED_FLAGS } from "./node-flags.ts";
 import { OsProcess } from "./os-process.ts";
 import type { PackedArchive } from "./packed-archive.ts";
 
@@ -11,7 +11,7 @@ import type { PackedArchive } from "./packed-archive.ts";
  * covers the real `npx`.
  */
 const SHIMS = {
-  node: `exec "${process.execPath}" ${SHORT_LIVED.join(" ")} "$@"`,
+  node: `exec "${process.execPath}" ${SHORT_LIVED_FLAGS.join(" ")} "$@"`,
   npx: `name=$1; shift
 [ "$name" = rollcall ] && exec node node_modules/rollcall/${manifest.bin.rollcall} "$@"
 exec "${resolve("node_modules/.bin")}/$name" "$@"`,

@@ -1,5 +1,5 @@
 /** The timeout for waits in tests. It is not an assertion: it only fails a hanging test with a useful message. */
-export const PATIENCE_MS = 120_000;
+export const WAIT_TIMEOUT_MS = 120_000;
 /**
  * The polling interval is a fraction of the time waited so far, because polling takes CPU time from the processes under
  * test.
@@ -14,7 +14,7 @@ export async function eventually(
   const beganMs = performance.now();
   while (!(await condition())) {
     const waitedMs = performance.now() - beganMs;
-    if (waitedMs > PATIENCE_MS) {
+    if (waitedMs > WAIT_TIMEOUT_MS) {
       const seen = options.what === undefined ? "" : `; ${options.what()}`;
       throw new Error(`has not come true: ${condition.toString()}${seen}`);
     }

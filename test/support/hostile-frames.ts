@@ -10,7 +10,7 @@ const SENDER_BYTE = 38;
 const INCARNATION_BYTES = 18;
 
 /** Whether the message was sent on a subject that all nodes subscribe to. */
-export function isToAll({ subject }: BusMessage): boolean {
+export function isBroadcast({ subject }: BusMessage): boolean {
   return subject.split(".").at(-2) === "all";
 }
 
@@ -21,21 +21,21 @@ export function sample<T>(from: readonly T[], count: number): readonly T[] {
 }
 
 /** Returns a copy of the frame with one byte changed. */
-export function changed(data: Uint8Array, at: number, by: number): Buffer {
+export function withChangedByte(data: Uint8Array, at: number, by: number): Buffer {
   const copy = Buffer.from(data);
   copy[at] = ((copy[at] ?? 0) + by) & 0xff;
   return copy;
 }
 
 /** Returns a copy of the frame with a much higher sequence number. */
-export function later(data: Uint8Array): Buffer {
+export function withHigherSequence(data: Uint8Array): Buffer {
   const copy = Buffer.from(data);
   copy.writeUInt32BE(copy.readUInt32BE(SEQUENCE_BYTE + 4) + 1_000_000, SEQUENCE_BYTE + 4);
   return copy;
 }
 
 /** Returns a copy of the frame with the sender `evil` and up to three random bytes corrupted. */
-export function asStranger(data: Uint8Array, sequence: number, random: SeededRandom): Buffer {
+export function fromUnknownNode(data: Uint8Array, sequence: number, random: SeededRandom): Buffer {
   const copy = Buffer.from(data);
   copy.writeUInt32BE(sequence, SEQUENCE_BYTE + 4);
   const at = copy.indexOf("@");

@@ -2,7 +2,7 @@ import { connect, type StreamInfo } from "nats";
 import type { LeaseSettings } from "../../src/lease/settings.ts";
 import { eventually, pause } from "./eventually.ts";
 import { type NatsCluster, type NatsServer, startNatsCluster } from "./nats-server.ts";
-import { type LeaseStage, startHolders } from "./strict-cluster.ts";
+import { type LeaseFixture, startLeaseWorkers } from "./strict-cluster.ts";
 import { leasesOf } from "./worker/leases.ts";
 import type { WorkerCluster } from "./worker-cluster.ts";
 
@@ -16,7 +16,7 @@ const LOOK_EVERY_MS = 50;
  * Three real nats-servers that replicate the lease stream, plus worker processes that use a separate server as their
  * bus.
  */
-export class JetstreamCluster<N extends number> implements LeaseStage {
+export class JetstreamCluster<N extends number> implements LeaseFixture {
   readonly servers: readonly NatsServer[];
   readonly cluster: WorkerCluster<N>;
   readonly settings: LeaseSettings;
@@ -35,7 +35,7 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
       const servers = nats.servers.map(({ url }) => url);
       const leases = { kind: "jetstream", options: { servers, replicas: 3, ttlMs } } as const;
       const { settings } = leasesOf(leases);
-      return new JetstreamCluster(nats, await startHolders(size, leases), settings);
+      return new JetstreamCluster(nats, await startLeaseWorkers(size, leases), settings);
     } catch (error) {
       await nats[Symbol.asyncDispose]();
       throw error;
@@ -43,10 +43,10 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
   }
 
   /** Waits until the stream has a leader, and all replicas are online and up to date. */
-  async whole(): Promise<{ readonly leader: NatsServer }> {
+  async waitUntilHealthy(): Promise<{ readonly leader: NatsServer }> {
     let leader: NatsServer | undefined;
     let last = "nothing";
-    const isWhole = async (): Promise<boolean> => {
+    const isHealthy = async (): Promise<boolean> => {
       const info = await this.#ask();
       last = JSON.stringify(info?.cluster);
       const replicas = info?.cluster?.replicas ?? [];
@@ -56,7 +56,7 @@ export class JetstreamCluster<N extends number> implements LeaseStage {
       await pause(LOOK_EVERY_MS);
       return false;
     };
-    await eventually(isWhole, { what: () => `the stream is ${last}` });
+    await eventually(isHealthy, { what: () => `the stream is ${last}` });
     if (leader === undefined) throw new Error("led, then not");
     return { leader };
   }

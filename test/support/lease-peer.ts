@@ -56,7 +56,7 @@ export class LeasePeer {
   }
 
   /** Like `ask`, but retries after each reconnect until it gets a reply. Only for idempotent requests. */
-  async askAgain(server: number, request: LeaseRequest): Promise<LeaseReply> {
+  async askWithRetry(server: number, request: LeaseRequest): Promise<LeaseReply> {
     for (;;) {
       await this.connected(server);
       const reply = await this.#send(server, request);

@@ -43,7 +43,7 @@ export const leaseRequest: fc.Arbitrary<LeaseRequest> = fc.oneof(
 );
 
 /** Returns the reply with its time fields masked, so that replies can be compared. */
-export function timeless(reply: LeaseReply | undefined): unknown {
+export function withoutTimes(reply: LeaseReply | undefined): unknown {
   const text = JSON.stringify(reply, (key, each: unknown) =>
     key === "leftMs" || key === "serverMs" ? "(time)" : each instanceof Uint8Array ? [...each] : each,
   );

@@ -137,7 +137,7 @@ export class MachineCluster {
   }
 
   /** Describes the first inconsistency or unfinished operation, if any. Read it once the cluster should have converged. */
-  get wrongAtRest(): string | undefined {
+  get convergenceProblem(): string | undefined {
     try {
       new NodesConverge(this.#world).atQuiescence();
     } catch (error) {

@@ -1,6 +1,6 @@
 import { join } from "node:path";
 import { freePort } from "./free-port.ts";
-import { firstWord, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
+import { firstResponse, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 import { TcpProxy } from "./tcp-proxy.ts";
 
 export interface NatsServerOptions {
@@ -40,7 +40,7 @@ export class NatsServer extends ServerProcess {
   }
 
   protected override async answers(): Promise<boolean> {
-    return (await firstWord(this.port)) !== undefined;
+    return (await firstResponse(this.port)) !== undefined;
   }
 }
 

@@ -5,7 +5,7 @@ const OPTIMISE_LATER = process.versions.node.startsWith("20.") ? ["--interrupt-b
  * Node.js flags for test workers, which keep all CPUs busy. Parallel garbage collection then only adds work. So does
  * most JIT optimisation, because each test runs different code briefly: without it, tests use a fifth less CPU time.
  */
-export const CROWDED: readonly string[] = [
+export const TEST_WORKER_FLAGS: readonly string[] = [
   "--single-threaded-gc",
   "--min-semi-space-size=16",
   "--no-turbo-inlining",
@@ -13,7 +13,7 @@ export const CROWDED: readonly string[] = [
 ];
 
 /** Node.js flags for programs that tests start. These exit before JIT optimisation would pay off. */
-export const SHORT_LIVED: readonly string[] = ["--single-threaded-gc", "--no-opt"];
+export const SHORT_LIVED_FLAGS: readonly string[] = ["--single-threaded-gc", "--no-opt"];
 
 /**
  * Makes stderr look like a terminal, so that the simulator reports progress early. On a pipe, the first report takes

@@ -1,8 +1,8 @@
 import { type ChildProcess, type SpawnOptions, spawn } from "node:child_process";
 import { once } from "node:events";
-import { endWithUs } from "./end-with-us.ts";
 import { eventually } from "./eventually.ts";
-import { SHORT_LIVED } from "./node-flags.ts";
+import { killOnExit } from "./kill-on-exit.ts";
+import { SHORT_LIVED_FLAGS } from "./node-flags.ts";
 
 /** A child process with its captured output. It is killed on disposal, or when this process exits. */
 export class OsProcess implements AsyncDisposable {
@@ -17,10 +17,10 @@ export class OsProcess implements AsyncDisposable {
   constructor(
     words: readonly string[],
     options: Pick<SpawnOptions, "cwd" | "detached" | "env"> = {},
-    [program, ...flags]: readonly [string, ...string[]] = [process.execPath, ...SHORT_LIVED],
+    [program, ...flags]: readonly [string, ...string[]] = [process.execPath, ...SHORT_LIVED_FLAGS],
   ) {
     this.child = spawn(program, [...flags, ...words], { ...options, stdio: ["pipe", "pipe", "pipe"] });
-    endWithUs(this.child);
+    killOnExit(this.child);
     for (const stream of ["stdout", "stderr"] as const)
       this.child[stream]?.setEncoding("utf8").on("data", (text: string) => {
         this[stream] += text;

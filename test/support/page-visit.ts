@@ -1,5 +1,5 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
-import { eventually, PATIENCE_MS } from "./eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "./eventually.ts";
 
 export const PHONE = { viewport: { width: 390, height: 844 }, hasTouch: true };
 export const DESKTOP = { viewport: { width: 1280, height: 900 } };
@@ -7,7 +7,7 @@ export const DESKTOP = { viewport: { width: 1280, height: 900 } };
 export interface Visit {
   readonly page: Page;
   /** The page's errors, and its requests to other hosts. */
-  readonly complaints: readonly string[];
+  readonly problems: readonly string[];
 }
 
 /** Opens a page in a new browser context, and records its errors. */
@@ -18,21 +18,21 @@ export async function visit(
 ): Promise<Visit> {
   // Disable animations, because without a GPU they use a lot of CPU time.
   const context = await browser.newContext({ reducedMotion: "reduce", ...options });
-  context.setDefaultTimeout(PATIENCE_MS);
+  context.setDefaultTimeout(WAIT_TIMEOUT_MS);
   const page = await context.newPage();
-  const complaints: string[] = [];
+  const problems: string[] = [];
   page.on("console", (message) => {
     // Browsers log every HTTP error response. Ignore those: tests check how the page handles them.
     if (message.type() === "error" && !/Failed to load resource/.test(message.text()))
-      complaints.push(message.text());
+      problems.push(message.text());
   });
-  page.on("pageerror", (error) => complaints.push(String(error)));
+  page.on("pageerror", (error) => problems.push(String(error)));
   const { host } = new URL(url);
   page.on("request", (request) => {
-    if (new URL(request.url()).host !== host) complaints.push(`asks ${request.url()}`);
+    if (new URL(request.url()).host !== host) problems.push(`asks ${request.url()}`);
   });
   await page.goto(url);
-  return { page, complaints };
+  return { page, problems };
 }
 
 /** Returns an element's text, with whitespace collapsed. */

@@ -1,5 +1,5 @@
 import { Redis } from "ioredis";
-import { firstWord, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
+import { firstResponse, placeFor, type ServerPlace, ServerProcess } from "./server-process.ts";
 
 export interface RedisServerOptions {
   /** Extra lines for the server's configuration file. The last line for a setting wins. */
@@ -66,7 +66,7 @@ export class RedisServer extends ServerProcess {
 
   /** An authentication error also shows that Redis is ready. A LOADING error does not. */
   protected override async answers(): Promise<boolean> {
-    const word = await firstWord(this.port, "PING\r\n");
+    const word = await firstResponse(this.port, "PING\r\n");
     return word !== undefined && !word.startsWith("-LOADING");
   }
 }

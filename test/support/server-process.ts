@@ -3,9 +3,9 @@ import { mkdtemp, rm, writeFile } from "node:fs/promises";
 import { createConnection } from "node:net";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
-import { endWithUs } from "./end-with-us.ts";
 import { eventually } from "./eventually.ts";
 import { freePort } from "./free-port.ts";
+import { killOnExit } from "./kill-on-exit.ts";
 
 const LOG_LENGTH = 20_000;
 
@@ -62,7 +62,7 @@ export abstract class ServerProcess implements AsyncDisposable {
       failure = error;
     });
     this.#child = child;
-    endWithUs(child, this.directory);
+    killOnExit(child, this.directory);
     for (const stream of [child.stdout, child.stderr]) {
       stream?.on("data", (chunk: Buffer) => {
         this.#log = (this.#log + chunk.toString()).slice(-LOG_LENGTH);
@@ -117,7 +117,7 @@ export abstract class ServerProcess implements AsyncDisposable {
  * Returns the first data that a server on a loopback port sends, or undefined if it refuses the connection or closes it
  * first.
  */
-export function firstWord(port: number, say?: string): Promise<string | undefined> {
+export function firstResponse(port: number, say?: string): Promise<string | undefined> {
   return new Promise((resolve) => {
     const socket = createConnection({ host: "127.0.0.1", port });
     if (say !== undefined) socket.once("connect", () => socket.write(say));

@@ -6,7 +6,7 @@ import { type LeasesSetup, leasesOf } from "./worker/leases.ts";
 import { type NodeSetup, WorkerCluster } from "./worker-cluster.ts";
 
 /** Worker processes, and the real Redis or JetStream servers that store their leases. */
-export interface LeaseStage extends AsyncDisposable {
+export interface LeaseFixture extends AsyncDisposable {
   readonly servers: readonly ServerProcess[];
   readonly cluster: Pick<WorkerCluster<number>, "add" | "checkBugs" | "kill" | "running">;
   readonly settings: LeaseSettings;
@@ -16,7 +16,7 @@ export interface LeaseStage extends AsyncDisposable {
 const OPEN_MS = 20_000;
 
 /** Starts workers on one real nats-server, with leases on other servers. Resolves when every node has acquired a lease. */
-export async function startHolders<N extends number>(
+export async function startLeaseWorkers<N extends number>(
   size: N,
   leases: LeasesSetup,
   node: NodeSetup = {},
@@ -35,7 +35,7 @@ export async function startHolders<N extends number>(
 }
 
 /** Real Redis servers, three by default, and workers that store their leases there. Disposal stops them all. */
-export class StrictCluster<N extends number> implements LeaseStage {
+export class StrictCluster<N extends number> implements LeaseFixture {
   readonly redis: readonly RedisServer[];
   readonly cluster: WorkerCluster<N>;
   readonly settings: LeaseSettings;
@@ -57,7 +57,7 @@ export class StrictCluster<N extends number> implements LeaseStage {
     try {
       const leases = { kind: "redis", servers: redis.map(({ url }) => url), options: { ttlMs } } as const;
       const { settings } = leasesOf(leases);
-      return new StrictCluster(redis, await startHolders(size, leases, node), settings);
+      return new StrictCluster(redis, await startLeaseWorkers(size, leases, node), settings);
     } catch (error) {
       await Promise.all(redis.map((server) => server[Symbol.asyncDispose]()));
       throw error;
@@ -69,7 +69,7 @@ export class StrictCluster<N extends number> implements LeaseStage {
   }
 
   /** Returns the number of waiters for a name in the default scope, on each Redis server. */
-  async inLine(name: string): Promise<readonly number[]> {
+  async waiterCounts(name: string): Promise<readonly number[]> {
     const queue = `rollcall:{default}:queue:${keyOf("default", name)}`;
     return Promise.all(this.redis.map(async (server) => Number(await server.ask("ZCARD", queue))));
   }

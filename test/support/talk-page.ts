@@ -5,8 +5,17 @@ import { vi } from "vitest";
 
 const PAGE = new URL("../../examples/phoenix-like-pubsub/page/", import.meta.url);
 /** The folder that the page's scripts are copied to, together with a stub for the view. */
-const PLACE = fileURLToPath(new URL("../../.tmp/", import.meta.url));
-const SHOWING = ["begin", "fly", "isNaming", "showHint", "showNodes", "showPeople", "showSelf", "showStatus"];
+const TEMP_FOLDER = fileURLToPath(new URL("../../.tmp/", import.meta.url));
+const VIEW_FUNCTIONS = [
+  "begin",
+  "fly",
+  "isNaming",
+  "showHint",
+  "showNodes",
+  "showPeople",
+  "showSelf",
+  "showStatus",
+];
 
 /** In virtual time: a timeout longer than any of the page's own, and the polling interval. */
 const WITHIN_MS = 10_000;
@@ -21,7 +30,7 @@ interface Visitor {
 }
 
 /** The user actions that the page handles. */
-interface Doings {
+interface UserActions {
   rate(rating: number): void;
   rename(name: string): void;
   cheer(emoji: string): void;
@@ -36,7 +45,7 @@ export class TalkPage implements Disposable {
   readonly said: Frame[] = [];
   readonly hints: string[] = [];
   shown: Visitor | undefined;
-  #doings: Doings | undefined;
+  #actions: UserActions | undefined;
   #connection: FakeWebSocket | undefined;
   readonly #folder: string;
   readonly #kept = new Map<string, string>();
@@ -49,22 +58,24 @@ export class TalkPage implements Disposable {
   }
 
   private constructor() {
-    mkdirSync(PLACE, { recursive: true });
-    this.#folder = mkdtempSync(join(PLACE, "talk-page-"));
+    mkdirSync(TEMP_FOLDER, { recursive: true });
+    this.#folder = mkdtempSync(join(TEMP_FOLDER, "talk-page-"));
     for (const file of ["talk.js", "latest.js", "visitor.js"])
       copyFileSync(new URL(file, PAGE), join(this.#folder, file));
     const client = readFileSync(fileURLToPath(import.meta.resolve("phoenix")), "utf8");
     // Remove the source map reference, because the map is not copied.
     writeFileSync(join(this.#folder, "phoenix.mjs"), client.replace(/^\/\/# sourceMappingURL=.*$/m, ""));
     writeFileSync(join(this.#folder, "package.json"), '{ "type": "module" }');
-    const lines = SHOWING.map((name) => `export const ${name} = (...all) => talkPageView.${name}?.(...all);`);
+    const lines = VIEW_FUNCTIONS.map(
+      (name) => `export const ${name} = (...all) => talkPageView.${name}?.(...all);`,
+    );
     writeFileSync(join(this.#folder, "view.js"), lines.join("\n"));
-    this.#takePlaceOfBrowser();
+    this.#stubBrowserGlobals();
   }
 
-  get doings(): Doings {
-    if (this.#doings === undefined) throw new Error("the page has not begun");
-    return this.#doings;
+  get actions(): UserActions {
+    if (this.#actions === undefined) throw new Error("the page has not begun");
+    return this.#actions;
   }
 
   /** The visitor data in session storage, which would survive a reload. */
@@ -82,22 +93,22 @@ export class TalkPage implements Disposable {
   }
 
   answer([joinRef, ref, topic]: Frame, status: "ok" | "error", response: object = {}): void {
-    this.#connection?.tell([joinRef, ref, topic, "phx_reply", { status, response }]);
+    this.#connection?.deliver([joinRef, ref, topic, "phx_reply", { status, response }]);
   }
 
   /** Accepts a join, and sends the visitor name that the server has accepted. */
   welcome(join: Frame, payload: { readonly name: unknown; readonly problem?: string }): void {
     this.answer(join, "ok");
-    this.#connection?.tell([join[0], null, join[2], "welcome", payload]);
+    this.#connection?.deliver([join[0], null, join[2], "welcome", payload]);
   }
 
   /** Simulates a channel crash, after which the client rejoins. */
   fail([joinRef, , topic]: Frame): void {
-    this.#connection?.tell([joinRef, joinRef, topic, "phx_error", {}]);
+    this.#connection?.deliver([joinRef, joinRef, topic, "phx_error", {}]);
   }
 
   /** Breaks the connection, after which the page connects to the next node. */
-  breakOff(): void {
+  disconnect(): void {
     this.#connection?.end();
   }
 
@@ -106,12 +117,12 @@ export class TalkPage implements Disposable {
     rmSync(this.#folder, { recursive: true, force: true });
   }
 
-  #takePlaceOfBrowser(): void {
+  #stubBrowserGlobals(): void {
     const kept = this.#kept;
     const begun = (connection: FakeWebSocket): void => {
       this.#connection = connection;
     };
-    const hear = (frame: Frame): void => {
+    const onSend = (frame: Frame): void => {
       if (frame[2] === "talk:main") this.said.push(frame);
       else this.answer(frame, "ok");
     };
@@ -119,7 +130,7 @@ export class TalkPage implements Disposable {
       "WebSocket",
       class extends FakeWebSocket {
         constructor() {
-          super(hear);
+          super(onSend);
           begun(this);
         }
       },
@@ -133,8 +144,8 @@ export class TalkPage implements Disposable {
     const site = { node: "talk-1", ports: [4300, 4301, 4302], origins: [origin] };
     vi.stubGlobal("fetch", async () => ({ json: async () => site }));
     vi.stubGlobal("talkPageView", {
-      begin: (doings: Doings) => {
-        this.#doings = doings;
+      begin: (actions: UserActions) => {
+        this.#actions = actions;
       },
       isNaming: () => false,
       showHint: (hint: string) => this.hints.push(hint),
@@ -152,10 +163,10 @@ class FakeWebSocket {
   onclose: ((event: object) => void) | undefined;
   onmessage: ((event: { readonly data: string }) => void) | undefined;
   onerror: (() => void) | undefined;
-  readonly #hear: (frame: Frame) => void;
+  readonly #onSend: (frame: Frame) => void;
 
-  constructor(hear: (frame: Frame) => void) {
-    this.#hear = hear;
+  constructor(onSend: (frame: Frame) => void) {
+    this.#onSend = onSend;
     setTimeout(() => {
       this.readyState = 1;
       this.onopen?.();
@@ -165,10 +176,10 @@ class FakeWebSocket {
   send(text: string): void {
     const frame = JSON.parse(text) as Frame;
     // Deliver the frame later, because the client does not expect a reply during `send`.
-    setTimeout(() => this.#hear(frame), 1);
+    setTimeout(() => this.#onSend(frame), 1);
   }
 
-  tell(frame: readonly unknown[]): void {
+  deliver(frame: readonly unknown[]): void {
     this.onmessage?.({ data: JSON.stringify(frame) });
   }
 

@@ -1,11 +1,11 @@
 import type { Browser, BrowserContextOptions, Page } from "playwright-core";
-import { eventually, PATIENCE_MS } from "./eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "./eventually.ts";
 
 /** Playwright's timeout option for every wait on a page. */
-export const SOON = { timeout: PATIENCE_MS };
+export const PAGE_TIMEOUT = { timeout: WAIT_TIMEOUT_MS };
 
 /** Collects the errors of all watched pages, and their requests to other hosts. */
-export class Complaints {
+export class PageErrors {
   readonly all: string[] = [];
 
   watch(page: Page): void {
@@ -35,7 +35,7 @@ const KEEP_STATUSES = `
 `;
 
 interface VisitorOptions extends BrowserContextOptions {
-  readonly complaints?: Complaints;
+  readonly problems?: PageErrors;
   /** Collects the URL of every WebSocket that the page opens. */
   readonly webSockets?: string[];
 }
@@ -51,13 +51,13 @@ export class TalkVisitor {
   static async open(
     browser: Browser,
     url: string,
-    { complaints, webSockets, ...options }: VisitorOptions = {},
+    { problems, webSockets, ...options }: VisitorOptions = {},
   ): Promise<TalkVisitor> {
     // Disable animations, because without a GPU they use a lot of CPU time.
     const context = await browser.newContext({ reducedMotion: "reduce", ...options });
-    context.setDefaultTimeout(PATIENCE_MS);
+    context.setDefaultTimeout(WAIT_TIMEOUT_MS);
     const page = await context.newPage();
-    complaints?.watch(page);
+    problems?.watch(page);
     await page.addInitScript(KEEP_STATUSES);
     page.on("websocket", (socket) => webSockets?.push(socket.url()));
     await page.goto(url);
@@ -76,7 +76,7 @@ export class TalkVisitor {
     const visitor = await TalkVisitor.open(browser, url, options);
     const status = visitor.page.locator("#status[data-state=connected]");
     for (;;) {
-      await status.waitFor(SOON);
+      await status.waitFor(PAGE_TIMEOUT);
       if ((await visitor.page.locator("#status").textContent())?.includes(name) === true) return visitor;
       options.webSockets?.splice(0);
       await visitor.page.goto(url);
@@ -93,15 +93,15 @@ export class TalkVisitor {
   }
 
   async connectedTo(name: string): Promise<void> {
-    await this.page.locator(`#status[data-state=connected]:has-text("${name}")`).waitFor(SOON);
+    await this.page.locator(`#status[data-state=connected]:has-text("${name}")`).waitFor(PAGE_TIMEOUT);
   }
 
   async status(state: string, text = ""): Promise<void> {
-    await this.page.locator(`#status[data-state=${state}]`, { hasText: text }).waitFor(SOON);
+    await this.page.locator(`#status[data-state=${state}]`, { hasText: text }).waitFor(PAGE_TIMEOUT);
   }
 
   /** Waits until the page shows this status, or has shown it earlier. */
-  async hasSaid(text: string): Promise<void> {
+  async hasShownStatus(text: string): Promise<void> {
     let statuses: readonly string[] = [];
     await eventually(
       async () => {
@@ -126,21 +126,21 @@ export class TalkVisitor {
   }
 
   async seesAverage(average: string): Promise<void> {
-    await this.page.locator("#average").filter({ hasText: average }).waitFor(SOON);
+    await this.page.locator("#average").filter({ hasText: average }).waitFor(PAGE_TIMEOUT);
   }
 
   async seesEmoji(emoji: string): Promise<void> {
     const flying = this.page.locator("#sky span", { hasText: emoji });
-    await flying.first().waitFor({ ...SOON, state: "attached" });
+    await flying.first().waitFor({ ...PAGE_TIMEOUT, state: "attached" });
   }
 
   async hint(text: string): Promise<void> {
-    await this.page.locator("#hint", { hasText: text }).waitFor(SOON);
+    await this.page.locator("#hint", { hasText: text }).waitFor(PAGE_TIMEOUT);
   }
 
   /** Waits until the page shows a node in this state: `here`, `reachable` or `gone`. */
   async seesNode(name: string, state: string): Promise<void> {
-    await this.page.locator(`#nodes [data-state=${state}]`, { hasText: name }).waitFor(SOON);
+    await this.page.locator(`#nodes [data-state=${state}]`, { hasText: name }).waitFor(PAGE_TIMEOUT);
   }
 
   /** Returns the presence list that the page shows: visitor names with their nodes. */
@@ -154,7 +154,7 @@ export class TalkVisitor {
   }
 }
 
-export async function everybodySees(visitors: readonly TalkVisitor[], expected: readonly string[]) {
+export async function expectAllVisitorsSee(visitors: readonly TalkVisitor[], expected: readonly string[]) {
   let seen: (readonly string[])[] = [];
   await eventually(
     async () => {

@@ -1,23 +1,23 @@
 import { type ChildProcess, fork } from "node:child_process";
 import { programOf } from "../programs/program.ts";
-import { endWithUs } from "./end-with-us.ts";
-import { eventually, PATIENCE_MS } from "./eventually.ts";
-import { SHORT_LIVED } from "./node-flags.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "./eventually.ts";
+import { killOnExit } from "./kill-on-exit.ts";
+import { SHORT_LIVED_FLAGS } from "./node-flags.ts";
 import type { NodeCommands } from "./worker/node-commands.ts";
-import type { Ask, Remote, Report, TimedSighting, ToldError } from "./worker/protocol.ts";
+import type { Command, Remote, Report, SerializedError, TimedWorkerEvent } from "./worker/protocol.ts";
 import type { ScopeCommands } from "./worker/scope-commands.ts";
 import type { StrictCommands } from "./worker/strict-commands.ts";
 
 const PROGRAM = new URL("./worker.ts", import.meta.url);
 
-export type SightingKind = TimedSighting["kind"];
-export type SeenAs<K extends SightingKind> = Extract<TimedSighting, { readonly kind: K }>;
+export type WorkerEventKind = TimedWorkerEvent["kind"];
+export type WorkerEventOf<K extends WorkerEventKind> = Extract<TimedWorkerEvent, { readonly kind: K }>;
 
 /** A command failed in a worker process. This error carries the fields of the original error. */
-export class Refusal extends Error {
-  constructor(told: ToldError) {
-    super(told.message);
-    Object.assign(this, told);
+export class WorkerCommandError extends Error {
+  constructor(error: SerializedError) {
+    super(error.message);
+    Object.assign(this, error);
   }
 }
 
@@ -31,7 +31,7 @@ interface Pending {
 export class Worker implements AsyncDisposable {
   readonly name: string;
   /** The events that the worker has reported, in order. */
-  readonly sightings: TimedSighting[] = [];
+  readonly events: TimedWorkerEvent[] = [];
   /** Remote commands for the worker's node and its default scope. */
   readonly node: Remote<NodeCommands & ScopeCommands & StrictCommands>;
   readonly ended: Promise<{ readonly code: number | null; readonly signal: NodeJS.Signals | null }>;
@@ -44,13 +44,13 @@ export class Worker implements AsyncDisposable {
   constructor(name: string) {
     this.name = name;
     const child = fork(programOf(PROGRAM), {
-      execArgv: [...SHORT_LIVED],
+      execArgv: [...SHORT_LIVED_FLAGS],
       serialization: "advanced",
       stdio: ["ignore", "ignore", "pipe", "ipc"],
     });
     this.#child = child;
     // The worker exits by itself when the IPC channel closes, but not while it is suspended.
-    endWithUs(child);
+    killOnExit(child);
     child.stderr?.setEncoding("utf8").on("data", (text: string) => {
       this.#stderr = (this.#stderr + text).slice(-10_000);
     });
@@ -85,21 +85,26 @@ export class Worker implements AsyncDisposable {
     return new Proxy({} as Remote<ScopeCommands>, {
       get: (_target, method) =>
         typeof method === "string" && method !== "then"
-          ? (...args: unknown[]) => this.#ask(scope, method, args)
+          ? (...args: unknown[]) => this.#sendCommand(scope, method, args)
           : undefined,
     });
   }
 
-  seen<K extends SightingKind>(kind: K, holds: (seen: SeenAs<K>) => boolean = () => true): SeenAs<K>[] {
-    return this.sightings.filter((seen): seen is SeenAs<K> => seen.kind === kind && holds(seen as SeenAs<K>));
+  seen<K extends WorkerEventKind>(
+    kind: K,
+    holds: (seen: WorkerEventOf<K>) => boolean = () => true,
+  ): WorkerEventOf<K>[] {
+    return this.events.filter(
+      (seen): seen is WorkerEventOf<K> => seen.kind === kind && holds(seen as WorkerEventOf<K>),
+    );
   }
 
   /** Waits until the worker has reported a matching event, and returns the first one. */
-  async saw<K extends SightingKind>(
+  async saw<K extends WorkerEventKind>(
     kind: K,
-    holds: (seen: SeenAs<K>) => boolean = () => true,
-  ): Promise<SeenAs<K>> {
-    const find = (): SeenAs<K> | undefined => this.seen(kind, holds)[0];
+    holds: (seen: WorkerEventOf<K>) => boolean = () => true,
+  ): Promise<WorkerEventOf<K>> {
+    const find = (): WorkerEventOf<K> | undefined => this.seen(kind, holds)[0];
     await eventually(() => find() !== undefined, {
       what: () => `${this.name} saw no ${kind} with ${holds}, but ${this.#latest()}`,
     });
@@ -110,7 +115,7 @@ export class Worker implements AsyncDisposable {
 
   /** Clears the events recorded so far. */
   forget(): void {
-    this.sightings.length = 0;
+    this.events.length = 0;
   }
 
   signal(signal: NodeJS.Signals): void {
@@ -127,7 +132,7 @@ export class Worker implements AsyncDisposable {
 
   /** Makes the worker close its IPC channel. It then exits by itself, unless something keeps its event loop alive. */
   finish(): void {
-    this.#child.send({ id: 0, scope: undefined, method: "finish", args: [] } satisfies Ask);
+    this.#child.send({ id: 0, scope: undefined, method: "finish", args: [] } satisfies Command);
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -135,11 +140,11 @@ export class Worker implements AsyncDisposable {
     await this.ended;
   }
 
-  #ask(scope: string | undefined, method: string, args: readonly unknown[]): Promise<unknown> {
+  #sendCommand(scope: string | undefined, method: string, args: readonly unknown[]): Promise<unknown> {
     this.#lastId += 1;
     const id = this.#lastId;
     const answer = this.#expect(id, method);
-    this.#child.send({ id, scope, method, args } satisfies Ask, (error) => {
+    this.#child.send({ id, scope, method, args } satisfies Command, (error) => {
       if (error !== null) this.#settle(id)?.reject(error);
     });
     return answer;
@@ -149,7 +154,7 @@ export class Worker implements AsyncDisposable {
     const answer = new Promise<unknown>((resolve, reject) => {
       const timer = setTimeout(() => {
         this.#settle(id)?.reject(new Error(`worker ${this.name} did not answer ${what}: ${this.#stderr}`));
-      }, PATIENCE_MS);
+      }, WAIT_TIMEOUT_MS);
       this.#pending.set(id, { resolve, reject, timer });
     });
     // A test that ends early leaves commands pending. They must not become unhandled rejections.
@@ -173,15 +178,15 @@ export class Worker implements AsyncDisposable {
         this.#settle(message.id)?.resolve(message.value);
         return;
       case "refusal":
-        this.#settle(message.id)?.reject(new Refusal(message.error));
+        this.#settle(message.id)?.reject(new WorkerCommandError(message.error));
         return;
-      case "sighting":
-        this.sightings.push(message.sighting);
+      case "event":
+        this.events.push(message.event);
     }
   }
 
   #latest(): string {
-    const latest = this.sightings.slice(-15).map((seen) => JSON.stringify(seen).slice(0, 400));
+    const latest = this.events.slice(-15).map((seen) => JSON.stringify(seen).slice(0, 400));
     return `${latest.join("\n")}\n${this.#stderr}`;
   }
 }

@@ -16,7 +16,7 @@ export type NodeSetup = Partial<Omit<StartOptions, "servers" | "name">>;
  * Short failure detection timeouts, for tests that wait for a node to be declared down. They are still long enough that
  * a process on a busy machine is not declared dead by mistake.
  */
-export const QUICK = {
+export const FAST_FAILURE_DETECTION = {
   heartbeatMs: 300,
   suspectAfterMs: 1_200,
   deadAfterMs: 3_000,

@@ -45,7 +45,7 @@ export async function expectAllNames(
 }
 
 /** Asserts that on every node, each group is exactly the union of all nodes' local members. */
-export async function expectUnions(
+export async function expectAllGroupMembers(
   workers: readonly Worker[],
   reports: readonly LoadReport[],
 ): Promise<void> {

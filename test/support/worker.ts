@@ -3,36 +3,35 @@
  * channel closes, so that it never outlives the test. After `finish`, it exits only once its event loop is empty.
  */
 import { NodeCommands } from "./worker/node-commands.ts";
-import { type Ask, type Report, type Sighting, tell } from "./worker/protocol.ts";
+import { type Command, type Report, serializeError, type WorkerEvent } from "./worker/protocol.ts";
 import { StrictCommands } from "./worker/strict-commands.ts";
 
 const report = (message: Report): void => {
   if (process.connected) process.send?.(message);
 };
-const see = (sighting: Sighting): void =>
-  report({ kind: "sighting", sighting: { atMs: Date.now(), ...sighting } });
+const emit = (event: WorkerEvent): void => report({ kind: "event", event: { atMs: Date.now(), ...event } });
 
 const endWithTest = (): never => process.exit(0);
 process.once("disconnect", endWithTest);
 
-const node = new NodeCommands(see);
+const node = new NodeCommands(emit);
 
 process.on("message", (message) => {
-  const ask = message as Ask;
-  if (ask.method === "finish") {
+  const command = message as Command;
+  if (command.method === "finish") {
     process.off("disconnect", endWithTest);
     process.disconnect();
     return;
   }
-  void answer(ask);
+  void answer(command);
 });
 report({ kind: "booted" });
 
-async function answer({ id, scope, method, args }: Ask): Promise<void> {
+async function answer({ id, scope, method, args }: Command): Promise<void> {
   try {
     report({ kind: "answer", id, value: await run(scope, method, args) });
   } catch (error) {
-    report({ kind: "refusal", id, error: tell(error) });
+    report({ kind: "refusal", id, error: serializeError(error) });
   }
 }
 

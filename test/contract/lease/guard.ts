@@ -1,8 +1,8 @@
 import { expect, test } from "vitest";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import type { Member } from "./member.ts";
-import { type Get, type LeaseHarness, SERVER } from "./stage.ts";
+import { type Get, type LeaseHarness, SERVER } from "./fixture.ts";
+import type { SessionClient } from "./session-client.ts";
 
 export function describeGuard(get: Get): void {
   const guarded = async (): Promise<Extract<LeaseReply, { kind: "guarded" }>> => {
@@ -10,14 +10,14 @@ export function describeGuard(get: Get): void {
     if (status.kind !== "guarded") throw new Error(`it should keep out, and is ${status.kind}`);
     return status;
   };
-  const reconnected = async (member: Member): Promise<void> => {
+  const reconnected = async (member: SessionClient): Promise<void> => {
     await member.peer.connected(SERVER);
     member.connection += 1;
   };
 
   test.concurrent("a lease server idle for over half a TTL pauses granting, then resumes with its data", async () => {
     const { ttlMs, harness } = get();
-    if (harness.losing === undefined) return;
+    if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
     const token = await a.take("x");
     await harness.pass(0.7 * ttlMs);
@@ -44,7 +44,7 @@ export function describeGuard(get: Get): void {
 
   test.concurrent("an unrenewed session after an idle period blocks lease grants, but not renewals or releases", async () => {
     const { ttlMs, harness } = get();
-    if (harness.losing === undefined) return;
+    if (harness.dataLoss === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];
     const token = await a.take("kept");
     await Promise.all([a.take("released"), silent.take("expired"), leaving.take("closed")]);
@@ -63,16 +63,16 @@ export function describeGuard(get: Get): void {
   });
 
   const losses = [
-    ["restarted with its data", false, ({ losing }: LeaseHarness) => losing?.restart(SERVER, "kept")],
-    ["restarted without data", true, ({ losing }: LeaseHarness) => losing?.restart(SERVER, "lost")],
-    ["wiped while running", true, ({ losing }: LeaseHarness) => losing?.wipe(SERVER)],
+    ["restarted with its data", false, ({ dataLoss }: LeaseHarness) => dataLoss?.restart(SERVER, "kept")],
+    ["restarted without data", true, ({ dataLoss }: LeaseHarness) => dataLoss?.restart(SERVER, "lost")],
+    ["wiped while running", true, ({ dataLoss }: LeaseHarness) => dataLoss?.wipe(SERVER)],
   ] as const;
 
   test.concurrent.each(losses)(
     "a lease server that was %s refuses requests until it is given a minimum fencing token",
     async (...[how, empty, lose]) => {
       const { harness } = get();
-      if (harness.losing === undefined) return;
+      if (harness.dataLoss === undefined) return;
       const a = await get().member("a");
       await a.take("x");
       await lose(harness);
@@ -94,12 +94,12 @@ export function describeGuard(get: Get): void {
 
   test.concurrent("a lease server refuses a recovery request from before its latest restart", async () => {
     const { harness } = get();
-    if (harness.losing === undefined) return;
+    if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
-    await harness.losing.restart(SERVER, "lost");
+    await harness.dataLoss.restart(SERVER, "lost");
     await reconnected(a);
     const earlier = await guarded();
-    await harness.losing.restart(SERVER, "lost");
+    await harness.dataLoss.restart(SERVER, "lost");
     await reconnected(a);
     const { guard, waitMs } = await guarded();
     expect(guard).not.toBe(earlier.guard);

@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { RESERVATION_MS } from "../../../src/lease/limits.ts";
-import type { Get } from "./stage.ts";
+import type { Get } from "./fixture.ts";
 
 export function describeQueues(get: Get): void {
   const waiting = (ticket = 0) => ({ ticket });

@@ -2,21 +2,21 @@ import { expect, test } from "vitest";
 import { type LeaseReply, makeSessionId } from "../../../src/lease/requests.ts";
 import { eventually } from "../../support/eventually.ts";
 import { LeasePeer } from "../../support/lease-peer.ts";
-import { Member, only, VALUE } from "./member.ts";
-import { type Get, SERVER } from "./stage.ts";
+import { type Get, SERVER } from "./fixture.ts";
+import { only, SessionClient, VALUE } from "./session-client.ts";
 
 export function describeFirstUse(get: Get): void {
   test("a new lease server refuses requests and reports that it is empty", async () => {
-    if (get().harness.losing === undefined) return;
+    if (get().harness.dataLoss === undefined) return;
     expect(await get().status()).toMatchObject({ kind: "guarded", empty: true, needsFloor: true });
     const peer = await get().peer("a");
-    const member = new Member(peer, SERVER);
+    const member = new SessionClient(peer, SERVER);
     expect(await member.open()).toMatchObject({ kind: "guarded" });
     expect(await peer.ask(SERVER, { kind: "read", names: ["x"] })).toMatchObject({ kind: "guarded" });
   });
 
   test("a new lease server is ready right after initialization, and issues tokens above the given minimum", async () => {
-    if (get().harness.losing === undefined) return;
+    if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const first = await get().status();
     if (first.kind !== "guarded") throw new Error("it should keep out");
@@ -30,7 +30,7 @@ export function describeFirstUse(get: Get): void {
   });
 
   test("a lease server ignores a recovery request with the wrong guard id", async () => {
-    if (get().harness.losing === undefined) return;
+    if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;
     expect(await peer.ask(SERVER, recover)).toMatchObject({ kind: "guarded" });
@@ -38,10 +38,10 @@ export function describeFirstUse(get: Get): void {
 
   test("a lease server refuses a client with different settings and returns the expected ones", async () => {
     await get().member("a");
-    const other = new LeasePeer(get().harness.otherwise, "b");
+    const other = new LeasePeer(get().harness.misconfiguredStore, "b");
     await other.connected(SERVER);
     const replies = await Promise.all([
-      new Member(other, SERVER).open(),
+      new SessionClient(other, SERVER).open(),
       other.ask(SERVER, { kind: "status" }),
       other.ask(SERVER, { kind: "read", names: ["x"] }),
     ]);
@@ -92,7 +92,7 @@ export function describeSessions(get: Get): void {
     const a = await get().member("a");
     await a.take("x");
     await get().pass(1.1 * get().ttlMs);
-    const again = new Member(a.peer, SERVER, makeSessionId("a", 2));
+    const again = new SessionClient(a.peer, SERVER, makeSessionId("a", 2));
     await again.open();
     expect(await again.read("x")).toEqual({ kind: "none" });
     expect(await again.confirm("x", 500)).toBe("lost");
@@ -101,7 +101,7 @@ export function describeSessions(get: Get): void {
   test("a lease server answers noSession to every request of an unknown session", async () => {
     const peer = await get().peer("a");
     await get().member("b");
-    const member = new Member(peer, SERVER);
+    const member = new SessionClient(peer, SERVER);
     const item = { name: "x", claim: 1, token: 9, value: VALUE };
     const requests = [
       member.renew(),

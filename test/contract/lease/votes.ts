@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { ITEMS_PER_REQUEST, MAX_TOKEN } from "../../../src/lease/limits.ts";
-import { VALUE } from "./member.ts";
-import { type Get, SERVER } from "./stage.ts";
+import { type Get, SERVER } from "./fixture.ts";
+import { VALUE } from "./session-client.ts";
 
 const NONE = { ticket: undefined, ahead: 0 };
 

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
-import { idOf, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, recordOf, type StoreTest, take } from "./fixture.ts";
 
 const EVER = Number.MAX_SAFE_INTEGER;
 

@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import type { Key } from "../../../src/features/objects/store.ts";
 import { InvalidArgumentError } from "../../../src/index.ts";
-import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 const LONG = "x".repeat(1_000);
 /** Keys that could be confused with each other by a separator, an escape, a file system or a string comparison. */

@@ -1,6 +1,6 @@
 import { describe, expect } from "vitest";
 import type { Key, KeyPage, ObjectStore } from "../../../src/features/objects/store.ts";
-import { idOf, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, recordOf, type StoreTest, take } from "./fixture.ts";
 
 async function put(store: ObjectStore, key: Key, type = "list"): Promise<bigint> {
   const id = idOf(key, { type });

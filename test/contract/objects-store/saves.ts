@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 const ID = idOf("home");
 const MIB = 2 ** 20;

@@ -1,6 +1,6 @@
 import { expect } from "vitest";
 import { MAX_TOKEN } from "../../../src/lease/limits.ts";
-import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 const ID = idOf("home");
 

@@ -1,10 +1,10 @@
 import { afterEach, test, vi } from "vitest";
 import { pause } from "../../../src/kernel/clock.ts";
 import { realClock } from "../../../src/kernel/real-clock.ts";
-import { ChannelsStage } from "../../support/channels-stage.ts";
+import { ChannelsFixture } from "../../support/channels-fixture.ts";
 import { eventually } from "../../support/eventually.ts";
 import { RawSocket } from "../../support/raw-socket.ts";
-import { ServiceStage } from "../../support/service-stage.ts";
+import { ServiceFixture } from "../../support/service-fixture.ts";
 import { fixturePerTest } from "./socket-io/fixture.ts";
 
 const socketIo = fixturePerTest();
@@ -25,8 +25,8 @@ async function sendDuringAndAfter(send: (text: string) => unknown, received: () 
 }
 
 test("channels deliver during and after fake timers", async () => {
-  await using stage = await ChannelsStage.open();
-  const { app, url } = await stage.start();
+  await using fixture = await ChannelsFixture.open();
+  const { app, url } = await fixture.start();
   await using client = await RawSocket.open(url);
   client.send("1", "1", "room:1", "phx_join", {});
   await client.take();
@@ -47,8 +47,8 @@ test("the Socket.IO adapter delivers during and after fake timers", async () => 
 });
 
 test("the HTTP service streams events during and after fake timers", async () => {
-  await using stage = await ServiceStage.start();
-  const { client, node } = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const { client, node } = await fixture.serve();
   using stream = client.stream("/v1/watch/names");
   await stream.saw(() => true);
   await sendDuringAndAfter(

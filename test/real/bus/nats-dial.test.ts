@@ -18,7 +18,7 @@ import { eventually } from "../../support/eventually.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 import { NodeProcess } from "../../support/node-process.ts";
 import { RealClock } from "../../support/real-clock.ts";
-import { withSilentNameServer } from "../../support/silent-name-server.ts";
+import { withSilentDnsServer } from "../../support/silent-dns-server.ts";
 
 const disposables: AsyncDisposable[] = [];
 afterEach(async () => {
@@ -103,7 +103,7 @@ describe("an event loop that is blocked at startup for longer than the connect t
 describe("host names", () => {
   test("NATS host names resolve through the system resolver, even if DNS is silent", async () => {
     const server = keep(await NatsServer.start());
-    const questions = await withSilentNameServer(async () => {
+    const questions = await withSilentDnsServer(async () => {
       for (const host of ["localhost", "localhost.", "LOCALHOST"]) {
         const peer = await connectPeer(natsBus({ servers: `${host}:${server.port}` }));
         await peer.connection.flush();

@@ -13,7 +13,7 @@ import { makeCertificates } from "../../support/certificates.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
-import { firstWord } from "../../support/server-process.ts";
+import { firstResponse } from "../../support/server-process.ts";
 
 type Certificate = ReturnType<typeof makeCertificates>;
 
@@ -182,7 +182,9 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
       config: `${tlsConfig(other)}\nclient_advertise: "${advertised}:${port}"
         cluster { name: c, listen: "127.0.0.1:${await freePort()}", routes: ["nats://127.0.0.1:${route}"] }`,
     });
-    await eventually(async () => (await firstWord(first.port))?.includes(`${advertised}:${port}`) === true);
+    await eventually(
+      async () => (await firstResponse(first.port))?.includes(`${advertised}:${port}`) === true,
+    );
     const bus = natsBus({ servers: `${host}:${first.port}`, tls: { caFile: own.ca } });
     const peer = await BusPeer.connect(bus, "a");
     await first.kill();

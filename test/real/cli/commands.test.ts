@@ -1,16 +1,16 @@
 import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Shop } from "../../support/cli/cluster.ts";
+import { SingleNodeCluster } from "../../support/cli/cluster.ts";
 import { Cli, environmentOf, rollcall } from "../../support/cli/command.ts";
-import { rollcallHere } from "../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 
-let shop: Shop;
+let shop: SingleNodeCluster;
 
 beforeAll(async () => {
-  shop = await Shop.open();
+  shop = await SingleNodeCluster.open();
 });
 
 afterAll(async () => {
@@ -19,7 +19,7 @@ afterAll(async () => {
 
 /** Runs the command in its own process, as a user would. Each command is run this way at least once. */
 const run = (...words: readonly string[]) => rollcall(words, shop.variables);
-const here = (...words: readonly string[]) => rollcallHere(words, shop.variables);
+const here = (...words: readonly string[]) => rollcallInProcess(words, shop.variables);
 
 test("the `nodes` command lists all nodes except its own, and leaves the cluster cleanly", async () => {
   const reasons: string[] = [];
@@ -233,7 +233,7 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   ["an invalid name", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
   ["a missing command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
 ])("the command line reports %s in one line with advice", async (_what, words, variables, code, says) => {
-  const ended = await rollcallHere(words, {
+  const ended = await rollcallInProcess(words, {
     ROLLCALL_BUS_PORT: String(await freePort()),
     ROLLCALL_LEASE_TTL_MS: "1000",
     ...variables,

@@ -4,7 +4,7 @@ import type { Finding } from "../../../src/cli/doctor/finding.ts";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { redisLeases } from "../../../src/redis.ts";
 import { type Ended, rollcall, type Variables } from "../../support/cli/command.ts";
-import { rollcallHere } from "../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually, pause } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
@@ -24,7 +24,7 @@ interface Report {
 }
 
 async function doctor(variables: Variables, ...flags: readonly string[]): Promise<Report> {
-  return reportOf(await rollcallHere(["doctor", "--json", ...flags], variables));
+  return reportOf(await rollcallInProcess(["doctor", "--json", ...flags], variables));
 }
 
 function reportOf({ code, stderr, stdout }: Ended): Report {
@@ -191,7 +191,7 @@ test("`doctor` finishes although NATS hangs, and accepts lease servers that were
     REDIS_URLS: redis.url,
     ROLLCALL_LEASE_TTL_MS: String(TTL_MS),
   };
-  await rollcallHere(["whereis", "nobody", "--strict"], variables);
+  await rollcallInProcess(["whereis", "nobody", "--strict"], variables);
   // A server's idle time cannot be observed from outside, so the test has to wait.
   await pause(2 * TTL_MS);
   const { code, lines } = await doctor(variables);

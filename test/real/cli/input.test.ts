@@ -2,15 +2,15 @@ import { spawn } from "node:child_process";
 import { once } from "node:events";
 import { fileURLToPath } from "node:url";
 import { afterAll, beforeAll, expect, test } from "vitest";
-import { Shop } from "../../support/cli/cluster.ts";
+import { SingleNodeCluster } from "../../support/cli/cluster.ts";
 import { Cli } from "../../support/cli/command.ts";
-import { rollcallHere } from "../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
 
 const MAIN = fileURLToPath(new URL("../../../dist/cli/main.js", import.meta.url));
-let shop: Shop;
+let shop: SingleNodeCluster;
 
 beforeAll(async () => {
-  shop = await Shop.open();
+  shop = await SingleNodeCluster.open();
   await shop.node.names.register(
     "echo",
     shop.node.spawn((message) => message),
@@ -30,7 +30,7 @@ test("the command line reads a message from a pipe", async () => {
 
 /** Runs `call` with this standard input, and returns the result. */
 async function piped(input: string | Buffer) {
-  const { code, stderr, stdout } = await rollcallHere(["call", "echo", "--json"], shop.variables, input);
+  const { code, stderr, stdout } = await rollcallInProcess(["call", "echo", "--json"], shop.variables, input);
   return { code, said: stdout + stderr };
 }
 
@@ -61,7 +61,7 @@ test.each([
     /^rollcall: --meta\.id is a number that loses digits/,
   ],
 ])("the command line rejects a JSON number that would lose digits: %j", async (words, why) => {
-  expect(await rollcallHere(words, shop.variables)).toEqual({
+  expect(await rollcallInProcess(words, shop.variables)).toEqual({
     code: 2,
     stdout: "",
     stderr: expect.stringMatching(why),
@@ -69,10 +69,10 @@ test.each([
 });
 
 test("the command line sends malformed JSON as text, with a warning", async () => {
-  const { code, stderr, stdout } = await rollcallHere(["call", "echo", "{add:5}"], shop.variables);
+  const { code, stderr, stdout } = await rollcallInProcess(["call", "echo", "{add:5}"], shop.variables);
   expect([code, stdout]).toEqual([0, "{add:5}\n"]);
   expect(stderr).toMatch(/^rollcall: The message is not valid JSON and is sent as text: .*JSON.*\n$/);
-  expect(await rollcallHere(["call", "echo", "[a] b"], shop.variables)).toMatchObject({
+  expect(await rollcallInProcess(["call", "echo", "[a] b"], shop.variables)).toMatchObject({
     code: 0,
     stderr: "",
   });

@@ -1,9 +1,9 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { objectTypesOf } from "../../../src/api/overview.ts";
 import { defineObject, embeddedBus, type Key, startNode } from "../../../src/index.ts";
-import { Shop } from "../../support/cli/cluster.ts";
+import { SingleNodeCluster } from "../../support/cli/cluster.ts";
 import { rollcall } from "../../support/cli/command.ts";
-import { rollcallHere } from "../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../support/cli/in-process.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 
@@ -21,10 +21,10 @@ const List = defineObject("list", {
   reads: { todos: (state) => state.todos },
 });
 
-let shop: Shop;
+let shop: SingleNodeCluster;
 
 beforeAll(async () => {
-  shop = await Shop.open();
+  shop = await SingleNodeCluster.open();
   shop.node.host(List, { deployment: 7 });
 });
 
@@ -33,7 +33,7 @@ afterAll(async () => {
 });
 
 const run = (...words: readonly string[]) => rollcall(words, shop.variables);
-const here = (...words: readonly string[]) => rollcallHere(words, shop.variables);
+const here = (...words: readonly string[]) => rollcallInProcess(words, shop.variables);
 
 test("the `call` and `send` commands reach objects by type and key", async () => {
   expect(await run("call", "home", '{"call":"add","args":["milk"]}', "--object", "list")).toMatchObject({
@@ -108,9 +108,9 @@ test("`send --strict` reaches the holder of a strict name", async () => {
     "billing",
     node.spawn((message) => void heard.push(message)),
   );
-  expect((await rollcallHere(["send", "billing", "go", "--strict"], variables)).code).toBe(0);
+  expect((await rollcallInProcess(["send", "billing", "go", "--strict"], variables)).code).toBe(0);
   await eventually(() => heard.length === 1);
-  expect((await rollcallHere(["send", "nobody", "go", "--strict"], variables)).code).toBe(3);
+  expect((await rollcallInProcess(["send", "nobody", "go", "--strict"], variables)).code).toBe(3);
 });
 
 test("the `objects` command lists types with their hosts, and objects that fail to start", async () => {

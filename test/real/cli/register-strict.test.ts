@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { isAlive, type JournalLine } from "../../support/cli/journal.ts";
-import { RunnerStage } from "../../support/cli/stage.ts";
+import { RunnerFixture } from "../../support/cli/runner-fixture.ts";
 import { eventually } from "../../support/eventually.ts";
 
 /** Long enough for a busy machine, since a renewal must be answered within a sixth of the TTL. */
@@ -9,12 +9,12 @@ const NAMES = ["one", "two", "three"] as const;
 const STRICT = { flags: ["--strict"] };
 
 test("of three `register --strict` instances one runs the job, and its successor gets a higher token", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  for (const name of NAMES) stage.run(name, STRICT);
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  for (const name of NAMES) fixture.run(name, STRICT);
   let holder = await journal.started(1);
   for (const round of [2, 3]) {
-    stage.runnerOf(holder).signal("SIGKILL");
+    fixture.runnerOf(holder).signal("SIGKILL");
     const next = await journal.started(round);
     expect(tokenOf(next)).toBeGreaterThan(tokenOf(holder));
     expect(next.of).not.toBe(holder.of);
@@ -27,11 +27,11 @@ test("of three `register --strict` instances one runs the job, and its successor
 });
 
 test("a paused `register --strict` has its command killed before a successor starts, and reports that on resume", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  for (const name of NAMES) stage.run(name, { ...STRICT, mode: "stubborn" });
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
-  const stopped = stage.runnerOf(first);
+  const stopped = fixture.runnerOf(first);
   stopped.signal("SIGSTOP");
   const second = await journal.started(2);
   expect(second.alive).toStrictEqual([]);
@@ -46,65 +46,65 @@ test("a paused `register --strict` has its command killed before a successor sta
 });
 
 test("with --again, a paused `register --strict` rejoins the queue and runs again", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  stage.run("one", { flags: ["--strict", "--again"] });
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  fixture.run("one", { flags: ["--strict", "--again"] });
   const first = await journal.started(1);
-  stage.run("two", STRICT);
-  const runner = stage.runnerOf(first);
+  fixture.run("two", STRICT);
+  const runner = fixture.runnerOf(first);
   runner.signal("SIGSTOP");
   const second = await journal.started(2);
   runner.signal("SIGCONT");
   await runner.says('lost the name "job"');
-  stage.runnerOf(second).signal("SIGTERM");
+  fixture.runnerOf(second).signal("SIGTERM");
   const third = await journal.started(3);
   expect([first.of, second.of, third.of]).toStrictEqual(["one", "two", "one"]);
-  expect(await stage.runnerOf(second).ended()).toBe(3);
+  expect(await fixture.runnerOf(second).ended()).toBe(3);
   expect(journal.overlaps).toStrictEqual([]);
 });
 
 test("killing the watchdog of `register --strict` stops the command, and frees the name at once", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  for (const name of NAMES.slice(0, 2)) stage.run(name, { ...STRICT, mode: "stubborn" });
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  for (const name of NAMES.slice(0, 2)) fixture.run(name, { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
   process.kill(first.ppid, "SIGKILL");
   const second = await journal.started(2);
   expect(isAlive(first.pid)).toBe(false);
-  expect(await stage.runnerOf(first).ended()).toBe(137);
+  expect(await fixture.runnerOf(first).ended()).toBe(137);
   expect(tokenOf(second)).toBeGreaterThan(tokenOf(first));
   expect(journal.overlaps).toStrictEqual([]);
 });
 
 test("a paused watchdog does not keep a command running after its name is lost", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  const runner = stage.run("one", { ...STRICT, mode: "stubborn" });
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });
   const first = await journal.started(1);
   process.kill(first.ppid, "SIGSTOP");
-  for (const server of stage.leaseServers.slice(0, 2)) server.signal("SIGSTOP");
+  for (const server of fixture.leaseServers.slice(0, 2)) server.signal("SIGSTOP");
   expect(await runner.ended()).toBe(5);
   expect(isAlive(first.pid)).toBe(false);
   expect(isAlive(first.ppid)).toBe(false);
 });
 
 test("`register --strict` terminates its command before the lease expires if the lease quorum is lost", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  const runner = stage.run("one", STRICT);
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  const runner = fixture.run("one", STRICT);
   await journal.started(1);
-  for (const server of stage.leaseServers.slice(0, 2)) server.signal("SIGSTOP");
+  for (const server of fixture.leaseServers.slice(0, 2)) server.signal("SIGSTOP");
   expect(await runner.ended()).toBe(5);
   const kinds = journal.lines.map(({ kind }) => kind).filter((kind) => kind !== "tick");
   expect(kinds).toStrictEqual(["start", "asked", "end"]);
 });
 
 test("`register --no-wait` exits with 5 and runs nothing if the name is held", async () => {
-  await using stage = await RunnerStage.start(TTL_MS);
-  const { journal } = stage;
-  stage.run("one", STRICT);
+  await using fixture = await RunnerFixture.start(TTL_MS);
+  const { journal } = fixture;
+  fixture.run("one", STRICT);
   await journal.started(1);
-  const other = stage.run("two", { flags: ["--strict", "--no-wait"] });
+  const other = fixture.run("two", { flags: ["--strict", "--no-wait"] });
   expect(await other.ended()).toBe(5);
   expect(other.stderr).toContain('rollcall: The name "job" is held by one@');
   expect(journal.starts).toHaveLength(1);

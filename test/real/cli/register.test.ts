@@ -2,16 +2,16 @@ import { expect, test } from "vitest";
 import { natsBus, startNode } from "../../../src/index.ts";
 import { Cli, rollcall } from "../../support/cli/command.ts";
 import { isAlive } from "../../support/cli/journal.ts";
-import { RunnerStage } from "../../support/cli/stage.ts";
+import { RunnerFixture } from "../../support/cli/runner-fixture.ts";
 import { eventually } from "../../support/eventually.ts";
 import { freePort } from "../../support/free-port.ts";
 import { NatsServer } from "../../support/nats-server.ts";
 
 test("killing `rollcall register` kills its command, and another instance takes over the name", async () => {
-  await using stage = await RunnerStage.start();
-  const { journal } = stage;
-  const first = await stage.line(["one", "two", "three"], "stubborn");
-  stage.runnerOf(first).signal("SIGKILL");
+  await using fixture = await RunnerFixture.start();
+  const { journal } = fixture;
+  const first = await fixture.startInOrder(["one", "two", "three"], "stubborn");
+  fixture.runnerOf(first).signal("SIGKILL");
   const second = await journal.started(2);
   expect(second.of).not.toBe(first.of);
   expect(second.token).toBeUndefined();
@@ -19,20 +19,20 @@ test("killing `rollcall register` kills its command, and another instance takes 
 });
 
 test("the command of a hung `rollcall register` is stopped before the node is declared dead", async () => {
-  await using stage = await RunnerStage.start();
-  const { journal } = stage;
-  const first = await stage.line(["one", "two"], "stubborn");
-  stage.runnerOf(first).signal("SIGSTOP");
+  await using fixture = await RunnerFixture.start();
+  const { journal } = fixture;
+  const first = await fixture.startInOrder(["one", "two"], "stubborn");
+  fixture.runnerOf(first).signal("SIGSTOP");
   const second = await journal.started(2);
   expect(second.alive).toStrictEqual([]);
   expect(journal.overlaps).toStrictEqual([]);
 });
 
 test("`rollcall register` forwards SIGTERM, holds the name until its command exits, and returns its exit code", async () => {
-  await using stage = await RunnerStage.start();
-  const { journal } = stage;
-  const first = await stage.line(["one", "two"], "slow");
-  const runner = stage.runnerOf(first);
+  await using fixture = await RunnerFixture.start();
+  const { journal } = fixture;
+  const first = await fixture.startInOrder(["one", "two"], "slow");
+  const runner = fixture.runnerOf(first);
   runner.signal("SIGTERM");
   expect(await runner.ended()).toBe(3);
   await journal.started(2);
@@ -41,9 +41,9 @@ test("`rollcall register` forwards SIGTERM, holds the name until its command exi
 });
 
 test("`rollcall register` terminates its command and exits with 5 when it loses the name", async () => {
-  await using stage = await RunnerStage.start();
-  const { journal } = stage;
-  const bus = natsBus({ servers: stage.variables["NATS_URL"] ?? "" });
+  await using fixture = await RunnerFixture.start();
+  const { journal } = fixture;
+  const bus = natsBus({ servers: fixture.variables["NATS_URL"] ?? "" });
   await using node = await startNode({ cluster: "default", bus });
   for (const lose of [
     () => node.names.reregister("job", node.spawn()),
@@ -51,7 +51,7 @@ test("`rollcall register` terminates its command and exits with 5 when it loses 
   ] as const) {
     await node.names.unregister("job");
     const { length } = journal.starts;
-    const runner = stage.run(`runner-${length}`);
+    const runner = fixture.run(`runner-${length}`);
     await journal.started(length + 1);
     await node.names.waitFor("job");
     await lose();

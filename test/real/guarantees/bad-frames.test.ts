@@ -1,18 +1,18 @@
 import { afterAll, afterEach, beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { type BusMessage, BusObserver } from "../../support/bus-observer.ts";
+import { droppedBy, expectClusterWorks, totalOf } from "../../support/cluster-health.ts";
 import { eventually } from "../../support/eventually.ts";
 import {
-  asStranger,
   CLUSTER_BYTE,
-  changed,
-  isToAll,
-  later,
+  fromUnknownNode,
+  isBroadcast,
   randomBytes,
   sample,
   VERSION_BYTE,
+  withChangedByte,
+  withHigherSequence,
 } from "../../support/hostile-frames.ts";
-import { droppedBy, expectServes, totalOf } from "../../support/serving.ts";
 import type { Worker } from "../../support/worker-client.ts";
 import { holderOf, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
 
@@ -40,12 +40,12 @@ describe.each([
     await cluster.stopNode(c);
     await cluster.startNode(c);
     await cluster.allUp();
-    await expectServes([a, b, c]);
-    await eventually(() => observer.messages.some(isToAll));
+    await expectClusterWorks([a, b, c]);
+    await eventually(() => observer.messages.some(isBroadcast));
   });
   // After any input, the nodes must still work, none may be down, and no invariant may be violated.
   afterEach(async () => {
-    await expectServes([a, b, c]);
+    await expectClusterWorks([a, b, c]);
     await cluster.allUp();
     await cluster.checkBugs();
   });
@@ -90,8 +90,8 @@ describe.each([
     const before = await droppedBy(cluster.running);
     const all = toAll();
     observer.publish(all.subject, Buffer.concat([all.data, Buffer.alloc(HUGE_BYTES)]));
-    observer.publish(all.subject, changed(all.data, VERSION_BYTE, 99));
-    observer.publish(all.subject, changed(all.data, CLUSTER_BYTE, 99));
+    observer.publish(all.subject, withChangedByte(all.data, VERSION_BYTE, 99));
+    observer.publish(all.subject, withChangedByte(all.data, CLUSTER_BYTE, 99));
     await observer.flush();
     await eventually(async () => {
       const after = await droppedBy(cluster.running);
@@ -123,7 +123,7 @@ describe.each([
     await cluster.allUp();
     for (const frame of frames) observer.publish(frame.subject, frame.data);
     await observer.flush();
-    await expectServes([a, b, c]);
+    await expectClusterWorks([a, b, c]);
     for (const worker of [a, b, c]) {
       expect(await worker.node.namesOf(pid)).toStrictEqual([]);
       expect(await holderOf(worker, "revenant 2")).toBe(undefined);
@@ -136,7 +136,7 @@ describe.each([
     const { subject, data } = toAll();
     const sender = subject.slice(subject.lastIndexOf(".") + 1);
     const other = [a, b, c].find(({ name }) => name !== sender)?.name ?? "";
-    observer.publish(`${subject.slice(0, subject.lastIndexOf(".") + 1)}${other}`, later(data));
+    observer.publish(`${subject.slice(0, subject.lastIndexOf(".") + 1)}${other}`, withHigherSequence(data));
     await observer.flush();
     const cause = secret === undefined ? "forged" : "mac";
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
@@ -155,12 +155,12 @@ describe.each([
         said += 1;
         observer.publish(
           `${subject.slice(0, subject.lastIndexOf(".") + 1)}evil`,
-          asStranger(data, said, random),
+          fromUnknownNode(data, said, random),
         );
       }
     }
     await observer.flush();
-    await expectServes([a, b, c]);
+    await expectClusterWorks([a, b, c]);
     for (const worker of [a, b, c]) {
       expect(await worker.node.names()).toStrictEqual(before.names);
       expect(await worker.node.groups()).toStrictEqual(before.groups);
@@ -172,7 +172,7 @@ describe.each([
 
 /** The latest frame that was broadcast to all nodes. */
 function toAll(): BusMessage {
-  const found = observer.messages.findLast(isToAll);
+  const found = observer.messages.findLast(isBroadcast);
   if (found === undefined) throw new Error("nobody has said anything to all");
   return found;
 }

@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, expect, test } from "vitest";
 import { type ClusterNode, type Logger, natsBus, type Pid, startNode } from "../../../src/index.ts";
+import { droppedBy, expectClusterWorks } from "../../support/cluster-health.ts";
 import { eventually } from "../../support/eventually.ts";
-import { droppedBy, expectServes } from "../../support/serving.ts";
 import type { Worker } from "../../support/worker-client.ts";
 import { agree, holderOf, pidsIn, WorkerCluster } from "../../support/worker-cluster.ts";
 
@@ -22,7 +22,7 @@ beforeAll(async () => {
   local = await startNode({ cluster: "hostile", name: "local", secret: SECRET, bus, logger: SILENT });
 });
 afterEach(async () => {
-  await expectServes([a, b, c]);
+  await expectClusterWorks([a, b, c]);
   await cluster.checkBugs();
   expect(local.stats().bugs).toBe(0);
 });

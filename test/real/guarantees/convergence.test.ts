@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import type { Pid } from "../../../src/index.ts";
 import { fraction, SeededRandom } from "../../../src/kernel/random.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import type { Refusal, Worker } from "../../support/worker-client.ts";
+import type { Worker, WorkerCommandError } from "../../support/worker-client.ts";
 import { agree, WorkerCluster } from "../../support/worker-cluster.ts";
 
 /** Short timeouts, so that many partitions, crashes and restarts fit in. False failure detections are harmless here. */
@@ -206,7 +206,7 @@ class Storm {
   #try(work: Promise<unknown> | undefined): void {
     const done = Promise.resolve(work).then(
       () => {},
-      (error: Refusal & { readonly code?: string }) => {
+      (error: WorkerCommandError & { readonly code?: string }) => {
         if (!MAY_BE_REFUSED.has(error.code ?? "")) this.#unexpected.push(error);
       },
     );

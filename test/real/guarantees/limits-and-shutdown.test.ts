@@ -1,7 +1,7 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { Pid } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
-import type { Remains } from "../../support/worker/protocol.ts";
+import type { OpenResources } from "../../support/worker/protocol.ts";
 import type { Worker } from "../../support/worker-client.ts";
 import { WorkerCluster } from "../../support/worker-cluster.ts";
 
@@ -217,13 +217,13 @@ describe("node shutdown", () => {
       await worker.node.trackResources();
       await cluster.startNode(worker);
       await useAll(worker);
-      expect((await worker.node.remains()).tracked).toContain("TCPWRAP");
+      expect((await worker.node.openResources()).tracked).toContain("TCPWRAP");
       if (how === "cut off") cluster.proxy(worker).cut();
       await cluster.stopNode(worker);
       let left: readonly string[] = [];
       await eventually(
         async () => {
-          left = leftOver(await worker.node.remains());
+          left = leftOver(await worker.node.openResources());
           return left.length === 0;
         },
         { what: () => `left over: ${left.join(", ")}` },
@@ -259,7 +259,7 @@ describe("node shutdown", () => {
   }
 });
 
-function leftOver({ before, after, tracked }: Remains): readonly string[] {
+function leftOver({ before, after, tracked }: OpenResources): readonly string[] {
   const rest = [...before];
   const added = after.filter((resource) => {
     const index = rest.indexOf(resource);

@@ -1,8 +1,14 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import type { NodeId, Pid } from "../../../src/index.ts";
 import { eventually, pause } from "../../support/eventually.ts";
-import type { SeenAs, Worker } from "../../support/worker-client.ts";
-import { agree, holderOf, pidsIn, QUICK, WorkerCluster } from "../../support/worker-cluster.ts";
+import type { Worker, WorkerEventOf } from "../../support/worker-client.ts";
+import {
+  agree,
+  FAST_FAILURE_DETECTION,
+  holderOf,
+  pidsIn,
+  WorkerCluster,
+} from "../../support/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;
@@ -11,7 +17,10 @@ let c: Worker;
 
 describe("with short timeouts and a proxy for each worker", () => {
   beforeAll(async () => {
-    cluster = await WorkerCluster.start(3, { node: { failureDetection: QUICK }, proxied: true });
+    cluster = await WorkerCluster.start(3, {
+      node: { failureDetection: FAST_FAILURE_DETECTION },
+      proxied: true,
+    });
     [a, b, c] = cluster.workers;
   });
   const watches = new Map<Worker, number>();
@@ -234,7 +243,7 @@ describe("with short timeouts and a proxy for each worker", () => {
       const monitor = await a.node.monitor(pid);
       const isGivenUp = (): Promise<unknown> => b.saw("node", ({ event }) => event.kind === "down");
       if (how === "is stopped") await frozen(a, async () => void (await isGivenUp()));
-      else await Promise.all([a.node.block(QUICK.deadAfterMs + 1_000), isGivenUp()]);
+      else await Promise.all([a.node.block(FAST_FAILURE_DETECTION.deadAfterMs + 1_000), isGivenUp()]);
       await cluster.allUp();
       expect(downsOf(a)).toStrictEqual([]);
       expect(await holderOf(a, "outlived")).toBe(pid);
@@ -327,7 +336,7 @@ describe("a bus outage shorter than busGraceMs", () => {
   });
 });
 
-function downOf(worker: Worker, monitor: number): Promise<SeenAs<"down">> {
+function downOf(worker: Worker, monitor: number): Promise<WorkerEventOf<"down">> {
   return worker.saw("down", (seen) => seen.monitor === monitor);
 }
 

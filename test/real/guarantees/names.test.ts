@@ -2,7 +2,13 @@ import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } fr
 import type { Pid } from "../../../src/index.ts";
 import type { RaceOutcome } from "../../support/worker/scope-commands.ts";
 import type { Worker } from "../../support/worker-client.ts";
-import { agree, holderOf, pidsIn, QUICK, WorkerCluster } from "../../support/worker-cluster.ts";
+import {
+  agree,
+  FAST_FAILURE_DETECTION,
+  holderOf,
+  pidsIn,
+  WorkerCluster,
+} from "../../support/worker-cluster.ts";
 
 let cluster: WorkerCluster<3>;
 let a: Worker;
@@ -149,7 +155,10 @@ describe("on three OS processes and a real nats-server", () => {
 
 describe("with nodes that hang", () => {
   beforeAll(async () => {
-    cluster = await WorkerCluster.start(3, { node: { failureDetection: QUICK }, proxied: true });
+    cluster = await WorkerCluster.start(3, {
+      node: { failureDetection: FAST_FAILURE_DETECTION },
+      proxied: true,
+    });
     [a, b, c] = cluster.workers;
   });
   beforeEach(() => cluster.forget());

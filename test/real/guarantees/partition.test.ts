@@ -3,7 +3,13 @@ import type { NameEvent, Pid } from "../../../src/index.ts";
 import { eventually } from "../../support/eventually.ts";
 import type { ResolverName } from "../../support/worker/resolvers.ts";
 import type { Worker } from "../../support/worker-client.ts";
-import { agree, holderOf, pidsIn, QUICK, WorkerCluster } from "../../support/worker-cluster.ts";
+import {
+  agree,
+  FAST_FAILURE_DETECTION,
+  holderOf,
+  pidsIn,
+  WorkerCluster,
+} from "../../support/worker-cluster.ts";
 
 /** The resolver of each scope, which is the same on every node. */
 const SCOPES = {
@@ -31,7 +37,7 @@ let c: Worker;
 
 beforeAll(async () => {
   const node = {
-    failureDetection: QUICK,
+    failureDetection: FAST_FAILURE_DETECTION,
     limits: { resolverMs: RESOLVER_MS },
     resolve: "keepOldest",
   } as const;

@@ -16,7 +16,7 @@ test("C4: one session holds 10,000 strict names, and another node takes them all
   expect((await doomed.node.stats()).leases).toMatchObject({ held: MANY + 1, lost: 0 });
   // Queues for one name. All the other names belong to the same session, so they expire with it.
   const standingBy = heir.node.strictRegister("n0", undefined, { wait: true, timeoutMs: 60_000 });
-  await eventually(async () => (await strict.inLine("n0")).every((waiters) => waiters === 1));
+  await eventually(async () => (await strict.waiterCounts("n0")).every((waiters) => waiters === 1));
   await cluster.kill(doomed);
   await standingBy;
   await heir.node.strictRelease("n0");

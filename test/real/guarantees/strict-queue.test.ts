@@ -21,7 +21,7 @@ afterAll(() => strict[Symbol.asyncDispose]());
 async function untilQueued(name: string, count: number): Promise<void> {
   let last: readonly number[] = [];
   const areThere = async (): Promise<boolean> => {
-    last = await strict.inLine(name);
+    last = await strict.waiterCounts(name);
     return last.every((waiters) => waiters === count);
   };
   await eventually(areThere, { what: () => `in line: ${last.join()}` });

@@ -3,9 +3,9 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { describe, expect, test } from "vitest";
 import { eventually } from "../../support/eventually.ts";
+import { FencedResource } from "../../support/fenced-resource.ts";
 import { ownedPerTest } from "../../support/per-test.ts";
 import { StrictCluster } from "../../support/strict-cluster.ts";
-import { Witness } from "../../support/witness.ts";
 import type { Written } from "../../support/worker/strict-commands.ts";
 
 const TTL_MS = 3_000;
@@ -18,7 +18,7 @@ describe.concurrent("a stalled holder of a strict name", () => {
   test.each([1, 3])(
     "C1, C2: a stalled holder learns of its lost lease before its next message, and its late write is refused (servers: %i)",
     async (servers) => {
-      const witness = own(await Witness.start());
+      const resource = own(await FencedResource.start());
       const strict = own(await StrictCluster.start(2, TTL_MS, {}, servers));
       const [holder, heir] = strict.cluster.workers;
       const directory = await mkdtemp(join(tmpdir(), "rollcall-stall-"));
@@ -26,30 +26,30 @@ describe.concurrent("a stalled holder of a strict name", () => {
       const wake = join(directory, "wake");
       const { pid, token } = await holder.node.strictRegister("x", undefined, { onLost: "notify" });
       const [late, onlooker] = [
-        await holder.node.strictWriter("x", witness.port),
-        await holder.node.strictWriter("x", witness.port),
+        await holder.node.strictWriter("x", resource.port),
+        await holder.node.strictWriter("x", resource.port),
       ];
       const call = (to: typeof pid, message: unknown): Promise<Written> =>
         heir.node.call(to, message, { timeoutMs: LONG_MS }) as Promise<Written>;
       expect(await call(late, undefined)).toMatchObject({
         before: { aborted: false, isHeld: true },
-        isTaken: true,
+        isAccepted: true,
       });
       // The holder checks that it has the name, and then stalls before writing until another holder has written.
       const writing = call(late, wake);
       await holder.saw("blocking");
       const next = await heir.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
       expect(next.token).toBeGreaterThan(token);
-      expect(await call(await heir.node.strictWriter("x", witness.port), undefined)).toMatchObject({
-        isTaken: true,
+      expect(await call(await heir.node.strictWriter("x", resource.port), undefined)).toMatchObject({
+        isAccepted: true,
       });
       // This call is sent during the stall, so it is already in the socket when the event loop resumes.
       const asked = call(onlooker, undefined);
       await heir.node.flushed();
       await writeFile(wake, "");
       expect(await asked).toEqual({ before: { aborted: true, isHeld: false, remainingMs: 0 } });
-      expect(await writing).toMatchObject({ before: { aborted: false, isHeld: true }, isTaken: false });
-      expect(witness.counts).toEqual({ taken: 2, refused: 1 });
+      expect(await writing).toMatchObject({ before: { aborted: false, isHeld: true }, isAccepted: false });
+      expect(resource.counts).toEqual({ taken: 2, refused: 1 });
       expect(await holder.node.isAlive(pid)).toBe(false);
       await strict.cluster.checkBugs();
     },
@@ -62,7 +62,7 @@ test.concurrent("C1, C2: a killed holder's strict name goes to another node, wit
   const [doomed, heir] = strict.cluster.workers;
   const { token } = await doomed.node.strictRegister("x", undefined);
   const waiting = heir.node.strictRegister("x", undefined, { wait: true, timeoutMs: LONG_MS });
-  await eventually(async () => (await strict.inLine("x")).every((count) => count === 1));
+  await eventually(async () => (await strict.waiterCounts("x")).every((count) => count === 1));
   await strict.cluster.kill(doomed);
   expect((await waiting).token).toBeGreaterThan(token);
   await strict.cluster.checkBugs();

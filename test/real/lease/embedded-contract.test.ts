@@ -41,7 +41,7 @@ async function harness(): Promise<LeaseHarness> {
   };
   return {
     store: storeWith(SETTINGS),
-    otherwise: storeWith({ ...SETTINGS, clockRateBound: 0.01 }),
+    misconfiguredStore: storeWith({ ...SETTINGS, clockRateBound: 0.01 }),
     pass: pause,
     cut: () => proxy.cut(),
     heal: () => proxy.heal(),

@@ -5,7 +5,7 @@ import type { Variables } from "./command.ts";
 const CLUSTER = "shop";
 
 /** An in-process cluster of one node, for CLI commands to inspect. */
-export class Shop implements AsyncDisposable {
+export class SingleNodeCluster implements AsyncDisposable {
   readonly node: ClusterNode;
   readonly variables: Variables;
   readonly #server: NatsServer;
@@ -16,11 +16,11 @@ export class Shop implements AsyncDisposable {
     this.variables = { NATS_URL: server.url, ROLLCALL_CLUSTER: CLUSTER };
   }
 
-  static async open(): Promise<Shop> {
+  static async open(): Promise<SingleNodeCluster> {
     const server = await NatsServer.start();
     try {
       const bus = natsBus({ servers: server.url });
-      return new Shop(await startNode({ cluster: CLUSTER, name: "web-1", bus }), server);
+      return new SingleNodeCluster(await startNode({ cluster: CLUSTER, name: "web-1", bus }), server);
     } catch (error) {
       await server[Symbol.asyncDispose]();
       throw error;

@@ -16,7 +16,7 @@ const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
  *
  * @param input the command's standard input
  */
-export async function rollcallHere(
+export async function rollcallInProcess(
   words: readonly string[],
   variables: Variables = {},
   input: string | Buffer = "",

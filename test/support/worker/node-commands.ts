@@ -19,15 +19,15 @@ import {
 } from "../../../src/index.ts";
 import { leasesOf } from "./leases.ts";
 import { Load, type LoadReport } from "./load.ts";
-import { CannedProcesses, type ProcessKind, type ProcessOptions } from "./processes.ts";
+import { type ProcessKind, type ProcessOptions, TestProcesses } from "./processes.ts";
 import {
+  type OpenResources,
   type Received,
-  type Remains,
-  type Sighting,
+  type SerializedError,
   type Started,
   type StartOptions,
-  type ToldError,
-  tell,
+  serializeError,
+  type WorkerEvent,
 } from "./protocol.ts";
 import { type ResolverName, resolverOf } from "./resolvers.ts";
 import { ResourceTracker } from "./resources.ts";
@@ -39,11 +39,11 @@ const LINES_OF_STACK = 6;
 
 /** The commands that a test can run on a worker's node. */
 export class NodeCommands {
-  readonly #see: (sighting: Sighting) => void;
+  readonly #emit: (event: WorkerEvent) => void;
   readonly #monitors = new Map<number, Monitor>();
   readonly #watches = new Map<number, AbortController>();
   readonly #scopes = new Map<string, ScopeCommands>();
-  readonly #processes: CannedProcesses;
+  readonly #processes: TestProcesses;
   readonly #tracker = new ResourceTracker();
   readonly #resourcesBefore: readonly string[];
   #load: Load | undefined;
@@ -51,9 +51,9 @@ export class NodeCommands {
   #strict: StrictCommands | undefined;
   #lastMonitor = 0;
 
-  constructor(see: (sighting: Sighting) => void) {
-    this.#see = see;
-    this.#processes = new CannedProcesses(see);
+  constructor(emit: (event: WorkerEvent) => void) {
+    this.#emit = emit;
+    this.#processes = new TestProcesses(emit);
     this.#resourcesBefore = process.getActiveResourcesInfo();
   }
 
@@ -79,10 +79,10 @@ export class NodeCommands {
       ...(leases === undefined ? {} : { leases: leasesOf(leases) }),
     });
     this.#node = node;
-    this.#strict = new StrictCommands(node, this.#see);
+    this.#strict = new StrictCommands(node, this.#emit);
     this.#scopes.clear();
     this.#addScope("default", node);
-    void node.closed.then(({ kind }) => this.#see({ kind: "closed", closed: kind }));
+    void node.closed.then(({ kind }) => this.#emit({ kind: "closed", closed: kind }));
     return { id: node.id };
   }
 
@@ -137,7 +137,7 @@ export class NodeCommands {
     const { replies, failures } = await this.#running.multicall(to, message, options);
     return {
       replies,
-      failures: failures.map((failure) => ({ to: failure.to, error: tell(failure.error) })),
+      failures: failures.map((failure) => ({ to: failure.to, error: serializeError(failure.error) })),
     };
   }
 
@@ -149,12 +149,16 @@ export class NodeCommands {
    * Sends the numbers from 0 upward in one tick. Returns how many sends succeeded, and the error of the first that
    * failed.
    */
-  sendMany(to: Address, count: number, padding = ""): { readonly taken: number; readonly error?: ToldError } {
+  sendMany(
+    to: Address,
+    count: number,
+    padding = "",
+  ): { readonly taken: number; readonly error?: SerializedError } {
     for (let taken = 0; taken < count; taken += 1) {
       try {
         this.#running.send(to, padding === "" ? taken : { taken, padding });
       } catch (error) {
-        return { taken, error: tell(error) };
+        return { taken, error: serializeError(error) };
       }
     }
     return { taken: count };
@@ -166,7 +170,7 @@ export class NodeCommands {
     this.#lastMonitor += 1;
     const number = this.#lastMonitor;
     this.#monitors.set(number, monitor);
-    void monitor.down.then((down) => this.#see({ kind: "down", monitor: number, down }));
+    void monitor.down.then((down) => this.#emit({ kind: "down", monitor: number, down }));
     return number;
   }
 
@@ -178,7 +182,7 @@ export class NodeCommands {
     return follow(
       this.#watches,
       (signal) => this.#running.watchNodes({ signal }),
-      (watch, event) => this.#see({ kind: "node", watch, event }),
+      (watch, event) => this.#emit({ kind: "node", watch, event }),
     );
   }
 
@@ -203,7 +207,7 @@ export class NodeCommands {
   }
 
   /** Calls the API of the stopped node, and returns the error of each call. Every call should fail. */
-  async afterStop(): Promise<Readonly<Record<string, ToldError | "accepted">>> {
+  async afterStop(): Promise<Readonly<Record<string, SerializedError | "accepted">>> {
     const node = this.#running;
     const { names, groups } = node;
     const attempts: Record<string, () => unknown> = {
@@ -217,16 +221,16 @@ export class NodeCommands {
       publish: () => groups.publish("x", 1),
       watch: () => names.watch(),
     };
-    const told: Record<string, ToldError | "accepted"> = {};
+    const errors: Record<string, SerializedError | "accepted"> = {};
     for (const [name, attempt] of Object.entries(attempts)) {
       try {
         await attempt();
-        told[name] = "accepted";
+        errors[name] = "accepted";
       } catch (error) {
-        told[name] = tell(error);
+        errors[name] = serializeError(error);
       }
     }
-    return told;
+    return errors;
   }
 
   /** Keeps registering names with this prefix and joining groups, until `endLoad`. */
@@ -244,7 +248,7 @@ export class NodeCommands {
 
   /** Reports a `blocking` event, then blocks the event loop for this long. */
   async block(ms: number): Promise<void> {
-    this.#see({ kind: "blocking" });
+    this.#emit({ kind: "blocking" });
     await new Promise(setImmediate);
     const endsAtMs = performance.now() + ms;
     while (performance.now() < endsAtMs);
@@ -262,7 +266,7 @@ export class NodeCommands {
     this.#tracker.begin();
   }
 
-  remains(): Remains {
+  openResources(): OpenResources {
     return {
       before: this.#resourcesBefore,
       after: process.getActiveResourcesInfo(),
@@ -279,19 +283,19 @@ export class NodeCommands {
     const { names, strictNames, groups } = scope;
     this.#scopes.set(
       name,
-      new ScopeCommands({ scope: name, names, strictNames, groups }, this.#see, this.#watches),
+      new ScopeCommands({ scope: name, names, strictNames, groups }, this.#emit, this.#watches),
     );
   }
 
   #resolver(name: ResolverName) {
-    return resolverOf(name, (clash) => this.#see({ kind: "resolving", resolver: name, clash }));
+    return resolverOf(name, (clash) => this.#emit({ kind: "resolving", resolver: name, clash }));
   }
 
   #logger(): Logger {
     const at =
       (level: "warn" | "error") =>
       (details: unknown, message?: unknown): void => {
-        this.#see({ kind: "log", level, text: `${String(message)} ${toText(details)}` });
+        this.#emit({ kind: "log", level, text: `${String(message)} ${toText(details)}` });
       };
     return { debug: () => {}, info: () => {}, warn: at("warn"), error: at("error") };
   }
@@ -299,6 +303,8 @@ export class NodeCommands {
 
 function toText(details: unknown): string {
   return JSON.stringify(details, (_key, value: unknown) =>
-    value instanceof Error ? { ...tell(value), stack: value.stack?.split("\n", LINES_OF_STACK) } : value,
+    value instanceof Error
+      ? { ...serializeError(value), stack: value.stack?.split("\n", LINES_OF_STACK) }
+      : value,
   );
 }

@@ -1,5 +1,5 @@
 import type { ClusterNode, ExitReason, Handler, Pid, Process } from "../../../src/index.ts";
-import type { Received, Sighting } from "./protocol.ts";
+import type { Received, WorkerEvent } from "./protocol.ts";
 
 /** The default reply delay of a `slow` process. */
 const SLOW_MS = 50;
@@ -27,13 +27,13 @@ export interface ProcessOptions {
 }
 
 /** A worker's test processes. Each has a predefined behaviour, and reports its notices and its exit. */
-export class CannedProcesses {
-  readonly #see: (sighting: Sighting) => void;
+export class TestProcesses {
+  readonly #emit: (event: WorkerEvent) => void;
   readonly #processes = new Map<Pid, Process>();
   readonly #received = new Map<Pid, Received[]>();
 
-  constructor(see: (sighting: Sighting) => void) {
-    this.#see = see;
+  constructor(emit: (event: WorkerEvent) => void) {
+    this.#emit = emit;
   }
 
   spawn(node: ClusterNode, kind: ProcessKind, options: ProcessOptions): Pid {
@@ -42,12 +42,12 @@ export class CannedProcesses {
     const handler = kind === "idle" ? undefined : handlerOf(kind, ms, received);
     const process = node.spawn(handler, {
       ...spawnOptions,
-      onNotice: (notice, { self }) => this.#see({ kind: "notice", pid: self.pid, notice }),
+      onNotice: (notice, { self }) => this.#emit({ kind: "notice", pid: self.pid, notice }),
     });
     const { pid } = process;
     this.#processes.set(pid, process);
     this.#received.set(pid, received);
-    void process.exited.then((reason) => this.#see({ kind: "exited", pid, reason }));
+    void process.exited.then((reason) => this.#emit({ kind: "exited", pid, reason }));
     return pid;
   }
 

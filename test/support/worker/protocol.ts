@@ -28,7 +28,7 @@ export interface StartOptions {
 }
 
 /** An event that a worker reports to the test as soon as it happens. */
-export type Sighting =
+export type WorkerEvent =
   | { readonly kind: "down"; readonly monitor: number; readonly down: Down }
   | { readonly kind: "name"; readonly watch: number; readonly event: NameEvent }
   | { readonly kind: "group"; readonly watch: number; readonly event: GroupEvent }
@@ -51,10 +51,10 @@ export type Sighting =
   | { readonly kind: "log"; readonly level: "warn" | "error"; readonly text: string };
 
 /** `atMs` is wall clock time, so it can be compared between workers on one machine. */
-export type TimedSighting = Sighting & { readonly atMs: number };
+export type TimedWorkerEvent = WorkerEvent & { readonly atMs: number };
 
 /** A command for a worker. Without a scope, it applies to the node or the default scope. */
-export interface Ask {
+export interface Command {
   readonly id: number;
   readonly scope: string | undefined;
   readonly method: string;
@@ -62,7 +62,7 @@ export interface Ask {
 }
 
 /** An error as plain data, including the fields that IPC serialization would drop. */
-export interface ToldError {
+export interface SerializedError {
   readonly name: string;
   readonly message: string;
   readonly [field: string]: unknown;
@@ -71,8 +71,8 @@ export interface ToldError {
 export type Report =
   | { readonly kind: "booted" }
   | { readonly kind: "answer"; readonly id: number; readonly value: unknown }
-  | { readonly kind: "refusal"; readonly id: number; readonly error: ToldError }
-  | { readonly kind: "sighting"; readonly sighting: TimedSighting };
+  | { readonly kind: "refusal"; readonly id: number; readonly error: SerializedError }
+  | { readonly kind: "event"; readonly event: TimedWorkerEvent };
 
 /** A message that a `record` process has received. */
 export interface Received {
@@ -88,7 +88,7 @@ export type Remote<T> = {
 };
 
 /** The resources that are still open in a worker process, for leak checks. */
-export interface Remains {
+export interface OpenResources {
   /** The result of `process.getActiveResourcesInfo()` before the node first started. */
   readonly before: readonly string[];
   readonly after: readonly string[];
@@ -100,13 +100,13 @@ export interface Started {
   readonly id: NodeId;
 }
 
-export function tell(error: unknown): ToldError {
+export function serializeError(error: unknown): SerializedError {
   if (!(error instanceof Error)) return { name: "thrown", message: String(error), thrown: error };
   const { cause } = error;
   return {
     ...Object.fromEntries(Object.entries(error)),
     name: error.name,
     message: error.message,
-    ...(cause === undefined ? {} : { cause: cause instanceof Error ? tell(cause) : cause }),
+    ...(cause === undefined ? {} : { cause: cause instanceof Error ? serializeError(cause) : cause }),
   };
 }

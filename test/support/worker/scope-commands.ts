@@ -12,7 +12,7 @@ import {
   type WaitingOptions,
   type WatchIterator,
 } from "../../../src/index.ts";
-import { type Sighting, type ToldError, tell } from "./protocol.ts";
+import { type SerializedError, serializeError, type WorkerEvent } from "./protocol.ts";
 import { type ResolverName, resolverOf } from "./resolvers.ts";
 
 export interface RegisterCommand extends RegisterOptions {
@@ -26,7 +26,7 @@ export interface RaceOutcome {
   readonly won: readonly number[];
   readonly lost: ReadonlyMap<number, Pid>;
   /** All errors other than `NameTakenError`. */
-  readonly failed: readonly ToldError[];
+  readonly failed: readonly SerializedError[];
 }
 
 export interface WriteAndLook {
@@ -38,13 +38,13 @@ export interface WriteAndLook {
 /** The commands that a test can run on the names and groups of one scope in a worker. */
 export class ScopeCommands {
   readonly #scope: Scope;
-  readonly #see: (sighting: Sighting) => void;
+  readonly #emit: (event: WorkerEvent) => void;
   readonly #watches: Map<number, AbortController>;
   #lazy: WatchIterator<NameEvent> | undefined;
 
-  constructor(scope: Scope, see: (sighting: Sighting) => void, watches: Map<number, AbortController>) {
+  constructor(scope: Scope, emit: (event: WorkerEvent) => void, watches: Map<number, AbortController>) {
     this.#scope = scope;
-    this.#see = see;
+    this.#emit = emit;
     this.#watches = watches;
   }
 
@@ -72,14 +72,14 @@ export class ScopeCommands {
   async raceMany(prefix: string, count: number, pid: Pid): Promise<RaceOutcome> {
     const won: number[] = [];
     const lost = new Map<number, Pid>();
-    const failed: ToldError[] = [];
+    const failed: SerializedError[] = [];
     const attempt = async (index: number): Promise<void> => {
       try {
         await this.#scope.names.register(`${prefix}${index}`, pid);
         won.push(index);
       } catch (error) {
         if (error instanceof NameTakenError) lost.set(index, error.holder);
-        else failed.push(tell(error));
+        else failed.push(serializeError(error));
       }
     };
     await Promise.all(Array.from({ length: count }, (_, index) => attempt(index)));
@@ -231,15 +231,15 @@ export class ScopeCommands {
   #resolved({ resolve, ...options }: RegisterCommand): Parameters<Scope["names"]["register"]>[2] {
     if (resolve === undefined) return options;
     const onCall = (clash: Parameters<Parameters<typeof resolverOf>[1]>[0]): void =>
-      this.#see({ kind: "resolving", resolver: resolve, clash });
+      this.#emit({ kind: "resolving", resolver: resolve, clash });
     return { ...options, resolve: resolverOf(resolve, onCall) };
   }
 
   #follow<T>(
     open: (signal: AbortSignal) => AsyncIterable<T>,
-    toSighting: (watch: number, event: T) => Sighting,
+    toEvent: (watch: number, event: T) => WorkerEvent,
   ): number {
-    return follow(this.#watches, open, (watch, event) => this.#see(toSighting(watch, event)));
+    return follow(this.#watches, open, (watch, event) => this.#emit(toEvent(watch, event)));
   }
 }
 

@@ -7,9 +7,9 @@ import type {
   StrictRegisterOptions,
   WaitingOptions,
 } from "../../../src/index.ts";
-import type { Sighting } from "./protocol.ts";
+import { FencedResourceClient } from "./fenced-resource-client.ts";
+import type { WorkerEvent } from "./protocol.ts";
 import { StrictWork, type StrictWorkOptions } from "./strict-work.ts";
-import { WitnessClient } from "./witness-client.ts";
 
 /** A period in which a name was held, in wall clock time. */
 export interface Holding {
@@ -23,23 +23,23 @@ export interface Written {
   /** The lease's state when the handler started. */
   readonly before: { readonly aborted: boolean; readonly remainingMs: number; readonly isHeld: boolean };
   /** Whether the fenced resource accepted the write, if one was attempted. */
-  readonly isTaken?: boolean;
+  readonly isAccepted?: boolean;
 }
 
 const LOOK_EVERY_MS = 5;
 /** A long timeout, because thousands of concurrent registrations are slow on a busy machine. */
-const PATIENT = { timeoutMs: 120_000 } as const;
+const LONG_TIMEOUT = { timeoutMs: 120_000 } as const;
 
 /** The commands that a test can run on a worker's strict names, in the default scope. */
 export class StrictCommands {
   readonly #node: ClusterNode;
-  readonly #see: (sighting: Sighting) => void;
+  readonly #emit: (event: WorkerEvent) => void;
   readonly #leases = new Map<string, Lease>();
   #work: StrictWork | undefined;
 
-  constructor(node: ClusterNode, see: (sighting: Sighting) => void) {
+  constructor(node: ClusterNode, emit: (event: WorkerEvent) => void) {
     this.#node = node;
-    this.#see = see;
+    this.#emit = emit;
   }
 
   /** Registers a strict name. Without a pid, it spawns a new process as the holder. */
@@ -53,7 +53,7 @@ export class StrictCommands {
     this.#leases.set(name, lease);
     lease.signal.addEventListener("abort", () => {
       const { token } = lease;
-      this.#see({ kind: "leaseEnded", name, token, isHeld: lease.isHeld(), why: `${lease.signal.reason}` });
+      this.#emit({ kind: "leaseEnded", name, token, isHeld: lease.isHeld(), why: `${lease.signal.reason}` });
     });
     return { token: lease.token, pid: target };
   }
@@ -62,7 +62,7 @@ export class StrictCommands {
   async strictRegisterMany(prefix: string, count: number): Promise<number> {
     const process = this.#node.spawn();
     const names = Array.from({ length: count }, (_, index) => `${prefix}${index}`);
-    const register = (name: string) => this.#node.strictNames.register(name, process, PATIENT);
+    const register = (name: string) => this.#node.strictNames.register(name, process, LONG_TIMEOUT);
     const leases = await Promise.all(names.map(register));
     const atMs = Date.now();
     if (leases.some((lease) => !lease.isHeld())) throw new Error(`some of ${prefix} were lost meanwhile`);
@@ -85,7 +85,7 @@ export class StrictCommands {
   }
 
   /** Spawns a process that replies to each call with the lease's state at the start of its handler. */
-  strictOnlooker(name: string): Pid {
+  strictLeaseReporter(name: string): Pid {
     return this.#node.spawn(() => this.strictState(name)).pid;
   }
 
@@ -94,17 +94,17 @@ export class StrictCommands {
    * path, the process blocks its event loop between the lease check and the write, until that file exists.
    */
   async strictWriter(name: string, port: number): Promise<Pid> {
-    const witness = await WitnessClient.connect(port);
+    const resource = await FencedResourceClient.connect(port);
     const handler = async (file: unknown): Promise<Written> => {
       const before = this.strictState(name);
       if (!before.isHeld) return { before };
       if (typeof file === "string") {
-        this.#see({ kind: "blocking" });
+        this.#emit({ kind: "blocking" });
         // Yield first, so that the event is sent before the event loop blocks.
         await new Promise(setImmediate);
-        standStillUntil(() => existsSync(file));
+        blockUntil(() => existsSync(file));
       }
-      return { before, isTaken: await witness.write(name, Number(this.#lease(name).token)) };
+      return { before, isAccepted: await resource.write(name, Number(this.#lease(name).token)) };
     };
     return this.#node.spawn(handler).pid;
   }
@@ -130,11 +130,11 @@ export class StrictCommands {
     this.#work = await StrictWork.begin(this.#node, options);
   }
 
-  keepStrictWork(names: number, withinMs: number): Promise<void> | undefined {
+  holdStrictNames(names: number, withinMs: number): Promise<void> | undefined {
     return this.#work?.keep(names, withinMs);
   }
 
-  letGoOfStrictWork(): void {
+  resumeStrictReleases(): void {
     this.#work?.letGo();
   }
 
@@ -150,7 +150,7 @@ export class StrictCommands {
 }
 
 /** Blocks the event loop until the condition is true, without using the CPU. */
-function standStillUntil(holds: () => boolean): void {
+function blockUntil(holds: () => boolean): void {
   const never = new Int32Array(new SharedArrayBuffer(4));
   while (!holds()) Atomics.wait(never, 0, 0, LOOK_EVERY_MS);
 }

@@ -1,10 +1,10 @@
 import { type ClusterNode, type Lease, NameTakenError, type Process } from "../../../src/index.ts";
 import { fraction, type Random, SeededRandom } from "../../../src/kernel/random.ts";
-import { machineMs, type Note, WitnessClient } from "./witness-client.ts";
+import { FencedResourceClient, machineMs, type Note } from "./fenced-resource-client.ts";
 
 export interface StrictWorkOptions {
   /** The TCP port of the fenced resource. */
-  readonly witness: number;
+  readonly resource: number;
   readonly names: readonly string[];
   readonly seed: string;
   /** A release that resolves faster than this was acknowledged by a majority. The API has no other way to tell. */
@@ -28,7 +28,7 @@ const TIMES = { register: 8_000, atOnce: 2_000, lookup: 2_000, call: 10_000 } as
  */
 export class StrictWork {
   readonly #node: ClusterNode;
-  readonly #witness: WitnessClient;
+  readonly #resource: FencedResourceClient;
   readonly #sureMs: number;
   /** The average interval between a holder's writes, and the interval between lookups of a name. */
   readonly #writeEveryMs: number;
@@ -40,9 +40,13 @@ export class StrictWork {
   #isKeeping = false;
   #lastId = 0;
 
-  private constructor(node: ClusterNode, witness: WitnessClient, { names, seed, sureMs }: StrictWorkOptions) {
+  private constructor(
+    node: ClusterNode,
+    resource: FencedResourceClient,
+    { names, seed, sureMs }: StrictWorkOptions,
+  ) {
     this.#node = node;
-    this.#witness = witness;
+    this.#resource = resource;
     this.#sureMs = sureMs;
     this.#writeEveryMs = (1_000 * names.length) / PER_SECOND.writes;
     this.#lookEveryMs = (1_000 * names.length) / PER_SECOND.lookups;
@@ -53,7 +57,7 @@ export class StrictWork {
   }
 
   static async begin(node: ClusterNode, options: StrictWorkOptions): Promise<StrictWork> {
-    return new StrictWork(node, await WitnessClient.connect(options.witness), options);
+    return new StrictWork(node, await FencedResourceClient.connect(options.resource), options);
   }
 
   /** Stops releasing names. Resolves when the node holds this many, or on timeout. */
@@ -72,7 +76,7 @@ export class StrictWork {
   async end(): Promise<void> {
     this.#ending.abort();
     await Promise.all(this.#loops);
-    this.#witness.close();
+    this.#resource.close();
   }
 
   get #isEnding(): boolean {
@@ -157,8 +161,8 @@ export class StrictWork {
   async #write(name: string, lease: Lease | undefined, self: Process, calledMs: number): Promise<boolean> {
     if (lease === undefined || !this.#look(name, lease, calledMs)) return false;
     const token = Number(lease.token);
-    const isTaken = await this.#witness.write(name, token);
-    if (isTaken) return !self.signal.aborted;
+    const isAccepted = await this.#resource.write(name, token);
+    if (isAccepted) return !self.signal.aborted;
     this.#note(name, { kind: "refused", token, isHeld: lease.isHeld(), atMs: machineMs() });
     return false;
   }
@@ -197,7 +201,7 @@ export class StrictWork {
   }
 
   #note(name: string, note: Note): void {
-    this.#witness.note(name, note);
+    this.#resource.note(name, note);
   }
 }
 

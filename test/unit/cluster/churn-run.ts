@@ -24,7 +24,7 @@ export interface ChurnReport {
   readonly clashes: number;
   readonly exits: number;
   /** What is wrong once the cluster is idle: nodes that disagree, incorrect tables, or unfinished work. */
-  readonly wrongAtRest: string | undefined;
+  readonly convergenceProblem: string | undefined;
 }
 
 /** Two kinds of workload: slow links with many commands in flight, and a few contended names on fast links. */
@@ -146,7 +146,7 @@ export class ChurnRun {
       visits: this.#visits,
       clashes: this.cluster.clashes.length,
       exits: this.#nodes.reduce((sum, node) => sum + node.exits.length, 0),
-      wrongAtRest: this.cluster.wrongAtRest,
+      convergenceProblem: this.cluster.convergenceProblem,
     };
   }
 

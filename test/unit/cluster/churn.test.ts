@@ -31,5 +31,5 @@ test("without a partition or crash, no name conflict occurs and no process is en
 });
 
 test("after random name commands, all nodes have correct tables and no unfinished work", () => {
-  expect(reports.flatMap(({ wrongAtRest }) => wrongAtRest ?? [])).toEqual([]);
+  expect(reports.flatMap(({ convergenceProblem }) => convergenceProblem ?? [])).toEqual([]);
 });

@@ -78,7 +78,7 @@ describe("changing name holders over slow links", () => {
   test("changing name holders over slow links causes no conflict and leaks no state", () => {
     for (const { cluster } of runs) {
       expect(cluster.clashes).toEqual([]);
-      expect(cluster.wrongAtRest).toBeUndefined();
+      expect(cluster.convergenceProblem).toBeUndefined();
     }
   });
 });

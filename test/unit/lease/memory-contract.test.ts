@@ -14,7 +14,7 @@ async function memoryHarness(): Promise<LeaseHarness> {
     delayMs: { min: 0, max: 1 },
   });
   const [server] = store.members;
-  const otherwise: LeaseStore = {
+  const misconfiguredStore: LeaseStore = {
     kind: "memory",
     servers: store.servers,
     settings: store.settings,
@@ -22,13 +22,13 @@ async function memoryHarness(): Promise<LeaseHarness> {
   };
   return {
     store,
-    otherwise,
+    misconfiguredStore,
     pass: async (ms) => {
       serverMs += ms;
     },
     cut: (index) => store.cut(index),
     heal: (index) => store.heal(index),
-    losing: {
+    dataLoss: {
       restart: (index, data) => {
         store.cut(index);
         server?.restart(data === "kept" ? server.snapshot() : undefined);

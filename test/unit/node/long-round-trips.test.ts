@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import type { ClusterNode } from "../../../src/index.ts";
-import { FAR, type Nodes, run, times, type Workload } from "../../support/distant-nodes.ts";
+import { LONG_DELAY_MS, type Nodes, run, times, type Workload } from "../../support/distant-nodes.ts";
 
 const NEAR = [1, 2] as const;
 
@@ -32,7 +32,7 @@ const WORKLOADS: Record<string, Workload> = {
 test.each(Object.entries(WORKLOADS))("high latency adds no extra traffic for %s", async (_, workload) => {
   const bytes: number[] = [];
   const sent = (nodes: Nodes) => nodes.reduce((sum, node) => sum + node.stats().frames.bytesSent, 0);
-  for (const delayMs of [NEAR, FAR]) {
+  for (const delayMs of [NEAR, LONG_DELAY_MS]) {
     await run(
       async (sim, nodes) => {
         const before = sent(nodes);
@@ -72,7 +72,7 @@ test("stop() waits for high-latency peers to take over", () =>
     const startMs = sim.nowMs;
     await sim.stop(a);
     // The leave and the peers' log positions each take a round trip.
-    expect(sim.nowMs - startMs).toBeGreaterThan(4 * FAR[0]);
+    expect(sim.nowMs - startMs).toBeGreaterThan(4 * LONG_DELAY_MS[0]);
     expect(await race(others, "name")).toBe(1);
   }));
 

@@ -143,7 +143,7 @@ test("a hung peer does not keep one of the limited slots for log transfers", () 
 test("a node does not resend queued log data when the reader retries too early", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
-  const askAgain = () => {
+  const askWithRetry = () => {
     if (link.nowMs % 300 !== 0) return;
     const received = Math.ceil(link.reader.table(owner.id).size / 990);
     const request: Message =
@@ -152,7 +152,7 @@ test("a node does not resend queued log data when the reader retries too early",
         : { kind: "snapshotMore", scope: "default", id: 1, next: Math.max(1, received) };
     link.reader.sent.push([owner.id, request]);
   };
-  link.catchUp(askAgain);
+  link.catchUp(askWithRetry);
   expect(link.entriesSent).toBe(9_000);
 });
 

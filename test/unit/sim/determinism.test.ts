@@ -5,7 +5,7 @@ import { generate } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
-import { CROWDED } from "../../support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "../../support/node-flags.ts";
 import { repeated } from "../marathon.ts";
 
 const SAMPLE = Array.from({ length: repeated(8) }, (_, index) => `sample ${index}`);
@@ -28,7 +28,7 @@ describe("simulator determinism", () => {
       import { runSeed } from "${root}tools/sim/run.ts";
       const prints = ${JSON.stringify(SAMPLE)}.map((seed) => runSeed(seed)).map(({ hash, events }) => hash + " " + events);
       process.stdout.write(JSON.stringify(prints));`;
-    const args = [...CROWDED, "--import", "tsx", "--input-type=module", "-e", program];
+    const args = [...TEST_WORKER_FLAGS, "--import", "tsx", "--input-type=module", "-e", program];
     const output = execFileSync(process.execPath, args, { cwd: root, encoding: "utf8" });
     expect(JSON.parse(output)).toEqual(SAMPLE.map(fingerprintOf));
   });

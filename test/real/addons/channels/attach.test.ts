@@ -9,7 +9,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { WebSocketServer } from "ws";
 import { createChannels } from "../../../../src/channels.ts";
 import type { ClusterNode } from "../../../../src/index.ts";
-import { ChannelsStage } from "../../../support/channels-stage.ts";
+import { ChannelsFixture } from "../../../support/channels-fixture.ts";
 import { RawPoller } from "../../../support/raw-poller.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
 import { connectByName } from "../../../support/rooms.ts";
@@ -20,15 +20,15 @@ const express = createRequire(import.meta.url)("express");
 const HOST = "127.0.0.1";
 const HEARTBEAT = [null, "1", "phoenix", "heartbeat", {}] as const;
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 let node: ClusterNode;
 
 beforeAll(async () => {
-  stage = await ChannelsStage.open();
-  ({ node } = await stage.start());
+  fixture = await ChannelsFixture.open();
+  ({ node } = await fixture.start());
 });
 
-afterAll(() => stage[Symbol.asyncDispose]());
+afterAll(() => fixture[Symbol.asyncDispose]());
 
 /** Each starts a server whose page is "page", and passes it to `attach`. */
 const SERVERS: Record<string, (attach: (server: Server) => Server) => Server | Promise<Server>> = {

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
-import { ChannelsStage, type StagedServer } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import {
   JoinedChannel,
@@ -13,18 +13,18 @@ const options = {
   limits: { pollMs: 1_500 },
 };
 
-let stage: ChannelsStage;
-let first: StagedServer;
-let second: StagedServer;
+let fixture: ChannelsFixture;
+let first: ChannelsNode;
+let second: ChannelsNode;
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
-  first = await stage.start(options);
-  second = await stage.start(options);
+  fixture = await ChannelsFixture.open();
+  first = await fixture.start(options);
+  second = await fixture.start(options);
 });
 
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 const TRANSPORTS: readonly PhoenixTransport[] = ["websocket", "longpoll"];
@@ -70,7 +70,7 @@ describe.each(TRANSPORTS)("the phoenix client over %s, on two nodes", (transport
     expect(await ann.push("crash")).toEqual({ status: "error", response: { outcome: "unknown" } });
     expect(await ann.push("echo")).toMatchObject({ status: "ok" });
     expect([ann.joins, ann.errors, first.app.stats().errors]).toEqual([1, 0, 1]);
-    expect(first.complaints).toEqual(["A handler threw an error.: crashed on purpose"]);
+    expect(first.problems).toEqual(["A handler threw an error.: crashed on purpose"]);
   });
 
   test(`over ${transport}, joining a topic a second time closes the first channel`, async () => {

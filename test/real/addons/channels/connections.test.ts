@@ -3,19 +3,19 @@ import { connect as connectTcp } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { type ConnectRequest, createChannels, type User } from "../../../../src/channels.ts";
 import { createPubSub } from "../../../../src/index.ts";
-import { ChannelsStage, connectionsOf } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, connectionsOf } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
 import { addRooms, addSlow, connectByName } from "../../../support/rooms.ts";
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
 });
 
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 async function joined(url: string, topic = "room:1"): Promise<RawSocket> {
@@ -27,7 +27,7 @@ async function joined(url: string, topic = "room:1"): Promise<RawSocket> {
 
 describe("a WebSocket", () => {
   test("a channel WebSocket with a wrong or missing protocol version is refused with 403", async () => {
-    const { app, url } = await stage.start();
+    const { app, url } = await fixture.start();
     for (const query of ["", "?vsn=1.0.0", "?vsn=3.0.0", "?vsn=2", "?vsn=2.0.0&vsn=1.0.0"])
       await expect(RawSocket.openUrl(`${url}/websocket${query}`)).rejects.toThrow("HTTP 403");
     await (await RawSocket.openUrl(`${url}/websocket?vsn=2.1.0`))[Symbol.asyncDispose]();
@@ -35,7 +35,7 @@ describe("a WebSocket", () => {
   });
 
   test("a channel WebSocket is refused with 403 from another origin, and accepted from its own", async () => {
-    const { port, url } = await stage.start();
+    const { port, url } = await fixture.start();
     const from = (origin: string) => RawSocket.open(url, { headers: { origin } });
     await expect(from("https://evil.example")).rejects.toThrow("HTTP 403");
     await expect(from("null")).rejects.toThrow("HTTP 403");
@@ -43,7 +43,7 @@ describe("a WebSocket", () => {
   });
 
   test("the server closes a refused WebSocket even if the client keeps it open", async () => {
-    const { port, server } = await stage.start({ limits: { closeMs: 60_000 } });
+    const { port, server } = await fixture.start({ limits: { closeMs: 60_000 } });
     const tcp = connectTcp({ port, host: "127.0.0.1", allowHalfOpen: true });
     tcp.write(
       "GET /socket/websocket HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: upgrade\r\n\r\n",
@@ -55,7 +55,7 @@ describe("a WebSocket", () => {
   });
 
   test("a channel WebSocket is refused with 403 when connect() refuses, throws or times out", async () => {
-    const { complaints, app, url } = await stage.start({
+    const { problems, app, url } = await fixture.start({
       limits: { connectMs: 20 },
       connect({ params }) {
         if (params["as"] === "throwing") throw new Error("no database");
@@ -67,7 +67,7 @@ describe("a WebSocket", () => {
       await expect(RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&as=${as}`)).rejects.toThrow("HTTP 403");
     await (await RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&as=ann`))[Symbol.asyncDispose]();
     expect(app.stats().refused.connect).toBe(3);
-    expect(complaints).toEqual([
+    expect(problems).toEqual([
       "connect failed. The client was refused.: no database",
       "connect failed. The client was refused.: connect timed out (limits.connectMs is 20).",
     ]);
@@ -75,7 +75,7 @@ describe("a WebSocket", () => {
 
   test("the connect() callback gets the token, and channels get the user that it returns", async () => {
     let seen: ConnectRequest | undefined;
-    const { app, url } = await stage.start({
+    const { app, url } = await fixture.start({
       connect(request) {
         seen = request;
         return { id: "ann" };
@@ -99,7 +99,7 @@ describe("a WebSocket", () => {
 
   test("a channel WebSocket over the socket limit is refused with 503, counting pending connects", async () => {
     const deciding: ((user: User) => void)[] = [];
-    const { app, url } = await stage.start({
+    const { app, url } = await fixture.start({
       limits: { sockets: 2 },
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
     });
@@ -118,7 +118,7 @@ describe("a WebSocket", () => {
 
   test("a client that disconnects while connect() is pending leaks nothing", async () => {
     const deciding: ((user: User) => void)[] = [];
-    const { port, app, url } = await stage.start({
+    const { port, app, url } = await fixture.start({
       limits: { sockets: 1 },
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
     });
@@ -145,7 +145,7 @@ describe("a WebSocket", () => {
       "sec-websocket-key: AAAAAAAAAAAAAAAAAAAAAA==\r\nsec-websocket-version: 1\r\n\r\n",
     ],
   ])("an upgrade request that %s does not count toward the socket limit", async (_what, headers) => {
-    const { port, url } = await stage.start({ limits: { sockets: 1 } });
+    const { port, url } = await fixture.start({ limits: { sockets: 1 } });
     const tcp = connectTcp(port, "127.0.0.1");
     tcp.write(
       `GET /socket/websocket?vsn=2.0.0 HTTP/1.1\r\nhost: a\r\nupgrade: websocket\r\nconnection: upgrade\r\n${headers}`,
@@ -162,7 +162,7 @@ describe("a WebSocket", () => {
 
   test("a WebSocket whose connect() finishes during a node drain is refused with 503", async () => {
     const deciding: ((user: User) => void)[] = [];
-    const { app, url } = await stage.start({
+    const { app, url } = await fixture.start({
       connect: () => new Promise<User>((resolve) => deciding.push(resolve)),
     });
     const opening = RawSocket.open(url);
@@ -173,7 +173,7 @@ describe("a WebSocket", () => {
   });
 
   test("an idle channel WebSocket is closed unless it sends heartbeats", async () => {
-    const { app, url } = await stage.start({ limits: { idleMs: 1_000 } });
+    const { app, url } = await fixture.start({ limits: { idleMs: 1_000 } });
     await using lively = await joined(url);
     await using quiet = await joined(url);
     const beating = setInterval(() => lively.send(null, "b", "phoenix", "heartbeat", {}), 100);
@@ -208,17 +208,17 @@ describe("a WebSocket", () => {
     ["a binary frame truncated in its header", Uint8Array.of(0, 1, 1, 9, 9, 65)],
     ["a header that is not UTF-8", Uint8Array.of(0, 0, 0, 1, 0, 255)],
   ])("a channel WebSocket is closed on an invalid frame: %s", async (_what, frame) => {
-    const { complaints, app, url } = await stage.start();
+    const { problems, app, url } = await fixture.start();
     await using client = await joined(url);
     client.socket.send(frame);
     expect(await client.whenClosed()).toEqual({ code: 1007, reason: "malformed" });
     expect(app.stats()).toMatchObject({ channels: 0, closed: { malformed: 1 } });
-    expect(complaints).toEqual([]);
+    expect(problems).toEqual([]);
     await (await joined(url))[Symbol.asyncDispose]();
   });
 
   test("a channel WebSocket is closed with 1009 on an oversized frame", async () => {
-    const { app, url } = await stage.start({ limits: { frameBytes: 1_000 } });
+    const { app, url } = await fixture.start({ limits: { frameBytes: 1_000 } });
     await using client = await joined(url);
     client.send("1", "2", "room:1", "echo", { text: "x".repeat(1_000) });
     expect((await client.whenClosed()).code).toBe(1009);
@@ -226,7 +226,7 @@ describe("a WebSocket", () => {
   });
 
   test("a channel WebSocket whose client does not read is closed before its buffer grows large", async () => {
-    const { complaints, app, url } = await stage.start({
+    const { problems, app, url } = await fixture.start({
       limits: { outboundBytes: 100_000, closeMs: 100 },
     });
     await using client = await joined(url);
@@ -238,12 +238,12 @@ describe("a WebSocket", () => {
     });
     await eventually(() => app.stats().webSockets === 0);
     expect(app.stats()).toMatchObject({ channels: 0, topics: 0 });
-    expect(complaints).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
+    expect(problems).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
   });
 
   test("reading from a WebSocket pauses when its channels are overloaded, until the backlog halves", async () => {
     const doing: (() => void)[] = [];
-    const { app, url } = await stage.start({ limits: { inboundMessages: 4 } });
+    const { app, url } = await fixture.start({ limits: { inboundMessages: 4 } });
     addSlow(app, doing);
     await using client = await joined(url, "slow");
     // Large frames, so that a single read cannot take in all of them.
@@ -264,7 +264,7 @@ describe("a WebSocket", () => {
   });
 
   test("a stopping node closes WebSockets with 1012, so that clients rejoin their channels elsewhere", async () => {
-    const { node, url } = await stage.start();
+    const { node, url } = await fixture.start();
     await using client = await joined(url);
     await node.stop();
     expect(await client.whenClosed()).toEqual({ code: 1012, reason: "restart" });
@@ -275,8 +275,8 @@ describe("a WebSocket", () => {
 
 describe("sockets", () => {
   test("disconnect(id) closes that user's sockets on all nodes, and no others", async () => {
-    const first = await stage.start();
-    const second = await stage.start();
+    const first = await fixture.start();
+    const second = await fixture.start();
     const open = (url: string, user: string) => RawSocket.openUrl(`${url}/websocket?vsn=2.0.0&user=${user}`);
     await using here = await open(first.url, "ann");
     await using there = await open(second.url, "ann");
@@ -291,7 +291,7 @@ describe("sockets", () => {
   });
 
   test("draining closes channel sockets in batches, and refuses new ones", async () => {
-    const { app, http, url } = await stage.start();
+    const { app, http, url } = await fixture.start();
     const clients = [await joined(url), await joined(url), await joined(url)];
     const draining = app.drain();
     expect(app.stats().closed.restart).toBe(1);
@@ -304,18 +304,18 @@ describe("sockets", () => {
   });
 
   test("malformed control broadcasts disconnect no channel socket", async () => {
-    const { complaints, node, app, url } = await stage.start();
+    const { problems, node, app, url } = await fixture.start();
     const control = createPubSub(node, { name: "channels" });
     await using client = await joined(url);
     for (const message of [null, undefined, 7, {}, { id: "ann" }]) control.broadcast("phoenix", message);
     expect(await client.quiet()).toEqual([]);
-    expect(complaints).toEqual([]);
+    expect(problems).toEqual([]);
     app.disconnect("ann");
     expect((await client.whenClosed()).code).toBe(1001);
   });
 
   test("the channel server survives malformed request targets", async () => {
-    const { port, url } = await stage.start();
+    const { port, url } = await fixture.start();
     for (const target of [
       "/\\a:99999/",
       "//a:99999/",
@@ -335,7 +335,7 @@ describe("sockets", () => {
   });
 
   test("channels leave other paths of the HTTP server to other handlers", async () => {
-    const { port, server, app, url } = await stage.start();
+    const { port, server, app, url } = await fixture.start();
     expect(await (await fetch(`http://127.0.0.1:${port}/page`)).text()).toBe("not here");
     await expect(RawSocket.openUrl(`ws://127.0.0.1:${port}/other?vsn=2.0.0`)).rejects.toThrow(
       "socket hang up",
@@ -349,7 +349,7 @@ describe("sockets", () => {
   });
 
   test("an upgrade for an unknown path is closed, unless another listener may handle it", async () => {
-    const { node, port, server, app, url } = await stage.start();
+    const { node, port, server, app, url } = await fixture.start();
     const other = addRooms(createChannels(node, { path: "/other", connect: connectByName }));
     other.attach(server);
     const elsewhere = () => RawSocket.openUrl(`ws://127.0.0.1:${port}/nobody?vsn=2.0.0`);

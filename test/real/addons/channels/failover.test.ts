@@ -2,20 +2,20 @@ import type { Duplex } from "node:stream";
 import { LongPoll } from "phoenix";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { z } from "zod";
-import { ChannelsStage } from "../../../support/channels-stage.ts";
+import { ChannelsFixture } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { NodeProcess } from "../../../support/node-process.ts";
 import { PhoenixClient, type PhoenixTransport, PresenceView } from "../../../support/phoenix-client.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
 });
 
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** An in-memory replacement for the browser's Web Storage. */
@@ -29,7 +29,7 @@ function memoryStorage(): { readonly kept: Map<string, string>; getItem(key: str
 
 describe("the phoenix client", () => {
   test("the phoenix client's heartbeats keep its connection open beyond the idle timeout", async () => {
-    const { url } = await stage.start({ limits: { idleMs: 1_000 } });
+    const { url } = await fixture.start({ limits: { idleMs: 1_000 } });
     using client = new PhoenixClient(url, "websocket", { heartbeatIntervalMs: 100 });
     let beats = 0;
     client.socket.onMessage((message) => {
@@ -41,7 +41,7 @@ describe("the phoenix client", () => {
   });
 
   test("the phoenix client reconnects and rejoins when heartbeats are not answered", async () => {
-    const { port, app } = await stage.start();
+    const { port, app } = await fixture.start();
     await using proxy = await TcpProxy.start(port);
     using client = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, "websocket", {
       heartbeatIntervalMs: 100,
@@ -58,7 +58,7 @@ describe("the phoenix client", () => {
   });
 
   test("the phoenix client falls back to long polling if WebSockets are blocked, and remembers that", async () => {
-    const { server, app, url } = await stage.start();
+    const { server, app, url } = await fixture.start();
     server.removeAllListeners("upgrade");
     const sessionStorage = memoryStorage();
     const options = { longPollFallbackMs: 2_000, sessionStorage };
@@ -73,7 +73,7 @@ describe("the phoenix client", () => {
   });
 
   test("the phoenix client falls back to long polling when a WebSocket opens too slowly", async () => {
-    const { server, app, url } = await stage.start();
+    const { server, app, url } = await fixture.start();
     const unanswered: Duplex[] = [];
     server.removeAllListeners("upgrade").on("upgrade", (_request, tcp: Duplex) => {
       unanswered.push(tcp.on("error", () => {}));
@@ -90,7 +90,7 @@ describe("the phoenix client", () => {
 
   test("the phoenix client sends its token over both transports", async () => {
     const seen: unknown[] = [];
-    const { url } = await stage.start({
+    const { url } = await fixture.start({
       connect({ params, token }) {
         seen.push({ params, token });
         return { id: "ann" };
@@ -107,7 +107,7 @@ describe("the phoenix client", () => {
 
   test("the phoenix client retries a timed-out join, and ends up joined once", async () => {
     const joining: (() => void)[] = [];
-    const { app, url } = await stage.start();
+    const { app, url } = await fixture.start();
     app.channel("slow", {
       accepts: { x: z.object({ n: z.number() }) },
       emits: {},
@@ -127,8 +127,8 @@ describe("the phoenix client", () => {
 
 describe.each<PhoenixTransport>(["websocket", "longpoll"])("the phoenix client over %s", (transport) => {
   test(`over ${transport}, the phoenix client rejoins on another node when its node drains`, async () => {
-    const leaving = await stage.start();
-    const staying = await stage.start();
+    const leaving = await fixture.start();
+    const staying = await fixture.start();
     const proxy = await TcpProxy.start(leaving.port);
     using client = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, transport);
     const ann = await client.join("room:1");
@@ -144,9 +144,9 @@ describe.each<PhoenixTransport>(["websocket", "longpoll"])("the phoenix client o
   });
 
   test(`over ${transport}, the phoenix client rejoins after its node is killed, and presence converges`, async () => {
-    const staying = await stage.start({ limits: { pollMs: 1_500 } });
+    const staying = await fixture.start({ limits: { pollMs: 1_500 } });
     const script = new URL("../../../support/channels-server.ts", import.meta.url);
-    await using doomed = new NodeProcess("doomed", script, [String(stage.busPort), "doomed"]);
+    await using doomed = new NodeProcess("doomed", script, [String(fixture.busPort), "doomed"]);
     const { port } = await doomed.saw("serving");
     const proxy = await TcpProxy.start(Number(port));
     using annClient = new PhoenixClient(`ws://127.0.0.1:${proxy.port}/socket`, transport);

@@ -2,10 +2,10 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { programOf } from "../../../programs/program.ts";
 import type { ServerReport } from "../../../support/channels-faults-app.ts";
 import {
-  OwnClient,
+  PhoenixRecordingClient,
   type RecordingClient,
   type Request,
-  StockClient,
+  RollcallRecordingClient,
 } from "../../../support/channels-faults-clients.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
@@ -51,7 +51,10 @@ beforeAll(async () => {
   for (const [index, server] of (await Promise.all([1, 2, 3].map(startServer))).entries()) {
     const proxy = own(await TcpProxy.start(server.port));
     const url = `ws://127.0.0.1:${proxy.port}/socket`;
-    const pair = [new OwnClient(`own${index}`, url), new StockClient(`stock${index}`, url)];
+    const pair = [
+      new RollcallRecordingClient(`own${index}`, url),
+      new PhoenixRecordingClient(`stock${index}`, url),
+    ];
     sites.push({ server, proxy, clients: pair });
     clients.push(...pair);
   }
@@ -188,7 +191,7 @@ async function expectInvariants(): Promise<void> {
     const early = succeeded(calls).filter(({ text, shown }) => shown?.includes(text) === false);
     expect(early, `${name}: calls that resolved before the value had them`).toEqual([]);
     // A stock client does not compare versions, so a new server may briefly show it an older value.
-    if (client instanceof StockClient) continue;
+    if (client instanceof PhoenixRecordingClient) continue;
     const lengths = values.map(({ length }) => length);
     expect(lengths, `${name}: never backwards`).toEqual(lengths.toSorted((a, b) => a - b));
   }

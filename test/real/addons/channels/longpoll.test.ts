@@ -2,7 +2,7 @@ import { once } from "node:events";
 import { request } from "node:http";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import type { ConnectRequest } from "../../../../src/channels.ts";
-import { ChannelsStage, nextResponse } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, nextResponse } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RawPoller } from "../../../support/raw-poller.ts";
 import { addSlow } from "../../../support/rooms.ts";
@@ -10,19 +10,19 @@ import { addSlow } from "../../../support/rooms.ts";
 const OK = (response: unknown = {}) => ({ status: "ok", response });
 const ERROR = (reason: string) => ({ status: "error", response: { reason } });
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
 });
 
 afterEach(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 describe("long polling", () => {
   test("a long-polling client can join, push, receive broadcasts and leave", async () => {
-    const { http, app } = await stage.start();
+    const { http, app } = await fixture.start();
     const client = new RawPoller(http);
     expect(await client.begin()).toEqual({
       status: 410,
@@ -47,7 +47,7 @@ describe("long polling", () => {
   });
 
   test("a repeated poll ends a long-polling session that has joined a channel with history", async () => {
-    const { app, http } = await stage.start();
+    const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
     const poll = async (token: unknown) => (await fetch(`${http}/longpoll?vsn=2.0.0&token=${token}`)).json();
@@ -59,20 +59,20 @@ describe("long polling", () => {
   });
 
   test("a long poll returns 204 when it times out without events", async () => {
-    const { http } = await stage.start({ limits: { pollMs: 300 } });
+    const { http } = await fixture.start({ limits: { pollMs: 300 } });
     const client = await RawPoller.open(http);
     expect(await client.poll()).toEqual({ status: 204, token: client.token, messages: [] });
   });
 
   test("long polling answers 200 to a batch in which a join is refused", async () => {
-    const { http } = await stage.start();
+    const { http } = await fixture.start();
     const client = await RawPoller.open(http);
     expect(await client.post(["1", "1", "room:1", "phx_join", { refused: "no" }])).toEqual({ status: 200 });
     expect(await client.take()).toEqual([["1", "1", "room:1", "phx_reply", ERROR("refused")]]);
   });
 
   test("long polling processes only the first 100 frames of a batch", async () => {
-    const { http } = await stage.start({ limits: { eventsPerSecond: 1_000 } });
+    const { http } = await fixture.start({ limits: { eventsPerSecond: 1_000 } });
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
     await client.take();
@@ -83,7 +83,7 @@ describe("long polling", () => {
   });
 
   test("long polling answers a binary frame with an error", async () => {
-    const { http } = await stage.start();
+    const { http } = await fixture.start();
     const client = await RawPoller.open(http);
     await client.post(
       Buffer.concat([Uint8Array.of(0, 1, 1, 6, 4), Buffer.from("12room:1echo"), Uint8Array.of(7)]),
@@ -94,7 +94,7 @@ describe("long polling", () => {
   });
 
   test("long polling accepts a single JSON frame, as older clients send it", async () => {
-    const { http } = await stage.start();
+    const { http } = await fixture.start();
     const client = await RawPoller.open(http);
     const body = JSON.stringify(["1", "1", "room:1", "phx_join", {}]);
     expect(await client.postText(body, "application/json")).toEqual({ status: 200 });
@@ -102,7 +102,7 @@ describe("long polling", () => {
   });
 
   test("an abandoned long-polling session ends with its channels, and then returns 410", async () => {
-    const { app, ended, http } = await stage.start({
+    const { app, ended, http } = await fixture.start({
       limits: { pollMs: 300 },
     });
     const client = await RawPoller.open(http);
@@ -115,8 +115,8 @@ describe("long polling", () => {
   });
 
   test("long polling rejects unknown sessions and sessions of other nodes", async () => {
-    const first = await stage.start();
-    const second = await stage.start();
+    const first = await fixture.start();
+    const second = await fixture.start();
     const client = await RawPoller.open(first.http);
     const elsewhere = new RawPoller(second.http);
     elsewhere.token = client.token;
@@ -127,7 +127,7 @@ describe("long polling", () => {
 
   test("long polling passes an application token to connect(), and accepts its session token in a header", async () => {
     const seen: unknown[] = [];
-    const { http } = await stage.start({
+    const { http } = await fixture.start({
       connect({ params }) {
         seen.push(params);
         return { id: "ann" };
@@ -152,7 +152,7 @@ describe("long polling", () => {
 
   test("long polling returns 403 if connect() refuses, or the version or origin is wrong", async () => {
     const requests: ConnectRequest[] = [];
-    const { http, app } = await stage.start({
+    const { http, app } = await fixture.start({
       connect(given) {
         requests.push(given);
         return given.token === "s3cret" ? { id: "ann" } : undefined;
@@ -169,7 +169,7 @@ describe("long polling", () => {
   });
 
   test("long polling allows cross-origin requests from allowed origins", async () => {
-    const { http } = await stage.start({ origins: ["https://shop.example"] });
+    const { http } = await fixture.start({ origins: ["https://shop.example"] });
     const options = (origin: string) =>
       fetch(`${http}/longpoll?vsn=2.0.0`, { method: "OPTIONS", headers: { origin } });
     const allowed = await options("https://shop.example");
@@ -187,7 +187,7 @@ describe("long polling", () => {
 
   test("long polling returns 408 for a batch while the queue is full, and then recovers", async () => {
     const doing: (() => void)[] = [];
-    const { app, http, server } = await stage.start({
+    const { app, http, server } = await fixture.start({
       limits: { inboundMessages: 2, pollMs: 500, closeMs: 50 },
     });
     addSlow(app, doing);
@@ -212,7 +212,7 @@ describe("long polling", () => {
     ["a line that is too long", `["1","1","room:1","phx_join",{"a":"${"x".repeat(20_000)}"}]`, 413],
     ["a batch that is too long", "x\n".repeat(20_000), 413],
   ])("a long-polling session ends on an invalid frame: %s", async (_what, body, status) => {
-    const { http, app } = await stage.start({
+    const { http, app } = await fixture.start({
       limits: { frameBytes: 10_000, batchBytes: 30_000 },
     });
     const client = await RawPoller.open(http);
@@ -227,7 +227,7 @@ describe("long polling", () => {
   });
 
   test("a long-polling session ends when its outgoing queue overflows", async () => {
-    const { http, app } = await stage.start({ limits: { outboundBytes: 10_000 } });
+    const { http, app } = await fixture.start({ limits: { outboundBytes: 10_000 } });
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
     await client.take();
@@ -237,7 +237,7 @@ describe("long polling", () => {
   });
 
   test("long polling keeps the messages that an aborted poll did not deliver", async () => {
-    const { http, server, app } = await stage.start();
+    const { http, server, app } = await fixture.start();
     const client = await RawPoller.open(http);
     await client.post(["1", "1", "room:1", "phx_join", {}]);
     await client.take();
@@ -253,8 +253,8 @@ describe("long polling", () => {
   });
 
   test("a long-polling session returns 410 after disconnect(id), or when its node stops", async () => {
-    const first = await stage.start();
-    const second = await stage.start();
+    const first = await fixture.start();
+    const second = await fixture.start();
     await second.node.settled();
     const here = await RawPoller.open(first.http);
     const waiting = here.poll();

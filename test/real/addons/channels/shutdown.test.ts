@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
-import { ChannelsStage, type StagedServer } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RawPoller } from "../../../support/raw-poller.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
@@ -8,20 +8,20 @@ import { addSlow } from "../../../support/rooms.ts";
 const REPLY = ["1", "2", "slow", "phx_reply", { status: "ok", response: {} }];
 const RESTART = { code: 1012, reason: "restart" };
 
-let stage: ChannelsStage;
-let staged: StagedServer;
+let fixture: ChannelsFixture;
+let staged: ChannelsNode;
 let running: (() => void)[];
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
   running = [];
-  staged = await stage.start({ limits: { closeMs: 600_000 } });
+  staged = await fixture.start({ limits: { closeMs: 600_000 } });
   addSlow(staged.app, running);
 });
 
 afterEach(async () => {
   finishHandlers();
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 function finishHandlers(): void {

@@ -2,24 +2,24 @@ import type { Server } from "node:http";
 import { connect as connectTcp, type Socket } from "node:net";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { z } from "zod";
-import { ChannelsStage, connectionsOf, nextResponse } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, connectionsOf, nextResponse } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RawPoller } from "../../../support/raw-poller.ts";
 
 /** So long that a test which waits for this timeout fails. */
 const NEVER_MS = 600_000;
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 const open = new Set<Socket>();
 
 beforeEach(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
 });
 
 afterEach(async () => {
   for (const tcp of open) tcp.destroy();
   open.clear();
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 /** Starts a POST request whose body never ends. */
@@ -49,7 +49,7 @@ const heartbeat = (ref: string, text = "") => [null, ref, "phoenix", "heartbeat"
 
 describe("an unfinished long-polling POST", () => {
   test("an unfinished long-polling POST gets 410 as soon as its session ends", async () => {
-    const staged = await stage.start({
+    const staged = await fixture.start({
       limits: { transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const client = await RawPoller.open(staged.http);
@@ -61,7 +61,7 @@ describe("an unfinished long-polling POST", () => {
   });
 
   test("an unfinished long-polling POST gets 413 and ends its session once it is too large", async () => {
-    const staged = await stage.start({
+    const staged = await fixture.start({
       limits: { batchBytes: 1_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const client = await RawPoller.open(staged.http);
@@ -73,7 +73,7 @@ describe("an unfinished long-polling POST", () => {
   });
 
   test("an unfinished long-polling POST times out, and its session stays usable", async () => {
-    const staged = await stage.start({ limits: { transferMs: 500, pollMs: NEVER_MS } });
+    const staged = await fixture.start({ limits: { transferMs: 500, pollMs: NEVER_MS } });
     const client = await RawPoller.open(staged.http);
     const { answer } = await beginPost(staged, client, "[");
     expect(await answer).toBe("");
@@ -82,7 +82,7 @@ describe("an unfinished long-polling POST", () => {
   });
 
   test("an unfinished long-polling POST uses up the shared buffer, so other clients get 408 until it ends", async () => {
-    const staged = await stage.start({
+    const staged = await fixture.start({
       limits: { batchesBytes: 50_000, transferMs: NEVER_MS, pollMs: NEVER_MS },
     });
     const slow = await RawPoller.open(staged.http);
@@ -98,7 +98,7 @@ describe("an unfinished long-polling POST", () => {
 
 test("a poll response that the client does not read times out and is closed", async () => {
   const text = "x".repeat(32 * 1024 * 1024);
-  const { app, http, port, server } = await stage.start({
+  const { app, http, port, server } = await fixture.start({
     limits: { outboundBytes: 2 * text.length, transferMs: 500, pollMs: NEVER_MS },
   });
   app.channel("flood", {

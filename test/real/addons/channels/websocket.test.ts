@@ -1,6 +1,6 @@
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from "vitest";
 import { createPubSub } from "../../../../src/index.ts";
-import { ChannelsStage, type StagedServer } from "../../../support/channels-stage.ts";
+import { ChannelsFixture, type ChannelsNode } from "../../../support/channels-fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RawSocket } from "../../../support/raw-socket.ts";
 
@@ -11,23 +11,23 @@ const INVALID = (message: string) => ({
   response: { outcome: "none", code: "INVALID_ARGUMENT", message },
 });
 
-let stage: ChannelsStage;
+let fixture: ChannelsFixture;
 
 beforeAll(async () => {
-  stage = await ChannelsStage.open();
+  fixture = await ChannelsFixture.open();
 });
 
 afterAll(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 describe("a channel, by WebSocket", () => {
   let ended: string[];
-  let server: StagedServer;
+  let server: ChannelsNode;
   let client: RawSocket;
 
   beforeAll(async () => {
-    server = await stage.start({ limits: { eventsPerSecond: 1_000 } });
+    server = await fixture.start({ limits: { eventsPerSecond: 1_000 } });
     ({ ended } = server);
   });
 
@@ -181,6 +181,6 @@ describe("a channel, by WebSocket", () => {
     await join("room:1", "1");
     createPubSub(server.node, { name: "channels" }).broadcast("room:1", "no event");
     expect(await client.quiet()).toEqual([]);
-    expect(server.complaints.at(-1)).toBe("A message was dropped, because it was not sent by broadcast().");
+    expect(server.problems.at(-1)).toBe("A message was dropped, because it was not sent by broadcast().");
   });
 });

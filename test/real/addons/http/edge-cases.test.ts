@@ -4,22 +4,22 @@ import { startService } from "../../../../src/http.ts";
 import { natsBus, startNode } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HttpClient } from "../../../support/http-client.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 /** Long enough that a session does not expire between two requests on a busy machine. */
 const TTL_MS = 5_000;
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let served: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  served = await stage.serve();
+  fixture = await ServiceFixture.start();
+  served = await fixture.serve();
 });
 
 afterAll(async () => {
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 /** Sends the text, and returns everything that the server sends until it closes the connection. */
@@ -85,7 +85,7 @@ describe("requests of unusual clients", () => {
   });
 
   test("a client that keeps its socket half open does not delay the service's shutdown", async () => {
-    const { service } = await stage.serve();
+    const { service } = await fixture.serve();
     const socket = connect({ port: service.port, host: "127.0.0.1", allowHalfOpen: true });
     let response = "";
     socket.on("data", (data) => {
@@ -122,7 +122,7 @@ describe("requests of unusual clients", () => {
   });
 
   test("event stream clients that do not read are disconnected, even after being replaced", async () => {
-    const { client, node, service } = await stage.serve({
+    const { client, node, service } = await fixture.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
     const session = await client.openSession();
@@ -184,7 +184,7 @@ describe("the end of a session", () => {
   });
 
   test("an HTTP session ends when unread monitor events overflow its inbox", async () => {
-    const { client } = await stage.serve({ limits: { holdings: 10, inboxEvents: 10 } });
+    const { client } = await fixture.serve({ limits: { holdings: 10, inboxEvents: 10 } });
     const gone = await client.openSession();
     await gone.ask("DELETE", "");
     const session = await client.openSession();
@@ -196,7 +196,7 @@ describe("the end of a session", () => {
 
   test("an HTTP session is notified when another client frees its name, but not when it does so itself", async () => {
     const admin = "admin-token-0123456789";
-    const { client } = await stage.serve({ tokens: [{ scope: "admin", token: admin }] });
+    const { client } = await fixture.serve({ tokens: [{ scope: "admin", token: admin }] });
     const owner = new HttpClient(client.url, { authorization: `Bearer ${admin}` });
     const session = await owner.openSession();
     for (const name of ["mine", "theirs"]) await session.ask("PUT", `/names/${name}`);
@@ -211,7 +211,7 @@ describe("the end of a session", () => {
   });
 
   test("a session opened on a draining server receives a draining event", async () => {
-    const { client, service } = await stage.serve();
+    const { client, service } = await fixture.serve();
     service.leave({ deadlineMs: 1_234 });
     const session = await client.openSession();
     using events = session.events();
@@ -220,7 +220,7 @@ describe("the end of a session", () => {
 });
 
 test("an HTTP service that fails to start leaks nothing", async () => {
-  const bus = natsBus({ servers: stage.nats.url });
+  const bus = natsBus({ servers: fixture.nats.url });
   await using node = await startNode({ bus, cluster: "full", limits: { namesPerNode: 0 } });
   await expect(startService(node, { port: 0 })).rejects.toThrow("namesPerNode");
   expect(node.stats().processes).toBe(0);
@@ -228,7 +228,7 @@ test("an HTTP service that fails to start leaks nothing", async () => {
 
 describe("two services on one node", () => {
   test("two HTTP services on one node report readiness independently", async () => {
-    const { client, node, service } = await stage.serve();
+    const { client, node, service } = await fixture.serve();
     const other = await startService(node, { port: 0 });
     expect((await client.get("/readyz")).status).toBe(200);
     await other.close();
@@ -243,7 +243,7 @@ describe("two services on one node", () => {
   });
 
   test("names and groups in all scopes count toward a session's limit", async () => {
-    const { client } = await stage.serve({ scopes: ["extra"], limits: { holdings: 2 } });
+    const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);
     expect([(await put("/groups/a?scope=extra")).status, (await put("/names/b?scope=extra")).status]).toEqual(

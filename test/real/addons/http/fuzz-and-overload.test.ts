@@ -2,7 +2,7 @@ import { connect, type Socket } from "node:net";
 import fc from "fast-check";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 /** Set the variable `FUZZ_REQUESTS` for a longer run. */
@@ -13,19 +13,19 @@ const LIMITS = { requestsPerSecond: 1_000_000, requestBurst: 1_000_000, requestM
 /** Names that only the test registers. Fuzzed requests must not change them. */
 const KEPT = ["kept/1", "kept/2"];
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let served: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  served = await stage.serve({ limits: LIMITS });
+  fixture = await ServiceFixture.start();
+  served = await fixture.serve({ limits: LIMITS });
   const process = served.node.spawn();
   for (const name of KEPT) await served.node.names.register(name, process, { meta: name });
   served.node.groups.join("kept", process);
 });
 
 afterAll(async () => {
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 const hostileText = fc.oneof(
@@ -282,7 +282,7 @@ describe("slow or excessive clients", () => {
   });
 
   test("an HTTP client over the rate limit is asked to retry later", async () => {
-    const { client } = await stage.serve({ limits: { requestsPerSecond: 1, requestBurst: 5 } });
+    const { client } = await fixture.serve({ limits: { requestsPerSecond: 1, requestBurst: 5 } });
     const answers = await Promise.all(Array.from({ length: 10 }, () => client.get("/livez")));
     const refused = answers.filter(({ status }) => status === 429);
     expect(refused.length).toBeGreaterThanOrEqual(4);
@@ -294,7 +294,7 @@ describe("slow or excessive clients", () => {
     ["sessions", { sessions: 2 }],
     ["holdings", { holdings: 3 }],
   ])("an HTTP request over the %s limit is refused, and the error names the limit", async (limit, limits) => {
-    const { client } = await stage.serve({ limits });
+    const { client } = await fixture.serve({ limits });
     const first = await client.openSession();
     const answers = [
       await client.ask("POST", "/v1/sessions"),
@@ -311,7 +311,7 @@ describe("slow or excessive clients", () => {
   });
 
   test("an HTTP session whose client does not read drops and counts messages, and fails calls", async () => {
-    const { client, node } = await stage.serve({ limits: { inboxEvents: 10 } });
+    const { client, node } = await fixture.serve({ limits: { inboxEvents: 10 } });
     const session = await client.openSession();
     for (let message = 0; message < 100; message += 1) {
       node.send(session.pid as never, message);
@@ -328,7 +328,7 @@ describe("slow or excessive clients", () => {
   });
 
   test("an HTTP watch client that does not read is disconnected", async () => {
-    const { node, service } = await stage.serve({ limits: { stallMs: 500 } });
+    const { node, service } = await fixture.serve({ limits: { stallMs: 500 } });
     const process = node.spawn();
     const meta = "x".repeat(8_000);
     for (let batch = 0; batch < 30; batch += 1) {

@@ -3,7 +3,7 @@ import { redisLeases } from "../../../../src/redis.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { HttpClient } from "../../../support/http-client.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 
 async function expectReadiness(
   client: HttpClient,
@@ -24,25 +24,25 @@ async function expectReadiness(
 
 describe("readiness", () => {
   test("readiness fails during a bus outage and then recovers, while liveness stays OK", async () => {
-    await using stage = await ServiceStage.start();
-    const { client } = await stage.serve();
+    await using fixture = await ServiceFixture.start();
+    const { client } = await fixture.serve();
     await expectReadiness(client, 200, []);
-    stage.nats.signal("SIGSTOP");
+    fixture.nats.signal("SIGSTOP");
     await expectReadiness(client, 503, ["bus"]);
     expect((await client.get("/livez")).status).toBe(200);
-    stage.nats.signal("SIGCONT");
+    fixture.nats.signal("SIGCONT");
     await expectReadiness(client, 200, []);
   });
 
   test("readiness fails while a majority of the lease servers is down, and then recovers", async () => {
     const servers = await Promise.all(Array.from({ length: 3 }, () => RedisServer.start()));
     try {
-      await using stage = await ServiceStage.start();
+      await using fixture = await ServiceFixture.start();
       const leases = redisLeases(
         servers.map(({ url }) => url),
         { ttlMs: 2_000 },
       );
-      const { client } = await stage.serve({}, { leases });
+      const { client } = await fixture.serve({}, { leases });
       await expectReadiness(client, 200, []);
       for (const server of servers.slice(1)) server.signal("SIGSTOP");
       await expectReadiness(client, 503, ["leases"]);
@@ -56,9 +56,9 @@ describe("readiness", () => {
 
 describe("metrics", () => {
   test("/metrics reports cluster gauges and counters in the Prometheus format", async () => {
-    await using stage = await ServiceStage.start();
-    const here = await stage.serve();
-    const there = await stage.serve();
+    await using fixture = await ServiceFixture.start();
+    const here = await fixture.serve();
+    const there = await fixture.serve();
     const session = await there.client.openSession();
     await session.ask("PUT", "/names/counted");
     await session.ask("PUT", "/groups/counted");

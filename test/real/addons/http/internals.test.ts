@@ -13,14 +13,14 @@ import {
 } from "../../../../src/index.ts";
 import { createAdapter, createEmitter } from "../../../../src/socket-io.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const Counter = defineObject("counter", { state: () => ({}), calls: { pid: (self) => self.pid } });
 const FORBIDDEN = { status: 403, body: { code: "FORBIDDEN" } };
 const CANDIDATE = { strict: false, runs: false, hands: false };
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let here: Served;
 let there: Served;
 let closeApps: () => Promise<unknown>;
@@ -32,9 +32,9 @@ const post = (path: string, body: object, via = here) => via.client.ask("POST", 
 const publish = (group: string) => post(`/v1/groups/${encodeURIComponent(group)}/publish`, { message: "hi" });
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  here = await stage.serve({ scopes: ["rollcall:objects", "rollcall.service", "other"] });
-  there = await stage.serve();
+  fixture = await ServiceFixture.start();
+  here = await fixture.serve({ scopes: ["rollcall:objects", "rollcall.service", "other"] });
+  there = await fixture.serve();
   there.node.host(Counter);
   there.node.singleton("clock", () => ({ handle: () => "tick" }));
   const io = new Server({ adapter: createAdapter(there.node, { key: "app" }) });
@@ -47,7 +47,7 @@ beforeAll(async () => {
 
 afterAll(async () => {
   await closeApps();
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 test("HTTP clients cannot send to internal processes on any node", async () => {

@@ -1,14 +1,14 @@
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { defineObject } from "../../../../src/index.ts";
 import type { Answer } from "../../../support/http-client.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let served: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  served = await stage.serve();
+  fixture = await ServiceFixture.start();
+  served = await fixture.serve();
   served.node.host(defineObject("box", { state: () => 0, calls: { touch: () => 1 } }));
   await served.node.names.register(
     "sink",
@@ -16,7 +16,7 @@ beforeAll(async () => {
   );
 });
 
-afterAll(() => stage[Symbol.asyncDispose]());
+afterAll(() => fixture[Symbol.asyncDispose]());
 
 /** Returns a string of this many bytes, which is three times as long when URL-encoded. */
 const text = (bytes: number): string => "é".repeat(bytes >> 1) + "x".repeat(bytes & 1);

@@ -57,7 +57,7 @@ describe("the live page and its connection", () => {
     await says(page, "#status-text", /^Live$/);
     expect(await page.locator("#stale").isVisible()).toBe(false);
     expect((await textOf(page, "#timeline")).match(/first/g)).toHaveLength(1);
-    expect(opened?.complaints).toEqual([]);
+    expect(opened?.problems).toEqual([]);
     await service.close();
   });
 
@@ -91,7 +91,7 @@ describe("the live page and its connection", () => {
     await says(page, "#said", "a/b?c#d <b> was evicted.");
     await says(page, "#names-note", "There are no names.");
     expect(node.names.count()).toBe(0);
-    expect(opened?.complaints).toEqual([]);
+    expect(opened?.problems).toEqual([]);
     await service.close();
   });
 
@@ -112,7 +112,7 @@ describe("the live page and its connection", () => {
     holder.exit();
     await says(page, "#names-note", "There are no names.");
     await says(page, "#name-count", /^0$/);
-    expect(opened?.complaints).toEqual([]);
+    expect(opened?.problems).toEqual([]);
     await service.close();
   });
 

@@ -4,7 +4,7 @@ import { defineObject } from "../../../../src/index.ts";
 import { openBrowser } from "../../../support/chromium.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { says, type Visit, visit } from "../../../support/page-visit.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 
 const WIDTHS = [420, 800, 1_400];
 /** Node names of the maximum display width. */
@@ -20,21 +20,21 @@ const CUT_OFF = `(() => {
 })()`;
 
 let browser: Browser;
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 
 beforeAll(async () => {
   browser = await openBrowser();
-  stage = await ServiceStage.start();
+  fixture = await ServiceFixture.start();
 });
 
 afterAll(async () => {
   await browser?.close();
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 test("the dashboard's cluster diagram clips no node, and does not show a stopped node as partitioned", async () => {
-  const [first] = await Promise.all(NAMES.map((name) => stage.serve({}, { name })));
-  const last = await stage.serve({}, { name: "leaving" });
+  const [first] = await Promise.all(NAMES.map((name) => fixture.serve({}, { name })));
+  const last = await fixture.serve({}, { name: "leaving" });
   const visits: Visit[] = [];
   for (const width of WIDTHS)
     visits.push(await visit(browser, `${first?.service.url}/`, { viewport: { width, height: 900 } }));
@@ -49,16 +49,16 @@ test("the dashboard's cluster diagram clips no node, and does not show a stopped
   await last.service.close();
   await last.node.stop();
   await whole("All 3 nodes are reachable");
-  for (const { complaints, page } of visits) {
+  for (const { problems, page } of visits) {
     expect(await page.locator("#nodes .node.left").count()).toBe(1);
     expect(await page.locator("#links line").count()).toBe(2);
     expect(await page.locator("#rift").getAttribute("d")).toBe("");
-    expect(complaints).toEqual([]);
+    expect(problems).toEqual([]);
   }
 });
 
 test("the dashboard's cluster diagram shows the object count of a node without names", async () => {
-  const { node, service } = await stage.serve({}, { cluster: "objects", name: "worker" });
+  const { node, service } = await fixture.serve({}, { cluster: "objects", name: "worker" });
   const List = defineObject("list", { state: () => 0, calls: { touch: () => undefined } });
   node.host(List);
   for (const key of ["a", "b"]) await node.object(List, key).touch();

@@ -13,10 +13,10 @@ import {
 } from "../../../../src/index.ts";
 import { memoryLeases } from "../../../../src/testing.ts";
 import { openBrowser } from "../../../support/chromium.ts";
-import { rollcallHere } from "../../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
-import { LiveStage, MARKUP } from "../../../support/live-stage.ts";
+import { HTML_NAME, LivePageFixture } from "../../../support/live-page-fixture.ts";
 import { DESKTOP, giveToken, PHONE, says, textOf, type Visit, visit } from "../../../support/page-visit.ts";
 
 let browser: Browser;
@@ -39,12 +39,12 @@ async function fits(page: Page): Promise<boolean> {
 }
 
 describe("the live page during a partition", () => {
-  let stage: LiveStage;
+  let fixture: LivePageFixture;
   let visits: Readonly<Record<"desktop" | "phone" | "dark", Visit>>;
 
   beforeAll(async () => {
-    stage = await LiveStage.start();
-    const { url } = stage.service;
+    fixture = await LivePageFixture.start();
+    const { url } = fixture.service;
     visits = {
       desktop: await visit(browser, `${url}/`, { ...DESKTOP, colorScheme: "light" }),
       phone: await visit(browser, `${url}/`, { ...PHONE, colorScheme: "dark" }),
@@ -54,7 +54,7 @@ describe("the live page during a partition", () => {
 
   afterAll(async () => {
     for (const { page } of Object.values(visits ?? {})) await page.context().close();
-    await stage?.stop();
+    await fixture?.stop();
   });
 
   const everywhere = async (where: string, text: string | RegExp): Promise<void> => {
@@ -84,7 +84,7 @@ describe("the live page during a partition", () => {
 
   test("the live dashboard escapes markup and invisible characters in names", async () => {
     const { page } = visits.desktop;
-    await says(page, "#name-rows", MARKUP);
+    await says(page, "#name-rows", HTML_NAME);
     await says(page, "#name-rows", "pay\\u{202e}gnillib\\u{202c}/\\u{200b}due");
     expect(await page.locator("main img").count()).toBe(0);
     expect(await page.title()).toBe("Rollcall");
@@ -97,12 +97,12 @@ describe("the live page during a partition", () => {
   });
 
   test("the live dashboard shows a partition while it lasts", async () => {
-    stage.split();
+    fixture.split();
     await everywhere("#headline", /^\d of 5 nodes (is|are) reachable/);
     await everywhere("#headline", "3 of 5 nodes are reachable");
-    const billing = stage.node("cairo").spawn();
-    await eventually(() => stage.node("cairo").names.whereis("billing") === undefined);
-    await stage.node("cairo").names.register("billing", billing);
+    const billing = fixture.node("cairo").spawn();
+    await eventually(() => fixture.node("cairo").names.whereis("billing") === undefined);
+    await fixture.node("cairo").names.register("billing", billing);
     const { page } = visits.desktop;
     await everywhere(
       "#details",
@@ -113,24 +113,24 @@ describe("the live page during a partition", () => {
     expect(await page.locator("#links line").count()).toBe(2);
     await says(page, "#timeline", "billing failed over from delhi to cairo");
     await says(page, "#timeline", /names of perth removed/);
-    const taken = await stage
+    const taken = await fixture
       .node("oslo")
-      .strictNames.register("ledger", stage.node("oslo").spawn(), { wait: true });
+      .strictNames.register("ledger", fixture.node("oslo").spawn(), { wait: true });
     await says(page, "#timeline", `ledger moved from perth to oslo, token ${taken.token}`);
     await expectToFit();
   });
 
   test("the live dashboard shows earlier events to a browser that opens it late", async () => {
-    const late = await visit(browser, `${stage.service.url}/`, DESKTOP);
+    const late = await visit(browser, `${fixture.service.url}/`, DESKTOP);
     await says(late.page, "#headline", "3 of 5 nodes are reachable");
     await says(late.page, "#details", /delhi and perth stopped answering .* and 9 memberships removed/);
     await says(late.page, "#timeline", "billing failed over from delhi to cairo");
-    expect(late.complaints).toEqual([]);
+    expect(late.problems).toEqual([]);
     await late.page.context().close();
   });
 
   test("the live dashboard shows a healed partition, and how each name conflict was resolved", async () => {
-    stage.heal();
+    fixture.heal();
     await everywhere("#headline", "All 5 nodes are reachable again");
     await everywhere("#clash-rows", /billing.*delhi keeps it, cairo loses it/);
     await everywhere("#details", /delhi and perth were away for \d+ s\. 1 name clash settled\./);
@@ -143,7 +143,7 @@ describe("the live page during a partition", () => {
   test("the live dashboard's timeline can be paused and filtered", async () => {
     const { page } = visits.desktop;
     await page.getByRole("button", { name: "Hold" }).click();
-    await stage.node("lima").names.register("late", stage.node("lima").spawn());
+    await fixture.node("lima").names.register("late", fixture.node("lima").spawn());
     await says(page, "#name-rows", "late");
     expect(await textOf(page, "#timeline")).not.toContain("late");
     await page.getByRole("button", { name: "Continue" }).click();
@@ -163,19 +163,19 @@ describe("the live page during a partition", () => {
     expect(await page.locator("#object-card, #singleton-card").filter({ visible: true }).count()).toBe(0);
     const Room = defineObject("room", {
       state: (key: Key) => {
-        if (key === "cellar") throw new Error(`${MARKUP} is flooded`);
+        if (key === "cellar") throw new Error(`${HTML_NAME} is flooded`);
         return { guests: 0 };
       },
       calls: { enter: (self) => (self.state.guests += 1) },
     });
-    const [cairo, lima] = [stage.node("cairo"), stage.node("lima")];
+    const [cairo, lima] = [fixture.node("cairo"), fixture.node("lima")];
     lima.host(Room);
     lima.singleton("clock", () => ({}));
     await eventually(() => cairo.groups.count("objects:room") === 1);
     await cairo.object(Room, "attic").enter();
     await expect(cairo.object(Room, "cellar").enter()).rejects.toThrow("flooded");
     await says(page, "#object-rows", /^room AP lima 1 object, \d shards? · in memory/);
-    await says(page, "#object-rows", `cellar could not start (1 time): ${MARKUP} is flooded`);
+    await says(page, "#object-rows", `cellar could not start (1 time): ${HTML_NAME} is flooded`);
     await says(page, "#singleton-rows", "clock AP runs on lima");
     cairo.singleton("clock", () => ({}));
     await says(page, "#singleton-rows", "runs on lima · standing by: cairo");
@@ -183,7 +183,7 @@ describe("the live page during a partition", () => {
   });
 
   test("the live dashboard logs no browser errors, and contacts no other host", () => {
-    for (const { complaints } of Object.values(visits)) expect(complaints).toEqual([]);
+    for (const { problems } of Object.values(visits)) expect(problems).toEqual([]);
   });
 });
 
@@ -206,7 +206,7 @@ describe("the rows of the live page", () => {
   let old: ClusterNode;
   let service: Service;
   let page: Page;
-  let complaints: readonly string[];
+  let problems: readonly string[];
 
   beforeAll(async () => {
     busPort = await freePort();
@@ -221,7 +221,7 @@ describe("the rows of the live page", () => {
     for (const node of [web, worker]) node.host(Cart, { store });
     await eventually(() => [web, worker].every((node) => node.groups.count("objects:cart") === 2));
     for (let key = 0; key < 60; key += 1) await web.object(Cart, `user-${key}`).add("tea");
-    await web.object(Cart, MARKUP).add(MARKUP);
+    await web.object(Cart, HTML_NAME).add(HTML_NAME);
     await web.object(Cart, ["eu", "a/b"]).add("rice");
     await web.object(Cart, "user-1").checkout();
     await expect(web.object(Cart, "user-1").redeem()).rejects.toThrow("expired");
@@ -230,7 +230,7 @@ describe("the rows of the live page", () => {
       { scope: "admin", token: ADMIN },
     ] as const;
     service = await startService(web, { port: 0, tokens });
-    ({ complaints, page } = await visit(browser, `${service.url}/`, PHONE));
+    ({ problems, page } = await visit(browser, `${service.url}/`, PHONE));
     await says(page, "#status-text", "Token needed");
     await giveToken(page, READ);
   });
@@ -263,7 +263,7 @@ describe("the rows of the live page", () => {
     await page.getByRole("button", { name: "More keys" }).click();
     await says(page, ".states", /62 keys$/);
     await row(".keys", "<img").click();
-    await says(page, ".keys", JSON.stringify(MARKUP));
+    await says(page, ".keys", JSON.stringify(HTML_NAME));
     await row(".keys", '["eu","a/b"]').click();
     await says(page, ".keys", '"rice"');
     expect(await page.locator("main img").count()).toBe(0);
@@ -276,12 +276,12 @@ describe("the rows of the live page", () => {
   });
 
   test("a group row on the live dashboard opens by keyboard, and keeps focus when it moves", async () => {
-    for (const group of ["large", "large", MARKUP])
+    for (const group of ["large", "large", HTML_NAME])
       worker.groups.join(group, worker.spawn(), { meta: "<b>tea</b>" });
     await says(page, "#group-rows", /^large 2 .*<img/);
     await row("#group-rows", "<img").press("Enter");
     await says(page, "#group-rows .members", /^worker@\w+\/\w+ "<b>tea<\/b>"$/);
-    for (const node of [web, old]) node.groups.join(MARKUP, node.spawn());
+    for (const node of [web, old]) node.groups.join(HTML_NAME, node.spawn());
     await says(page, "#group-rows", /^<img.* old@.* web@.* worker@.* 3 members large 2/);
     await page.keyboard.press("Space");
     await page.locator(".members").waitFor({ state: "detached" });
@@ -309,7 +309,7 @@ describe("the rows of the live page", () => {
 
   test("a switch on the live dashboard shows internal groups and command-line nodes", async () => {
     const variables = { ROLLCALL_CLUSTER: "shop", ROLLCALL_BUS_PORT: String(busPort) };
-    expect((await rollcallHere(["nodes"], variables)).stdout).toContain("worker");
+    expect((await rollcallInProcess(["nodes"], variables)).stdout).toContain("worker");
     await eventually(() => web.nodes().length === 3);
     await web.names.register("after", web.spawn());
     await says(page, "#timeline", "after (AP) registered");
@@ -319,6 +319,6 @@ describe("the rows of the live page", () => {
     await says(page, "#group-rows", /objects:cart.*singleton:billing/);
     await says(page, "#node-list", "rollcall-cli-");
     await says(page, "#timeline", "Node rollcall-cli-");
-    expect(complaints).toEqual([]);
+    expect(problems).toEqual([]);
   });
 });

@@ -2,7 +2,7 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { z } from "zod";
 import { checked, defineObject, type Key } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const List = defineObject("list", {
@@ -21,20 +21,20 @@ const List = defineObject("list", {
 });
 const HOME = { object: "list", key: "home" };
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let here: Served;
 let there: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  here = await stage.serve();
-  there = await stage.serve();
+  fixture = await ServiceFixture.start();
+  here = await fixture.serve();
+  there = await fixture.serve();
   there.node.host(List);
   await eventually(() => here.node.groups.count("objects:list") === 1);
 });
 
 afterAll(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
 });
 
 const call = (to: object, message: unknown, timeoutMs = 5_000) =>

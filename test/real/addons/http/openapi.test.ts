@@ -1,7 +1,7 @@
 import { Validator } from "@seriousme/openapi-schema-validator";
 import { expect, test } from "vitest";
 import { ownerOfSession } from "../../../../src/addons/http/sessions/session-id.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 
 interface Operation {
   readonly operationId?: string;
@@ -27,8 +27,8 @@ interface Document {
 }
 
 test("/openapi.json is valid, and documents every route with its errors and examples", async () => {
-  await using stage = await ServiceStage.start();
-  const { client } = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const { client } = await fixture.serve();
   const document = (await client.get("/openapi.json")).body as unknown as Document;
   const result = await new Validator().validate(document as never);
   expect(result.errors ?? []).toEqual([]);

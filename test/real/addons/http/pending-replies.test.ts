@@ -1,10 +1,10 @@
 import { expect, test } from "vitest";
 import type { Pid } from "../../../../src/index.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 
 test("an HTTP call over the pendingReplies limit is refused, and the error names the limit", async () => {
-  await using stage = await ServiceStage.start();
-  const { client, node } = await stage.serve({ limits: { pendingReplies: 1 } });
+  await using fixture = await ServiceFixture.start();
+  const { client, node } = await fixture.serve({ limits: { pendingReplies: 1 } });
   const session = await client.openSession();
   node.call(session.pid as Pid, "first").catch(() => undefined);
   await expect(node.call(session.pid as Pid, "second")).rejects.toThrow("limits.pendingReplies is 1");

@@ -2,7 +2,7 @@ import { get } from "node:http";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { type ProbeOptions, type ServiceOptions, startProbes, startService } from "../../../../src/http.ts";
 import { natsBus, startNode } from "../../../../src/index.ts";
-import { rollcallHere } from "../../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
@@ -125,7 +125,8 @@ describe("the probe port of rollcall serve", () => {
     await using node = await newNode();
     await using taken = await startProbes(node, { port: 0 });
     const variables = { NATS_URL: nats.url, ROLLCALL_PROBE_PORT: "0" };
-    const serve = (port: string) => rollcallHere(["serve", "--port", "0", "--probe-port", port], variables);
+    const serve = (port: string) =>
+      rollcallInProcess(["serve", "--port", "0", "--probe-port", port], variables);
     expect(await serve("http")).toMatchObject({
       code: 2,
       stderr: expect.stringContaining('--probe-port is "http"'),

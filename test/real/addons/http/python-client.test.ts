@@ -1,8 +1,8 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { afterEach, expect, test } from "vitest";
-import { endWithUs } from "../../../support/end-with-us.ts";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { killOnExit } from "../../../support/kill-on-exit.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
 
 const running = new Set<ChildProcess>();
@@ -21,7 +21,7 @@ class Python {
     const env = { ...process.env, PYTHONDONTWRITEBYTECODE: "1" };
     this.#child = spawn("python3", ["examples/python-client/echo.py", "--url", url, ...words], { env });
     running.add(this.#child);
-    endWithUs(this.#child);
+    killOnExit(this.#child);
     for (const stream of [this.#child.stdout, this.#child.stderr])
       stream?.on("data", (data: Buffer) => {
         this.output += data.toString();
@@ -45,9 +45,9 @@ function holder({ node }: Served, name: string): unknown {
 }
 
 test("the Python client registers, joins, receives a broadcast, answers a call, and loses its name when killed", async () => {
-  await using stage = await ServiceStage.start();
-  const here = await stage.serve();
-  const there = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const here = await fixture.serve();
+  const there = await fixture.serve();
   const python = new Python(here.service.url, "--ttl", "1", "py/1", "pythons");
   await python.says("ready");
   await eventually(() => holder(there, "py/1") !== undefined);
@@ -62,8 +62,8 @@ test("the Python client registers, joins, receives a broadcast, answers a call, 
 });
 
 test("the Python client releases its name on Ctrl-C, and reports a name that is taken", async () => {
-  await using stage = await ServiceStage.start();
-  const here = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const here = await fixture.serve();
   const python = new Python(here.service.url, "--ttl", "3600", "py/2", "pythons");
   await python.says("ready");
   const second = new Python(here.service.url, "py/2", "pythons");
@@ -75,8 +75,8 @@ test("the Python client releases its name on Ctrl-C, and reports a name that is 
 });
 
 test("the Python client is notified when the server ends its session", async () => {
-  await using stage = await ServiceStage.start();
-  const here = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const here = await fixture.serve();
   const python = new Python(here.service.url, "py/3", "pythons");
   await python.says("ready");
   // The program starts reading events only after it has printed that line.
@@ -88,8 +88,8 @@ test("the Python client is notified when the server ends its session", async () 
 });
 
 test("the Python client stops reconnecting when its session has expired", async () => {
-  await using stage = await ServiceStage.start();
-  const here = await stage.serve();
+  await using fixture = await ServiceFixture.start();
+  const here = await fixture.serve();
   await using proxy = await TcpProxy.start(here.service.port);
   const python = new Python(`http://127.0.0.1:${proxy.port}`, "--ttl", "1", "py/4", "pythons");
   await python.says("ready");

@@ -1,10 +1,10 @@
 import { expect, test, vi } from "vitest";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 
 test("an HTTP session's limit on names and groups is exact, without listing them for each request", async () => {
   const holdings = 100;
-  await using stage = await ServiceStage.start();
-  const { client, node } = await stage.serve({ limits: { holdings } });
+  await using fixture = await ServiceFixture.start();
+  const { client, node } = await fixture.serve({ limits: { holdings } });
   const session = await client.openSession();
   const put = async (path: string) => (await session.ask("PUT", path)).status;
   const lists = [vi.spyOn(node.names, "namesOf"), vi.spyOn(node.groups, "groupsOf")];
@@ -18,8 +18,8 @@ test("an HTTP session's limit on names and groups is exact, without listing them
 });
 
 test("an HTTP session at its limit can rejoin a group that it is already in", async () => {
-  await using stage = await ServiceStage.start();
-  const { client, node } = await stage.serve({ limits: { holdings: 1 } });
+  await using fixture = await ServiceFixture.start();
+  const { client, node } = await fixture.serve({ limits: { holdings: 1 } });
   const session = await client.openSession();
   for (const meta of [1, 2]) expect((await session.ask("PUT", "/groups/a", { meta })).status).toBe(201);
   expect(node.groups.members("a")).toMatchObject([{ meta: 2, joins: 1 }]);

@@ -3,25 +3,25 @@ import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import type { Pid } from "../../../../src/index.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { HttpClient, HttpSession } from "../../../support/http-client.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 /* These tests send a session's requests to any server, as a load balancer or the workers of `node:cluster` would. */
 
 const WRITE = "write-token-0123456789";
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let home: Served;
 let other: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  home = await stage.serve();
-  other = await stage.serve();
+  fixture = await ServiceFixture.start();
+  home = await fixture.serve();
+  other = await fixture.serve();
 });
 
 afterAll(async () => {
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 /** Opens a session on one server, and returns a client that reaches it through another. */
@@ -125,7 +125,7 @@ describe("a session owned by another server", () => {
   });
 
   test("a forwarded WebSocket is closed when the session's server closes, even if the client is unresponsive", async () => {
-    const third = await stage.serve();
+    const third = await fixture.serve();
     const { at } = await openedAt(third);
     // This client answers neither pings nor close frames.
     const client = connect(other.service.port, "127.0.0.1");
@@ -142,7 +142,7 @@ describe("a session owned by another server", () => {
   });
 
   test("a request for a session whose server is gone gets an error that says so", async () => {
-    const third = await stage.serve();
+    const third = await fixture.serve();
     const { away } = await openedAt(third);
     await third.service.close();
     const gone = await away.ask("PUT", "/names/late");
@@ -161,7 +161,7 @@ describe("a session owned by another server", () => {
 
 describe("the forwarding server", () => {
   test("a server that forwards session requests checks tokens and bodies by its own rules", async () => {
-    const strict = await stage.serve({
+    const strict = await fixture.serve({
       tokens: [{ scope: "write", token: WRITE }],
       limits: { bodyBytes: 1_000 },
     });
@@ -182,7 +182,7 @@ describe("the forwarding server", () => {
   });
 
   test("per-client rate limits also count requests forwarded to another server", async () => {
-    const limited = await stage.serve({ limits: { requestsPerSecond: 1, requestBurst: 3 } });
+    const limited = await fixture.serve({ limits: { requestsPerSecond: 1, requestBurst: 3 } });
     const { away: back } = await openedAt(limited, home);
     const { away } = await openedAt(home, limited);
     const answers = await Promise.all(Array.from({ length: 4 }, () => away.ask("GET", "")));
@@ -193,7 +193,7 @@ describe("the forwarding server", () => {
   });
 
   test("a server limits the session requests that it forwards and accepts, and refuses the excess", async () => {
-    const full = await stage.serve({ limits: { connections: 2 } });
+    const full = await fixture.serve({ limits: { connections: 2 } });
     const { away } = await openedAt(full);
     const { at } = await openedAt(home);
     // Pipelines the requests on one connection.
@@ -223,7 +223,7 @@ describe("the forwarding server", () => {
   });
 
   test("a forwarding server that shuts down sends waiting clients to another server", async () => {
-    const leaving = await stage.serve();
+    const leaving = await fixture.serve();
     const { at, away } = await openedAt(home, leaving);
     const polled = away.ask("GET", "/events?waitMs=60000");
     await eventually(async () => (await at.ask("GET", "")).body["expiresInMs"] === null);

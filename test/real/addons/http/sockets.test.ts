@@ -1,24 +1,24 @@
 import { connect } from "node:net";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const ADMIN = "admin-token-0123456789";
 const READER = "reader-token-0123456789";
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let here: Served;
 let there: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  here = await stage.serve();
-  there = await stage.serve();
+  fixture = await ServiceFixture.start();
+  here = await fixture.serve();
+  there = await fixture.serve();
 });
 
 afterAll(async () => {
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 function holder(name: string): unknown {
@@ -135,7 +135,7 @@ describe("WebSocket authorization", () => {
   let guarded: Served;
 
   beforeAll(async () => {
-    guarded = await stage.serve({
+    guarded = await fixture.serve({
       tokens: [
         { scope: "admin", token: ADMIN },
         { scope: "read", token: READER },
@@ -183,7 +183,7 @@ describe("WebSocket authorization", () => {
   test("cross-origin requests are refused unless allowed, and allowed ones get CORS headers", async () => {
     const page = { headers: { origin: "https://pages.example" } };
     expect((await fetch(`${here.service.url}/v1/nodes`, page)).status).toBe(403);
-    const { service } = await stage.serve({ origins: ["https://pages.example"] });
+    const { service } = await fixture.serve({ origins: ["https://pages.example"] });
     const answer = await fetch(`${service.url}/v1/nodes`, page);
     expect([answer.status, answer.headers.get("access-control-allow-origin")]).toEqual([
       200,
@@ -209,7 +209,7 @@ describe("WebSocket authorization", () => {
   });
 
   test("an unresponsive WebSocket does not block the service from closing", async () => {
-    const { service } = await stage.serve();
+    const { service } = await fixture.serve();
     const socket = connect(service.port, "127.0.0.1");
     const handshake = [
       "GET /v1/socket HTTP/1.1",

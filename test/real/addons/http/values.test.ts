@@ -2,19 +2,19 @@ import { connect } from "node:net";
 import { brotliCompressSync, deflateRawSync, deflateSync, gzipSync } from "node:zlib";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const ID = "1234567890123456789";
 const CALL = '{"to":{"name":"echo"},"message":"café"}';
 const ADMIN = "admin/token+0123456789==";
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let served: Served;
 
 beforeAll(async () => {
-  stage = await ServiceStage.start();
-  served = await stage.serve({
+  fixture = await ServiceFixture.start();
+  served = await fixture.serve({
     tokens: [{ scope: "admin", token: ADMIN }],
     hosts: ["rollcall.example"],
   });
@@ -25,7 +25,7 @@ beforeAll(async () => {
 });
 
 afterAll(async () => {
-  await stage?.[Symbol.asyncDispose]();
+  await fixture?.[Symbol.asyncDispose]();
 });
 
 interface Reply {
@@ -216,12 +216,12 @@ describe("behind a proxy", () => {
 
   test("the HTTP keep-alive timeout is configurable, and by default exceeds that of load balancers", async () => {
     expect((await ask("GET", "/livez")).headers.get("keep-alive")).toBe("timeout=75");
-    const { service } = await stage.serve({ limits: { keepAliveMs: 5_000 } });
+    const { service } = await fixture.serve({ limits: { keepAliveMs: 5_000 } });
     expect((await fetch(`${service.url}/livez`)).headers.get("keep-alive")).toBe("timeout=5");
   });
 
   test("an HTTP service on another local address accepts requests for its own URL", async () => {
-    const { service } = await stage.serve({ host: "127.0.0.2" });
+    const { service } = await fixture.serve({ host: "127.0.0.2" });
     expect((await fetch(`${service.url}/v1/nodes`)).status).toBe(200);
   });
 });

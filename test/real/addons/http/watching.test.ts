@@ -3,8 +3,8 @@ import { describe, expect, test } from "vitest";
 import { eventually } from "../../../support/eventually.ts";
 import { HttpClient, type SseEvent, SseText } from "../../../support/http-client.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 import { ServiceProcess } from "../../../support/service-process.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
 import { SocketClient } from "../../../support/socket-client.ts";
 
 const SESSIONS = 200;
@@ -169,8 +169,8 @@ function same(one: ReadonlyMap<string, unknown>, other: ReadonlyMap<string, unkn
 
 describe("a watch", () => {
   test("HTTP watches stream changes of groups, nodes and the timeline", async () => {
-    await using stage = await ServiceStage.start();
-    const { client, node } = await stage.serve();
+    await using fixture = await ServiceFixture.start();
+    const { client, node } = await fixture.serve();
     using groups = client.stream("/v1/watch/groups?prefix=a");
     using one = client.stream("/v1/watch/names?key=n1");
     using nodes = client.stream("/v1/watch/nodes");
@@ -182,7 +182,7 @@ describe("a watch", () => {
     node.groups.update("a", process, () => 2);
     await node.names.register("n1", process);
     await node.names.register("n12", process);
-    const other = await stage.serve();
+    const other = await fixture.serve();
     await nodes.saw(({ data, event }) => event === "up" && data["id"] === other.node.id);
     await other.node.stop();
     await nodes.saw(({ data, event }) => event === "down" && data["id"] === other.node.id);
@@ -206,14 +206,14 @@ describe("a watch", () => {
     ["/v1/watch/nothing", 400],
     ["/v1/watch/names?scope=unknown", 404],
   ])("an HTTP watch at %s is refused with status %d", async (path, status) => {
-    await using stage = await ServiceStage.start();
-    const { client } = await stage.serve();
+    await using fixture = await ServiceFixture.start();
+    const { client } = await fixture.serve();
     expect((await client.get(path)).status).toBe(status);
   });
 
   test("a HEAD request does not open an HTTP watch", async () => {
-    await using stage = await ServiceStage.start();
-    const { service } = await stage.serve();
+    await using fixture = await ServiceFixture.start();
+    const { service } = await fixture.serve();
     const response = await fetch(`${service.url}/v1/watch/names`, { method: "HEAD" });
     expect([response.status, response.headers.get("content-type")]).toEqual([200, "text/event-stream"]);
     const metrics = await (await fetch(`${service.url}/metrics`)).text();
@@ -221,8 +221,8 @@ describe("a watch", () => {
   });
 
   test("an HTTP watch over the limit is refused until another watcher disconnects", async () => {
-    await using stage = await ServiceStage.start();
-    const { client } = await stage.serve({ limits: { watchers: 1 } });
+    await using fixture = await ServiceFixture.start();
+    const { client } = await fixture.serve({ limits: { watchers: 1 } });
     using one = client.stream("/v1/watch/names");
     await one.saw(({ event }) => event === "state");
     expect(await client.get("/v1/watch/names")).toMatchObject({

@@ -19,7 +19,7 @@ import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { DEFAULT_LEASE_SETTINGS } from "../../../../src/lease/settings.ts";
 import { openTelemetry } from "../../../../src/otel.ts";
 import { CuttableLeases } from "../../../../src/testing/memory-leases.ts";
-import { ServiceStage } from "../../../support/service-stage.ts";
+import { ServiceFixture } from "../../../support/service-fixture.ts";
 import { Shells } from "../../../support/shells.ts";
 
 class Reader extends MetricReader {
@@ -251,9 +251,9 @@ test.each<[string, Telemetry]>([
 });
 
 test("the HTTP service continues the trace of a traceparent header, and serves metrics", async () => {
-  const stage = await ServiceStage.start();
+  const fixture = await ServiceFixture.start();
   try {
-    const { node, service } = await stage.serve({}, { name: "web", telemetry: openTelemetry() });
+    const { node, service } = await fixture.serve({}, { name: "web", telemetry: openTelemetry() });
     node.host(Stock);
     const [traceId, spanId] = ["1".repeat(32), "2".repeat(16)];
     for (const traceparent of [
@@ -278,6 +278,6 @@ test("the HTTP service continues the trace of a traceparent header, and serves m
     expect(text).toContain(`\nrollcall_object_call_duration_seconds_bucket{${labels},le="+Inf"} 3\n`);
     expect(text).toContain('\nrollcall_calls_total{target="process"} 0\n');
   } finally {
-    await stage[Symbol.asyncDispose]();
+    await fixture[Symbol.asyncDispose]();
   }
 });

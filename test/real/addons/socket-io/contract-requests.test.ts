@@ -1,7 +1,7 @@
 import { instrument } from "@socket.io/admin-ui";
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
-import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { fixturePerTest, next, receivedFrom, roundTrip } from "./fixture.ts";
 
 const fixture = fixturePerTest();
@@ -15,7 +15,7 @@ describe.concurrent("requests", () => {
       await fixture().guest(c, ["x"]),
     ];
     const ids = guests.map(({ socket }) => socket.id);
-    const patient = a.io.timeout(PATIENCE_MS);
+    const patient = a.io.timeout(WAIT_TIMEOUT_MS);
     expect((await patient.emitWithAck("ask")).sort()).toEqual(ids.toSorted());
     expect((await patient.to("x").emitWithAck("ask")).sort()).toEqual(ids.slice(1).sort());
     expect(await patient.local.emitWithAck("ask")).toEqual(ids.slice(0, 1));
@@ -58,7 +58,7 @@ describe.concurrent("requests", () => {
     const guest = await fixture().guest(b);
     const [remote = expect.unreachable()] = await a.io.fetchSockets();
     const ask = (timeoutMs: number): Promise<unknown> => remote.timeout(timeoutMs).emitWithAck("ask");
-    expect(await ask(PATIENCE_MS)).toBe(guest.socket.id);
+    expect(await ask(WAIT_TIMEOUT_MS)).toBe(guest.socket.id);
     remote.join(["x", "y"]);
     remote.leave("y");
     remote.emit("say", 1);

@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { adapterOf } from "../../../../src/socket-io.ts";
-import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { fixturePerTest, next, range, receivedFrom, roundTrip } from "./fixture.ts";
 
 const fixture = fixturePerTest();
@@ -36,8 +36,8 @@ describe.concurrent("routing", () => {
     proxy.stall();
     guest.socket.join("x");
     for (const index of range(3)) a.io.to("x").emit("say", index);
-    const answers = a.io.to("x").timeout(PATIENCE_MS).emitWithAck("ask");
-    const sockets = a.io.in("x").timeout(PATIENCE_MS).fetchSockets();
+    const answers = a.io.to("x").timeout(WAIT_TIMEOUT_MS).emitWithAck("ask");
+    const sockets = a.io.in("x").timeout(WAIT_TIMEOUT_MS).fetchSockets();
     proxy.heal();
     expect(await receivedFrom(a, guest)).toEqual([range(3)]);
     expect([await answers, (await sockets).length]).toEqual([[guest.socket.id], 1]);

@@ -2,7 +2,7 @@ import { describe, expect, test } from "vitest";
 import { LimitExceededError } from "../../../../src/index.ts";
 import { adapterOf } from "../../../../src/socket-io.ts";
 import { programOf } from "../../../programs/program.ts";
-import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { OsProcess } from "../../../support/os-process.ts";
 import {
@@ -54,8 +54,8 @@ describe.concurrent("faults", () => {
     await eventually(() => adapterOf(a.io).socketCount() === 2);
     const [lost = expect.unreachable()] = await a.io.except(survivor.socket.id).fetchSockets();
     victim.signal("SIGSTOP");
-    const sockets = a.io.timeout(PATIENCE_MS).fetchSockets();
-    const acks = a.io.timeout(PATIENCE_MS).emitWithAck("ask");
+    const sockets = a.io.timeout(WAIT_TIMEOUT_MS).fetchSockets();
+    const acks = a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("ask");
     const answers = a.io.serverSideEmitWithAck("ask");
     const single = expect(lost.timeout(2_000).emitWithAck("ask")).rejects.toThrow("timed out");
     await victim.kill();
@@ -122,7 +122,7 @@ describe.concurrent("faults", () => {
 
   test("emitWithAck is buffered for an unreachable Socket.IO server", async () => {
     const { a, guest, heal } = await cutOff({});
-    expect(await a.io.timeout(PATIENCE_MS).emitWithAck("say", "asked")).toEqual([]);
+    expect(await a.io.timeout(WAIT_TIMEOUT_MS).emitWithAck("say", "asked")).toEqual([]);
     await heal();
     expect((await receivedFrom(a, guest)).flat()[0]).toBe("asked");
   });

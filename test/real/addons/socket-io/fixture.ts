@@ -12,7 +12,7 @@ import {
   createEmitter,
   type Emitter,
 } from "../../../../src/socket-io.ts";
-import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 import { NatsServer } from "../../../support/nats-server.ts";
 import { perTest } from "../../../support/per-test.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";
@@ -20,9 +20,9 @@ import { TcpProxy } from "../../../support/tcp-proxy.ts";
 /** Long timeouts, so that no node is declared down on a busy machine. */
 const LONG_TIMEOUTS = {
   discoveryMs: 20,
-  deadAfterMs: PATIENCE_MS,
+  deadAfterMs: WAIT_TIMEOUT_MS,
   disconnectGraceMs: 60_000,
-  busGraceMs: PATIENCE_MS,
+  busGraceMs: WAIT_TIMEOUT_MS,
 };
 
 export interface TestServerOptions {
@@ -132,7 +132,7 @@ export class SocketIoFixture implements AsyncDisposable {
       transports: ["websocket"],
       reconnection: false,
       forceNew: true,
-      timeout: PATIENCE_MS,
+      timeout: WAIT_TIMEOUT_MS,
     });
     const heard: unknown[] = [];
     client.on("say", (value) => heard.push(value));
@@ -180,7 +180,7 @@ export async function untilServersKnown(sites: readonly TestServer[], servers = 
 
 /** Resolves when the reachable servers have handled everything that this server sent, and it knows their rooms. */
 export async function roundTrip({ io }: Pick<TestServer, "io">): Promise<void> {
-  await io.in("no such room").timeout(PATIENCE_MS).fetchSockets();
+  await io.in("no such room").timeout(WAIT_TIMEOUT_MS).fetchSockets();
 }
 
 export function next(client: ClientSocket, event: string): Promise<unknown[]> {

@@ -7,10 +7,14 @@ import { type Socket as ClientSocket, io as connect } from "socket.io-client";
 import { expect } from "vitest";
 import { type ClusterNode, natsBus, startNode } from "../../../../src/index.ts";
 import { type AdapterOptions, adapterOf, createAdapter, createEmitter } from "../../../../src/socket-io.ts";
-import { eventually, PATIENCE_MS } from "../../../support/eventually.ts";
+import { eventually, WAIT_TIMEOUT_MS } from "../../../support/eventually.ts";
 
 /** Long timeouts, so that no node is declared down on a busy machine. */
-const LONG_TIMEOUTS = { deadAfterMs: PATIENCE_MS, disconnectGraceMs: 60_000, busGraceMs: PATIENCE_MS };
+const LONG_TIMEOUTS = {
+  deadAfterMs: WAIT_TIMEOUT_MS,
+  disconnectGraceMs: 60_000,
+  busGraceMs: WAIT_TIMEOUT_MS,
+};
 
 export interface Host {
   readonly io: Server;

@@ -28,7 +28,7 @@ async function harness(): Promise<LeaseHarness> {
   };
   return {
     store: jetstreamLeases(options),
-    otherwise: jetstreamLeases({ ...options, clockRateBound: 0.02 }),
+    misconfiguredStore: jetstreamLeases({ ...options, clockRateBound: 0.02 }),
     pass: pause,
     cut: () => proxy.cut(),
     heal: () => proxy.heal(),

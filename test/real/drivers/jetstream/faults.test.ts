@@ -5,7 +5,7 @@ import { expect, test } from "vitest";
 import { ENTRIES_PER_SNAPSHOT } from "../../../../src/drivers/jetstream/limits.ts";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
-import { Member } from "../../../contract/lease/member.ts";
+import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
 import { LeasePeer } from "../../../support/lease-peer.ts";
 import { type NatsCluster, NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
@@ -32,10 +32,10 @@ function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
   return peer;
 }
 
-async function member(options: JetstreamLeasesOptions, name: string): Promise<Member> {
+async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
   const peer = ownPeer(options, name);
   await peer.connected(0);
-  const made = new Member(peer, 0);
+  const made = new SessionClient(peer, 0);
   expect(await made.open()).toMatchObject({ kind: "kept" });
   return made;
 }
@@ -208,7 +208,7 @@ test.concurrent("names, tokens and sessions survive a kill and restart of the wh
   const token = await a.take("y");
   await Promise.all(cluster.servers.map((server) => server.kill()));
   await Promise.all(cluster.servers.map((server) => server.run()));
-  const b = new Member(ownPeer(long, "b"), 0);
+  const b = new SessionClient(ownPeer(long, "b"), 0);
   await b.peer.connected(0);
   // The servers accept connections before the stream has a stable leader. Until then a request may fail.
   await eventually(async () => (await b.open()).kind === "kept");
@@ -231,15 +231,15 @@ test.concurrent("nodes detect a deleted JetStream lease log, suspend grants, and
   const status = await (async () => {
     // The peer may already have reconnected, so check its recorded events.
     await eventually(() => a.peer.calls.includes("disconnected 0"));
-    return a.peer.askAgain(0, { kind: "status" });
+    return a.peer.askWithRetry(0, { kind: "status" });
   })();
   expect(status).toMatchObject({ kind: "guarded", needsFloor: false });
   // A new peer has never seen the old log, but must also be subject to the guard period.
   const late = ownPeer(options, "b");
-  expect(await late.askAgain(0, { kind: "status" })).toMatchObject({ kind: "guarded" });
+  expect(await late.askWithRetry(0, { kind: "status" })).toMatchObject({ kind: "guarded" });
   // `test/unit/drivers/jetstream/log.test.ts` checks the timing in virtual time.
-  await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
-  const b = new Member(late, 0);
+  await eventually(async () => (await late.askWithRetry(0, { kind: "status" })).kind === "ready");
+  const b = new SessionClient(late, 0);
   expect(await b.open()).toMatchObject({ kind: "kept" });
   expect(await b.take("x")).toBeGreaterThan(token);
 });
@@ -276,7 +276,7 @@ test.concurrent("a node loses its lease session only if it missed more than the 
     await Promise.all(Array.from({ length: entries }, () => b.renew()));
     proxy.heal();
     a.connection += 1;
-    return a.peer.askAgain(0, { kind: "renew", session: a.id, connection: a.connection });
+    return a.peer.askWithRetry(0, { kind: "renew", session: a.id, connection: a.connection });
   };
   expect(await renewedAfter(ENTRIES_PER_SNAPSHOT / 2)).toMatchObject({ kind: "kept" });
   // Its grants may be in a compacted part of the log, which it can no longer verify.

@@ -2,7 +2,7 @@ import { connect, type JetStreamManager, type NatsConnection } from "nats";
 import { expect, test } from "vitest";
 import { type JetstreamLeasesOptions, jetstreamLeases } from "../../../../src/jetstream.ts";
 import type { LeaseReply } from "../../../../src/lease/requests.ts";
-import { Member } from "../../../contract/lease/member.ts";
+import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { LeasePeer } from "../../../support/lease-peer.ts";
 import { NatsServer, startNatsCluster } from "../../../support/nats-server.ts";
@@ -20,17 +20,17 @@ function ownPeer(options: JetstreamLeasesOptions, name: string): LeasePeer {
   return peer;
 }
 
-async function member(options: JetstreamLeasesOptions, name: string): Promise<Member> {
+async function member(options: JetstreamLeasesOptions, name: string): Promise<SessionClient> {
   const peer = ownPeer(options, name);
   await peer.connected(0);
-  const made = new Member(peer, 0);
+  const made = new SessionClient(peer, 0);
   expect(await made.open()).toMatchObject({ kind: "kept" });
   return made;
 }
 
 /** Renews the session. While storage is full, the connection may drop and lose the request. */
-function renewed({ connection, id: session, peer }: Member): Promise<LeaseReply> {
-  return peer.askAgain(0, { kind: "renew", session, connection });
+function renewed({ connection, id: session, peer }: SessionClient): Promise<LeaseReply> {
+  return peer.askWithRetry(0, { kind: "renew", session, connection });
 }
 
 async function withManager<T>(
@@ -186,8 +186,8 @@ test.concurrent("purging the JetStream lease log suspends strict names for only 
   const late = ownPeer(options, "b");
   await late.connected(0);
   expect(late.warnings.join()).toMatch(/beginning of the lease log is missing/);
-  await eventually(async () => (await late.askAgain(0, { kind: "status" })).kind === "ready");
-  const b = new Member(late, 0);
+  await eventually(async () => (await late.askWithRetry(0, { kind: "status" })).kind === "ready");
+  const b = new SessionClient(late, 0);
   expect(await b.open()).toMatchObject({ kind: "kept" });
   expect(await b.take("x")).toBeGreaterThan(token);
 });

@@ -2,7 +2,7 @@ import { Pool, type PoolConfig } from "pg";
 import { afterAll, beforeAll, describe, expect, test } from "vitest";
 import { InvalidArgumentError } from "../../../../src/index.ts";
 import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts";
-import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore, type ObjectStoreHarness } from "../../../contract/objects-store.contract.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { PostgresServer } from "../../../support/postgres-server.ts";

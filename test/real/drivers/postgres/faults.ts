@@ -2,7 +2,7 @@ import { Client, type Pool, type PoolConfig } from "pg";
 import { expect, onTestFinished, test, vi } from "vitest";
 import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
 import { type PostgresPool, postgresObjects } from "../../../../src/postgres.ts";
-import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { PostgresServer } from "../../../support/postgres-server.ts";
 import { TcpProxy } from "../../../support/tcp-proxy.ts";

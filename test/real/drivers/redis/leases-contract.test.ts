@@ -37,11 +37,11 @@ async function redisHarness(): Promise<LeaseHarness> {
   const urls = ports.map((port) => `redis://127.0.0.1:${port}`);
   return {
     store: redisLeases(urls, { ttlMs: TTL_MS }),
-    otherwise: redisLeases(urls, { ttlMs: TTL_MS, clockRateBound: 0.02 }),
+    misconfiguredStore: redisLeases(urls, { ttlMs: TTL_MS, clockRateBound: 0.02 }),
     pass: pause,
     cut: () => proxy.cut(),
     heal: () => proxy.heal(),
-    losing: {
+    dataLoss: {
       restart: async (_index, data) => {
         if (data === "lost") await server.ask("FLUSHALL");
         await server.ask("SAVE");

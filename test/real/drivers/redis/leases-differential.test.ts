@@ -4,7 +4,7 @@ import { MemoryLeaseServer } from "../../../../src/lease/memory/server.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { redisLeases } from "../../../../src/redis.ts";
 import { LeasePeer } from "../../../support/lease-peer.ts";
-import { leaseRequest, OWNERS, timeless } from "../../../support/lease-requests.ts";
+import { leaseRequest, OWNERS, withoutTimes } from "../../../support/lease-requests.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
 
 let server: RedisServer;
@@ -47,7 +47,7 @@ test("Redis and the in-memory lease server give the same replies to random reque
         const expected = [{ ...recover, guard: other.guard }, ...opened, ...asked].map((each) =>
           memory.execute(each, "c"),
         );
-        expect(replies.map(timeless)).toEqual(expected.map(timeless));
+        expect(replies.map(withoutTimes)).toEqual(expected.map(withoutTimes));
       }),
       { numRuns: 100 },
     );

@@ -2,7 +2,7 @@ import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { ITEMS_PER_REQUEST, WAITERS_PER_NAME } from "../../../../src/lease/limits.ts";
 import { type LeaseReply, makeSessionId } from "../../../../src/lease/requests.ts";
 import { redisLeases } from "../../../../src/redis.ts";
-import { Member, only, VALUE } from "../../../contract/lease/member.ts";
+import { only, SessionClient, VALUE } from "../../../contract/lease/session-client.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
 import { guardOf, RedisFixture, runsOf } from "./leases-fixture.ts";
@@ -348,7 +348,7 @@ test("a Redis lease session counts as expired as soon as a rival is granted its 
   for (let round = 0; round < 10 || (granted === 0 && round < 100); round += 1) {
     const holders = Array.from(
       { length: 10 },
-      (_, index) => new Member(rival.peer, 0, makeSessionId(`holder ${index}`, round)),
+      (_, index) => new SessionClient(rival.peer, 0, makeSessionId(`holder ${index}`, round)),
     );
     const item = { claim: 1, token: 1, value: VALUE };
     const asked: Promise<LeaseReply>[] = holders.flatMap((holder, index) => [

@@ -1,7 +1,7 @@
 import type { LeaseStore } from "../../../../src/lease/port.ts";
 import type { LeaseReply } from "../../../../src/lease/requests.ts";
 import { type RedisLeasesOptions, redisLeases } from "../../../../src/redis.ts";
-import { Member } from "../../../contract/lease/member.ts";
+import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { LeasePeer } from "../../../support/lease-peer.ts";
 import { RedisServer, type RedisServerOptions } from "../../../support/redis-server.ts";
@@ -36,13 +36,13 @@ export class RedisFixture implements AsyncDisposable {
   }
 
   /** Opens a session on server 0, and initializes the server first if it is new. */
-  async member(store: LeaseStore, name = "a"): Promise<Member> {
+  async member(store: LeaseStore, name = "a"): Promise<SessionClient> {
     const peer = this.peer(store, name);
-    const status = await peer.askAgain(SERVER, { kind: "status" });
+    const status = await peer.askWithRetry(SERVER, { kind: "status" });
     if (status.kind === "guarded") {
       await peer.ask(SERVER, { kind: "recover", guard: status.guard, floor: 100, first: true });
     }
-    const member = new Member(peer, SERVER);
+    const member = new SessionClient(peer, SERVER);
     let reply = await member.open();
     // With a short TTL, this process may have stalled for half of it, and the server then suspends grants briefly.
     await eventually(async () => {
@@ -64,7 +64,7 @@ export class RedisFixture implements AsyncDisposable {
 }
 
 export async function guardOf(peer: LeasePeer): Promise<Extract<LeaseReply, { kind: "guarded" }>> {
-  const status = await peer.askAgain(SERVER, { kind: "status" });
+  const status = await peer.askWithRetry(SERVER, { kind: "status" });
   if (status.kind !== "guarded") throw new Error(`it should keep out, and is ${status.kind}`);
   return status;
 }

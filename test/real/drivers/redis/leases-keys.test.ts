@@ -1,7 +1,7 @@
 import { expect, test } from "vitest";
 import { makeSessionId } from "../../../../src/lease/requests.ts";
 import { redisLeases } from "../../../../src/redis.ts";
-import { Member } from "../../../contract/lease/member.ts";
+import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { guardOf, RedisFixture } from "./leases-fixture.ts";
 
 const TTL_MS = 600_000;
@@ -21,7 +21,7 @@ async function setUp(fixture: RedisFixture) {
 test("released leases, abandoned queues and closed sessions leave no Redis key", async () => {
   await using fixture = new RedisFixture();
   const { member, keys } = await setUp(fixture);
-  const waiter = new Member(member.peer, 0, makeSessionId("b", 1));
+  const waiter = new SessionClient(member.peer, 0, makeSessionId("b", 1));
   await waiter.open();
   await member.take("x");
   await waiter.acquire("x", { ticket: 0 });

@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, test } from "vitest";
 import { redisLeases } from "../../../../src/redis.ts";
-import { Member } from "../../../contract/lease/member.ts";
+import { SessionClient } from "../../../contract/lease/session-client.ts";
 import { eventually } from "../../../support/eventually.ts";
 import type { RedisServer } from "../../../support/redis-server.ts";
 import { RedisFixture } from "./leases-fixture.ts";
@@ -19,7 +19,7 @@ afterEach(async () => {
 });
 
 /** Opens two sessions, gives all names to the first, and exhausts the server's memory. */
-async function full(): Promise<readonly [Member, Member]> {
+async function full(): Promise<readonly [SessionClient, SessionClient]> {
   const store = redisLeases(server.url, { ttlMs: TTL_MS });
   const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
   const value = new Uint8Array(2_000);
@@ -44,7 +44,7 @@ test("a Redis server that is out of memory keeps existing leases, and refuses ne
   expect(await a.confirm("name 1", 900)).toBe("stored");
   expect(await a.acquire("name 1")).toMatchObject({ kind: "granted", token: 901 });
   // A new node can open a session now, and can hold names once memory is free.
-  expect(await new Member(b.peer, 0, "c#1" as never).open()).toMatchObject({ kind: "kept" });
+  expect(await new SessionClient(b.peer, 0, "c#1" as never).open()).toMatchObject({ kind: "kept" });
 });
 
 test("a Redis server that is out of memory still frees released and orphaned leases", async () => {

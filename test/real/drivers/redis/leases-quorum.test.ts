@@ -41,8 +41,8 @@ test("a strict name survives one Redis server restarting empty, and tokens keep 
   expect(await b.holder("x")).toBe("a");
   await servers[0]?.run();
   const operator = fixture.peer(redisLeases(urls(), { ttlMs: TTL_MS }), "operator");
-  expect(await operator.askAgain(0, { kind: "status" })).toMatchObject({ kind: "guarded", empty: true });
-  await eventually(async () => (await operator.askAgain(0, { kind: "status" })).kind === "ready");
+  expect(await operator.askWithRetry(0, { kind: "status" })).toMatchObject({ kind: "guarded", empty: true });
+  await eventually(async () => (await operator.askWithRetry(0, { kind: "status" })).kind === "ready");
   await eventually(() => a.reached === 3 && b.reached === 3);
   expect(a.holds("x", first.claim)).toBe(true);
   expect(a.lost).toEqual([]);

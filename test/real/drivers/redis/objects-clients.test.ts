@@ -3,7 +3,7 @@ import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { withDeadline } from "../../../../src/features/objects/stores/request.ts";
 import { type RedisClient, redisObjects } from "../../../../src/redis.ts";
-import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, saveWithin, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually, pause } from "../../../support/eventually.ts";
 import { freePort } from "../../../support/free-port.ts";
 import { RedisServer } from "../../../support/redis-server.ts";

@@ -4,7 +4,7 @@ import { promisify } from "node:util";
 import { afterEach, beforeEach, expect, test, vi } from "vitest";
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { redisObjects } from "../../../../src/redis.ts";
-import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { RedisServer } from "../../../support/redis-server.ts";
 

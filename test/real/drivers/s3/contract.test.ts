@@ -4,11 +4,11 @@ import { afterAll, beforeAll, describe, expect, test, vi } from "vitest";
 import { findProgram } from "../../../../scripts/optional-programs.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { type ObjectStore, type S3ObjectsOptions, s3Objects } from "../../../../src/s3.ts";
-import { idOf, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 import { describeWith } from "../../../support/optional.ts";
 import { S3Server } from "../../../support/s3-server.ts";
-import { WeedServer } from "../../../support/weed-server.ts";
+import { SeaweedFsServer } from "../../../support/seaweedfs-server.ts";
 
 // Tests on SeaweedFS mostly wait for it.
 vi.setConfig({ maxConcurrency: 16 });
@@ -30,10 +30,10 @@ function storeWithoutDeadline(options: S3ObjectsOptions): ObjectStore {
   };
 }
 
-let server: WeedServer;
+let server: SeaweedFsServer;
 beforeAll(async () => {
   const command = findProgram("weed");
-  if (command !== undefined) server = await WeedServer.start(command);
+  if (command !== undefined) server = await SeaweedFsServer.start(command);
 });
 afterAll(() => server?.[Symbol.asyncDispose]());
 

@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, onTestFinished, test } from "vitest";
 import type { ObjectStore, StoreRequest } from "../../../../src/features/objects/store.ts";
 import { s3Objects } from "../../../../src/s3.ts";
-import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { eventually } from "../../../support/eventually.ts";
 import { type S3Fault, S3Server } from "../../../support/s3-server.ts";
 

@@ -6,7 +6,7 @@ import { basename, dirname, join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import type { ObjectStore } from "../../../../src/features/objects/store.ts";
 import { fileObjects } from "../../../../src/index.ts";
-import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 
 const HOME = idOf("home");
 const OTHER = idOf("other");

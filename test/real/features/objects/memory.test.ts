@@ -2,7 +2,7 @@ import { execFile } from "node:child_process";
 import { promisify } from "node:util";
 import { expect, test } from "vitest";
 import { NatsServer } from "../../../support/nats-server.ts";
-import { CROWDED } from "../../../support/node-flags.ts";
+import { TEST_WORKER_FLAGS } from "../../../support/node-flags.ts";
 
 const AT_ONCE = 5_000;
 const ACTIVATIONS = Number(process.env["ACTIVATIONS"] ?? 20_000);
@@ -36,7 +36,7 @@ await node.stop();
 
 test("an idle object uses less than 2 KiB, and stopped objects leak no memory", async () => {
   await using nats = await NatsServer.start();
-  const words = [...CROWDED, "--expose-gc", "--input-type=module", "--eval", PROGRAM, nats.url];
+  const words = [...TEST_WORKER_FLAGS, "--expose-gc", "--input-type=module", "--eval", PROGRAM, nats.url];
   const { stdout } = await promisify(execFile)(process.execPath, words);
   const { before, after, idleBytes } = JSON.parse(stdout);
   if (process.env["ACTIVATIONS"] !== undefined) process.stdout.write(stdout);

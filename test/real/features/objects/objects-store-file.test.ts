@@ -5,7 +5,7 @@ import { join } from "node:path";
 import { afterEach, beforeEach, describe, expect, test } from "vitest";
 import { fileObjects, InvalidArgumentError } from "../../../../src/index.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
-import { idOf, read, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, read, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 import { programOf } from "../../../programs/program.ts";
 import { eventually } from "../../../support/eventually.ts";

@@ -10,9 +10,9 @@ import pg from "pg";
 import { afterAll, beforeAll, expect, onTestFinished, test, vi } from "vitest";
 import { defineObject, fileObjects, memoryObjects, type ObjectStore } from "../../../../src/index.ts";
 import { postgresObjects } from "../../../../src/postgres.ts";
-import { rollcallHere } from "../../../support/cli/in-process.ts";
+import { rollcallInProcess } from "../../../support/cli/in-process.ts";
 import { PostgresServer } from "../../../support/postgres-server.ts";
-import { type Served, ServiceStage } from "../../../support/service-stage.ts";
+import { type Served, ServiceFixture } from "../../../support/service-fixture.ts";
 
 const TOKENS = (["read", "write", "admin"] as const).map((scope) => ({
   scope,
@@ -31,27 +31,27 @@ const typeNamed = (name: string) =>
     },
   });
 
-let stage: ServiceStage;
+let fixture: ServiceFixture;
 let host: Served;
 let front: Served;
 let folder: string;
 
 beforeAll(async () => {
   folder = await mkdtemp(join(tmpdir(), "rollcall-states-"));
-  stage = await ServiceStage.start();
-  host = await stage.serve();
-  front = await stage.serve({ tokens: TOKENS });
+  fixture = await ServiceFixture.start();
+  host = await fixture.serve();
+  front = await fixture.serve({ tokens: TOKENS });
 });
 
 afterAll(async () => {
-  await stage[Symbol.asyncDispose]();
+  await fixture[Symbol.asyncDispose]();
   await rm(folder, { recursive: true });
 });
 
 const states = (words: string, input?: string | Buffer) =>
-  rollcallHere(
+  rollcallInProcess(
     ["states", ...words.split(" ")],
-    { NATS_URL: stage.nats.url, ROLLCALL_CLUSTER: "stage" },
+    { NATS_URL: fixture.nats.url, ROLLCALL_CLUSTER: "stage" },
     input,
   );
 
@@ -203,7 +203,7 @@ test("an export names a corrupt object, and exports the others", async () => {
 /** Runs a bash command line in which `npx rollcall` is the built command, with a small heap. */
 function shell(line: string) {
   const command = `npx() { shift; "${process.execPath}" --max-old-space-size=256 "${resolve("dist/cli/main.js")}" "$@"; }`;
-  const env = { PATH: process.env["PATH"], NATS_URL: stage.nats.url, ROLLCALL_CLUSTER: "stage" };
+  const env = { PATH: process.env["PATH"], NATS_URL: fixture.nats.url, ROLLCALL_CLUSTER: "stage" };
   return spawn("bash", ["-c", `set -o pipefail; ${command}; ${line}`], {
     cwd: folder,
     env,
@@ -249,7 +249,7 @@ test("the command line waits for a slow reader of its output, until a signal int
       "long",
       "1",
       "--nats",
-      stage.nats.url,
+      fixture.nats.url,
       "--cluster",
       "stage",
     ]);
@@ -331,7 +331,7 @@ test("an HTTP/1.0 client can detect that the service stopped during an export", 
     await mayFail;
     throw new Error("The store is down.");
   };
-  const served = await stage.serve({ tokens: TOKENS });
+  const served = await fixture.serve({ tokens: TOKENS });
   served.node.host(typeNamed("stops"), { store });
   await served.node.states("stops").import('{"key":"a","state":1}{"key":"b","state":2}');
   const socket = connect(served.service.port, "127.0.0.1");

@@ -198,14 +198,14 @@ describe("events", () => {
     });
     const { push } = await join("own");
     expect(await push("run")).toEqual(FAILED);
-    expect(here.complaints).toHaveLength(1);
+    expect(here.problems).toHaveLength(1);
     expect(here.app.stats()).toMatchObject({ channels: 1, errors: 1 });
   });
 
   test("a failed broadcast that is not awaited is only logged", async () => {
     void here.app.to("room:1").broadcast("said", { n: 1n });
     await shells.run(10);
-    expect(here.complaints).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
+    expect(here.problems).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
   });
 
   test("broadcasts stay in order when their schema is asynchronous", async () => {
@@ -233,7 +233,7 @@ describe("events", () => {
       .app.to("room:1")
       .broadcast("said", { text: "x".repeat(8_192) });
     await shells.run(100);
-    expect([transport.sent, here.complaints]).toEqual([[], [expect.stringContaining("too large")]]);
+    expect([transport.sent, here.problems]).toEqual([[], [expect.stringContaining("too large")]]);
   });
 
   test("applications on different paths share no topics", async () => {
@@ -359,7 +359,7 @@ describe("limits on client input", () => {
       join: () => Promise.reject(Object.assign(new Error("no"), { code: "REFUSED" })),
     });
     expect((await join("club")).first).toMatchObject([{ 4: { response: { reason: "refused" } } }]);
-    expect(here.complaints).toEqual([]);
+    expect(here.problems).toEqual([]);
   });
 
   test("the server stops reading after a few large events, and counts hanging handlers as a stall", async () => {

@@ -83,14 +83,14 @@ test("a presence that JSON cannot encode is left out and logged", async () => {
   track("odder", { n: 1n });
   await shells.run(100);
   expect(replay(transport.take())).toEqual(["ann"]);
-  expect(here.complaints).toHaveLength(2);
+  expect(here.problems).toHaveLength(2);
 });
 
 test("a presence state over outboundBytes fails the channel, but not the connection", async () => {
   for (let index = 0; index < 100; index += 1) track(`k${index}`, { text: "x".repeat(100) });
   const { transport } = await join("ann");
   expect([transport.takeEvents(), transport.closes]).toEqual([["phx_reply", "phx_error"], []]);
-  expect(here.complaints).toEqual([expect.stringMatching(/The frame for presence_state has 1\d{4} bytes/)]);
+  expect(here.problems).toEqual([expect.stringMatching(/The frame for presence_state has 1\d{4} bytes/)]);
 });
 
 test("a presence diff over outboundBytes is replaced by the full state", async () => {

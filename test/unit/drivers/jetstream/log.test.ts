@@ -13,7 +13,7 @@ import { encodeSnapshot } from "../../../../src/lease/codec/snapshot.ts";
 import { MemoryLeaseServer } from "../../../../src/lease/memory/server.ts";
 import { type LeaseRequest, makeSessionId } from "../../../../src/lease/requests.ts";
 import { leaseTimes } from "../../../../src/lease/settings.ts";
-import { leaseRequest, OWNERS, timeless } from "../../../support/lease-requests.ts";
+import { leaseRequest, OWNERS, withoutTimes } from "../../../support/lease-requests.ts";
 
 const SETTINGS = { ttlMs: 10_000, clockRateBound: 0.01, serverStepMs: 0 };
 const START_MS = 1_000_000_000;
@@ -62,7 +62,9 @@ test("the lease log answers any request sequence like the in-memory server", () 
         const expected = memory.execute(request, "c");
         const message = messageOf(entryOf(request, index + 1), index + 1, START_MS);
         const result = node.reader.take(message);
-        expect(timeless(result.kind === "applied" ? result.reply : undefined)).toEqual(timeless(expected));
+        expect(withoutTimes(result.kind === "applied" ? result.reply : undefined)).toEqual(
+          withoutTimes(expected),
+        );
       }
     }),
   );
@@ -85,7 +87,7 @@ test("a replica that starts from a snapshot answers like replicas that read the 
           const result = old.reader.take(message);
           const other = message.at === 1 ? undefined : young.reader.take(message);
           if (result.kind === "applied" && other?.kind === "applied") {
-            expect(timeless(other.reply)).toEqual(timeless(result.reply));
+            expect(withoutTimes(other.reply)).toEqual(withoutTimes(result.reply));
           }
         };
         for (const [index, entry] of entries.entries()) {

@@ -16,8 +16,8 @@ function runTimers(): void {
 test("a visitor's actions during a join are sent once the join succeeds", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
-  page.doings.rate(9);
-  page.doings.rename("Ann");
+  page.actions.rate(9);
+  page.actions.rename("Ann");
   runTimers();
   page.welcome(join, { name: join[4]["name"] });
   const rename = await page.says("rename");
@@ -39,11 +39,11 @@ test("a visitor's actions during a failover are sent to the next node", async ()
   using page = await TalkPage.open();
   const first = await page.says("phx_join");
   page.welcome(first, { name: "Fig 1" });
-  page.breakOff();
-  page.doings.rate(3);
+  page.disconnect();
+  page.actions.rate(3);
   const second = await page.says("phx_join");
   expect(second[4]).toMatchObject({ name: "Fig 1", rating: 3 });
-  page.doings.rename("Ann");
+  page.actions.rename("Ann");
   page.welcome(second, { name: "Fig 1" });
   expect((await page.says("rename"))[4]).toEqual({ name: "Ann" });
   runTimers();
@@ -54,7 +54,7 @@ test("changes left unanswered by a channel crash are sent with the next join", a
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
-  page.doings.rename("Ann");
+  page.actions.rename("Ann");
   await page.says("rename");
   page.fail(join);
   const again = await page.says("phx_join");
@@ -67,8 +67,8 @@ test("changes left unanswered by a channel crash are sent with the next join", a
 test("a late refusal does not revert a name that the visitor chose afterwards", async () => {
   using page = await TalkPage.open();
   page.welcome(await page.says("phx_join"), { name: "Fig 1" });
-  page.doings.rename("\u200b");
-  page.doings.rename("Ann");
+  page.actions.rename("\u200b");
+  page.actions.rename("Ann");
   const [unseen, ann] = [await page.says("rename"), await page.says("rename")];
   page.answer(unseen, "error", { message: "input.name is invalid: visible characters" });
   expect(page.remembered.name).toBe("Ann");
@@ -79,8 +79,8 @@ test("a late refusal does not revert a name that the visitor chose afterwards", 
 test("a refused visitor name reverts to the last name that the server accepted", async () => {
   using page = await TalkPage.open();
   page.welcome(await page.says("phx_join"), { name: "Fig 1" });
-  page.doings.rename("Ann");
-  page.doings.rename("\u200b");
+  page.actions.rename("Ann");
+  page.actions.rename("\u200b");
   const [ann, unseen] = [await page.says("rename"), await page.says("rename")];
   page.answer(ann, "ok", { value: "Ann" });
   page.answer(unseen, "error", { message: "input.name is invalid: visible characters" });
@@ -91,7 +91,7 @@ test("a refused visitor name reverts to the last name that the server accepted",
 test("an invalid visitor name in the join does not replace a newer name", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
-  page.doings.rename("Ann");
+  page.actions.rename("Ann");
   page.welcome(join, { name: "Guest", problem: "visible characters" });
   expect((await page.says("rename"))[4]).toMatchObject({ name: "Ann" });
 });

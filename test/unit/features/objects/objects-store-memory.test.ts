@@ -1,6 +1,6 @@
 import { expect, test } from "vitest";
 import { memoryObjects } from "../../../../src/index.ts";
-import { idOf, recordOf, take } from "../../../contract/objects-store/stage.ts";
+import { idOf, recordOf, take } from "../../../contract/objects-store/fixture.ts";
 import { describeObjectStore } from "../../../contract/objects-store.contract.ts";
 
 describeObjectStore("memoryObjects", async () => {

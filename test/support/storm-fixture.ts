@@ -4,7 +4,7 @@ import { eventually } from "./eventually.ts";
 import { JetstreamCluster } from "./jetstream-cluster.ts";
 import { LeasePeer } from "./lease-peer.ts";
 import type { ServerProcess } from "./server-process.ts";
-import { type LeaseStage, StrictCluster } from "./strict-cluster.ts";
+import { type LeaseFixture, StrictCluster } from "./strict-cluster.ts";
 import { leasesOf } from "./worker/leases.ts";
 
 /** A range from which a random value is picked. */
@@ -27,7 +27,7 @@ export type ServerFault = "server killed" | "server stopped" | "leader killed" |
 export type NodeFault = "node killed" | "node stopped" | "node paused";
 
 /** The fixture of a random fault test: lease servers, three workers, and the faults to inject. */
-export interface StormStage extends LeaseStage {
+export interface StormFixture extends LeaseFixture {
   readonly times: StormTimes;
   /** The faults are shuffled, and each is used once before any repeats, so that even a short run covers them all. */
   readonly serverFaults: readonly ServerFault[];
@@ -35,17 +35,17 @@ export interface StormStage extends LeaseStage {
   /** The number of names that the workers compete for. */
   readonly names: number;
   /** The number of names that a node should hold before it is killed or stopped. */
-  readonly heldFirst: number;
+  readonly namesHeldBeforeFault: number;
   /** Picks the server for the next fault. */
-  victim(fault: ServerFault, random: Random): Promise<ServerProcess>;
+  pickServer(fault: ServerFault, random: Random): Promise<ServerProcess>;
   /** Waits until a recovered server is usable again, so that the next fault can start. */
-  opened(server: ServerProcess): Promise<void>;
+  waitUntilReady(server: ServerProcess): Promise<void>;
 }
 
 const NODES = 3;
 
 /** Three Redis servers. A killed server restarts empty, and recovers with the help of the other two. */
-export class RedisStage implements StormStage {
+export class RedisStormFixture implements StormFixture {
   readonly times: StormTimes = {
     betweenServers: [0, 0.3],
     // The negative minimum makes some restarts so fast that no node notices the outage.
@@ -60,7 +60,7 @@ export class RedisStage implements StormStage {
     ...(["node killed", "node killed", "node stopped", "node stopped", "node paused"] as const),
   ];
   readonly names = 8;
-  readonly heldFirst = 0;
+  readonly namesHeldBeforeFault = 0;
   readonly settings: LeaseSettings;
   readonly servers: readonly ServerProcess[];
   readonly cluster: StrictCluster<typeof NODES>["cluster"];
@@ -77,11 +77,11 @@ export class RedisStage implements StormStage {
     this.#observer = new LeasePeer(leasesOf({ kind: "redis", servers, options: { ttlMs } }), "observer");
   }
 
-  static async start(ttlMs: number): Promise<RedisStage> {
-    return new RedisStage(await StrictCluster.start(NODES, ttlMs));
+  static async start(ttlMs: number): Promise<RedisStormFixture> {
+    return new RedisStormFixture(await StrictCluster.start(NODES, ttlMs));
   }
 
-  async victim(_fault: ServerFault, random: Random): Promise<ServerProcess> {
+  async pickServer(_fault: ServerFault, random: Random): Promise<ServerProcess> {
     return anyOf(this.servers, random);
   }
 
@@ -89,12 +89,12 @@ export class RedisStage implements StormStage {
    * Waits until the server grants leases again: the leases that it lost have expired, and it has learnt the highest
    * fencing token.
    */
-  async opened(server: ServerProcess): Promise<void> {
+  async waitUntilReady(server: ServerProcess): Promise<void> {
     const index = this.servers.indexOf(server);
     let last = "nothing";
     await eventually(
       async () => {
-        const reply = await this.#observer.askAgain(index, { kind: "status" });
+        const reply = await this.#observer.askWithRetry(index, { kind: "status" });
         last = JSON.stringify(reply);
         return reply.kind === "ready";
       },
@@ -112,7 +112,7 @@ export class RedisStage implements StormStage {
  * Three nats-servers with one replicated stream. A killed server restarts with its data, because JetStream replicas
  * must be durable.
  */
-export class JetstreamStage implements StormStage {
+export class JetstreamStormFixture implements StormFixture {
   readonly times: StormTimes = {
     // No lease is granted during a leader election, so leave time for progress between server faults.
     betweenServers: [0.2, 0.6],
@@ -133,7 +133,7 @@ export class JetstreamStage implements StormStage {
   // The long TTL leaves time for only a few faults. Each must therefore free many names, while other names stay
   // available.
   readonly names = 16;
-  readonly heldFirst = 12;
+  readonly namesHeldBeforeFault = 12;
   readonly settings: LeaseSettings;
   readonly servers: readonly ServerProcess[];
   readonly cluster: JetstreamCluster<typeof NODES>["cluster"];
@@ -146,17 +146,17 @@ export class JetstreamStage implements StormStage {
     this.cluster = jetstream.cluster;
   }
 
-  static async start(ttlMs: number): Promise<JetstreamStage> {
-    return new JetstreamStage(await JetstreamCluster.start(NODES, ttlMs));
+  static async start(ttlMs: number): Promise<JetstreamStormFixture> {
+    return new JetstreamStormFixture(await JetstreamCluster.start(NODES, ttlMs));
   }
 
-  async victim(fault: ServerFault, random: Random): Promise<ServerProcess> {
-    const { leader } = await this.#jetstream.whole();
+  async pickServer(fault: ServerFault, random: Random): Promise<ServerProcess> {
+    const { leader } = await this.#jetstream.waitUntilHealthy();
     return fault.startsWith("leader") ? leader : anyOf(this.servers, random);
   }
 
-  async opened(): Promise<void> {
-    await this.#jetstream.whole();
+  async waitUntilReady(): Promise<void> {
+    await this.#jetstream.waitUntilHealthy();
   }
 
   async [Symbol.asyncDispose](): Promise<void> {

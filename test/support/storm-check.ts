@@ -2,9 +2,9 @@ import { expect } from "vitest";
 import { SeededRandom } from "../../src/kernel/random.ts";
 import { leaseTimes } from "../../src/lease/settings.ts";
 import { eventually } from "./eventually.ts";
-import { Storm } from "./storm.ts";
-import type { StormStage } from "./storm-stage.ts";
-import { Witness } from "./witness.ts";
+import { FaultInjector } from "./fault-injector.ts";
+import { FencedResource } from "./fenced-resource.ts";
+import type { StormFixture } from "./storm-fixture.ts";
 import type { Worker } from "./worker-client.ts";
 
 export interface StormPlan {
@@ -24,25 +24,28 @@ export function planStorm(seconds: number, least: StormPlan["least"]): StormPlan
 }
 
 /** Makes the workers compete for names under random faults, then checks their recorded history for violations. */
-export async function judgeStorm(stage: StormStage, { least, seconds, seed }: StormPlan): Promise<void> {
-  await using witness = await Witness.start();
-  const { cluster, settings } = stage;
-  const names = Array.from({ length: stage.names }, (_, index) => `name-${index}`);
+export async function runAndCheckStorm(
+  fixture: StormFixture,
+  { least, seconds, seed }: StormPlan,
+): Promise<void> {
+  await using resource = await FencedResource.start();
+  const { cluster, settings } = fixture;
+  const names = Array.from({ length: fixture.names }, (_, index) => `name-${index}`);
   const { requestMs } = leaseTimes(settings);
   const begin = (worker: Worker): Promise<void> =>
-    worker.node.beginStrictWork({ witness: witness.port, names, seed, sureMs: requestMs / 2 });
-  const storm = new Storm(stage, { random: new SeededRandom(seed), onStarted: begin });
+    worker.node.beginStrictWork({ resource: resource.port, names, seed, sureMs: requestMs / 2 });
+  const injector = new FaultInjector(fixture, { random: new SeededRandom(seed), onStarted: begin });
   await Promise.all(cluster.running.map(begin));
-  do await storm.rage(seconds * 1_000);
-  while (witness.record.acquisitions < least.acquisitions || witness.record.takeovers < least.takeovers);
+  do await injector.injectFor(seconds * 1_000);
+  while (resource.record.acquisitions < least.acquisitions || resource.record.takeovers < least.takeovers);
   await Promise.all(cluster.running.map((worker) => worker.node.endStrictWork()));
-  await eventually(() => witness.isQuiet);
-  const { acquisitions, takeovers } = witness.record;
+  await eventually(() => resource.hasNoClients);
+  const { acquisitions, takeovers } = resource.record;
   const figures = JSON.stringify({
-    ...{ seed, seconds, acquisitions, takeovers, writes: witness.counts, faults: storm.faults },
+    ...{ seed, seconds, acquisitions, takeovers, writes: resource.counts, faults: injector.faults },
   });
   process.stdout.write(`${figures}\n`);
-  expect([...witness.record.violations()].slice(0, 10), figures).toEqual([]);
+  expect([...resource.record.violations()].slice(0, 10), figures).toEqual([]);
   await cluster.checkBugs();
   // After the faults, every node must be able to acquire every name.
   const wait = { wait: true, timeoutMs: settings.ttlMs + GRANT_MS };

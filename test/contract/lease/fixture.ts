@@ -2,13 +2,13 @@ import { expect } from "vitest";
 import type { LeaseStore } from "../../../src/lease/port.ts";
 import type { LeaseReply } from "../../../src/lease/requests.ts";
 import { LeasePeer } from "../../support/lease-peer.ts";
-import { Member } from "./member.ts";
+import { SessionClient } from "./session-client.ts";
 
 /** What the lease contract tests need from a store: unused servers that have been running for longer than `ttlMs`. */
 export interface LeaseHarness extends AsyncDisposable {
   readonly store: LeaseStore;
   /** A store for the same servers, with different settings. */
-  readonly otherwise: LeaseStore;
+  readonly misconfiguredStore: LeaseStore;
   /** Advances the servers' clocks. With real servers, it waits. */
   pass(ms: number): Promise<void>;
   /** Breaks the connections to one server and blocks new ones until `heal`. */
@@ -18,7 +18,7 @@ export interface LeaseHarness extends AsyncDisposable {
    * Faults that lose data. Absent for durable stores, which have no guard period. A fault may break connections, which
    * then reconnect.
    */
-  readonly losing?: {
+  readonly dataLoss?: {
     restart(server: number, data: "kept" | "lost"): void | Promise<void>;
     /** Deletes all data while the server keeps running. */
     wipe(server: number): void | Promise<void>;
@@ -26,22 +26,22 @@ export interface LeaseHarness extends AsyncDisposable {
 }
 
 /** The fixture that each lease contract test gets. */
-export interface Stage {
+export interface LeaseContractFixture {
   readonly harness: LeaseHarness;
   readonly ttlMs: number;
   peer(name: string): Promise<LeasePeer>;
   /** Opens a session on server 0, after initializing that server if needed. */
-  member(name: string): Promise<Member>;
+  member(name: string): Promise<SessionClient>;
   status(): Promise<LeaseReply>;
   /** Advances time in steps and queries the server after each, so that the server does not conclude that it has stalled. */
-  pass(ms: number, keeping?: readonly Member[]): Promise<void>;
+  pass(ms: number, keeping?: readonly SessionClient[]): Promise<void>;
 }
 
 export const SERVER = 0;
 
-export type Get = () => Stage;
+export type Get = () => LeaseContractFixture;
 
-export async function makeStage(harness: LeaseHarness): Promise<Stage & AsyncDisposable> {
+export async function makeFixture(harness: LeaseHarness): Promise<LeaseContractFixture & AsyncDisposable> {
   const { store } = harness;
   const { ttlMs } = store.settings;
   const peers: LeasePeer[] = [];
@@ -52,7 +52,7 @@ export async function makeStage(harness: LeaseHarness): Promise<Stage & AsyncDis
     return made;
   };
   const operator = await peer("operator");
-  const status = (): Promise<LeaseReply> => operator.askAgain(SERVER, { kind: "status" });
+  const status = (): Promise<LeaseReply> => operator.askWithRetry(SERVER, { kind: "status" });
   return {
     harness,
     ttlMs,
@@ -64,7 +64,7 @@ export async function makeStage(harness: LeaseHarness): Promise<Stage & AsyncDis
         const { guard } = first;
         await operator.ask(SERVER, { kind: "recover", guard, floor: 100, first: true });
       }
-      const member = new Member(await peer(name), SERVER);
+      const member = new SessionClient(await peer(name), SERVER);
       expect(await member.open()).toMatchObject({ kind: "kept" });
       return member;
     },

@@ -14,7 +14,7 @@ type Part<K extends Session> = Omit<Extract<LeaseRequest, { kind: K }>, "kind" |
 export const VALUE = Uint8Array.of(1, 2, 3);
 
 /** A test client for one session on one lease server, with a method per request. */
-export class Member {
+export class SessionClient {
   readonly peer: LeasePeer;
   readonly id: SessionId;
   readonly server: number;

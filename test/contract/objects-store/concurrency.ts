@@ -1,7 +1,7 @@
 import { expect } from "vitest";
 import type { ObjectId, ObjectStore } from "../../../src/features/objects/store.ts";
 import { deferred } from "../../../src/runtime/waits.ts";
-import { idOf, read, recordOf, type StoreTest, take } from "./stage.ts";
+import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 
 /** More than the 64 operations that the file store runs at once, and the 50 connections of an S3 client. */
 const OBJECTS = 80;
@@ -57,7 +57,7 @@ function entriesOf(text: string | undefined): string[] {
   return text === undefined ? [] : text.split(",");
 }
 
-export function describeHistories(test: StoreTest): void {
+export function describeConcurrency(test: StoreTest): void {
   test("with concurrent clients, object store keeps every acknowledged save and no rejected one", async ({
     clients,
   }) => {

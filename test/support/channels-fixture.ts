@@ -14,7 +14,7 @@ import { freePort } from "./free-port.ts";
 import { addRooms, connectByName } from "./rooms.ts";
 
 /** One node that serves channels. */
-export interface StagedServer {
+export interface ChannelsNode {
   readonly node: ClusterNode;
   /** The channels app, with the test rooms of `addRooms`. */
   readonly app: ReturnType<typeof addRooms>;
@@ -27,27 +27,27 @@ export interface StagedServer {
   readonly url: string;
   readonly http: string;
   /** The logged warnings and errors. */
-  readonly complaints: string[];
+  readonly problems: string[];
 }
 
 /** A test cluster on an embedded bus. Each node serves channels on its own HTTP server. */
-export class ChannelsStage implements AsyncDisposable {
+export class ChannelsFixture implements AsyncDisposable {
   readonly busPort: number;
-  readonly #servers: StagedServer[] = [];
+  readonly #servers: ChannelsNode[] = [];
   #started = 0;
 
   private constructor(busPort: number) {
     this.busPort = busPort;
   }
 
-  static async open(): Promise<ChannelsStage> {
-    return new ChannelsStage(await freePort());
+  static async open(): Promise<ChannelsFixture> {
+    return new ChannelsFixture(await freePort());
   }
 
   /** @param port the port of a stopped server, to reuse it. Default: any free port */
-  async start(options: Partial<ChannelsOptions<User>> = {}, port = 0): Promise<StagedServer> {
-    const complaints: string[] = [];
-    const logger = loggerTo(complaints);
+  async start(options: Partial<ChannelsOptions<User>> = {}, port = 0): Promise<ChannelsNode> {
+    const problems: string[] = [];
+    const logger = loggerTo(problems);
     this.#started += 1;
     const node = await startNode({
       cluster: "channels",
@@ -62,7 +62,7 @@ export class ChannelsStage implements AsyncDisposable {
     app.attach(server);
     await new Promise<void>((resolve) => server.listen(port, "127.0.0.1", resolve));
     const bound = (server.address() as AddressInfo).port;
-    const staged: StagedServer = {
+    const channelsNode: ChannelsNode = {
       node,
       app,
       ended,
@@ -71,10 +71,10 @@ export class ChannelsStage implements AsyncDisposable {
       port: bound,
       url: `ws://127.0.0.1:${bound}/socket`,
       http: `http://127.0.0.1:${bound}/socket`,
-      complaints,
+      problems,
     };
-    this.#servers.push(staged);
-    return staged;
+    this.#servers.push(channelsNode);
+    return channelsNode;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
@@ -109,10 +109,10 @@ export function connectionsOf(server: Server): Promise<number> {
 }
 
 /** Returns a logger that collects warnings and errors, including the messages of thrown errors. */
-export function loggerTo(complaints: string[]): Logger {
+export function loggerTo(problems: string[]): Logger {
   const keep = (details: object, message: string): void => {
     const { error } = details as { readonly error?: unknown };
-    complaints.push(error instanceof Error ? `${message}: ${error.message}` : message);
+    problems.push(error instanceof Error ? `${message}: ${error.message}` : message);
   };
   return { debug() {}, info() {}, warn: keep, error: keep };
 }

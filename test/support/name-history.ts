@@ -1,5 +1,5 @@
 import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizable.ts";
-import type { Note, Span } from "./worker/witness-client.ts";
+import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
 /** A granted registration, as reported by the process that requested it. */
 interface Holding {
@@ -28,7 +28,7 @@ class NameRecord {
   readonly holdings: Holding[] = [];
   readonly seen = new Map<number, Seen>();
   readonly releases = new Map<number, { readonly beganMs: number; endedMs: number }>();
-  readonly complaints: string[] = [];
+  readonly problems: string[] = [];
   /** Pending requests, by client and request id. Any that remain at the end belong to killed processes. */
   readonly #asked = new Map<string, Asked>();
   /** Failed requests that may have held the name briefly, because a majority granted it but the replies came too late. */
@@ -74,10 +74,10 @@ class NameRecord {
         return;
       }
       case "aborted":
-        if (note.isHeld) this.complaints.push(`the signal of ${note.token} was aborted while it was held`);
+        if (note.isHeld) this.problems.push(`the signal of ${note.token} was aborted while it was held`);
         return;
       case "refused":
-        if (note.isHeld) this.complaints.push(`${note.token} was refused while it was held`);
+        if (note.isHeld) this.problems.push(`${note.token} was refused while it was held`);
     }
   }
 
@@ -212,7 +212,7 @@ class Attempts {
 }
 
 /** The history of name operations that the processes of all nodes reported. All times come from one clock. */
-export class WitnessRecord {
+export class NameHistory {
   readonly #names = new Map<string, NameRecord>();
 
   add(name: string, client: number, note: Note): void {
@@ -240,7 +240,7 @@ export class WitnessRecord {
   /** Yields every safety violation in the recorded history. */
   *violations(): Iterable<string> {
     for (const [name, record] of this.#names) {
-      for (const complaint of record.complaints) yield `${name}: ${complaint}`;
+      for (const problem of record.problems) yield `${name}: ${problem}`;
       for (const overlap of record.overlaps()) yield `${name}: ${overlap}`;
       const unexplained = record.unexplained();
       if (unexplained !== undefined) yield `${name}: ${unexplained}`;

@@ -12,7 +12,7 @@ const CREDENTIALS = { accessKeyId: "id", secretAccessKey: "secret" };
  * A real SeaweedFS S3 server on loopback ports, with one bucket. A write may block until the server has been up for 20
  * s.
  */
-export class WeedServer extends ServerProcess {
+export class SeaweedFsServer extends ServerProcess {
   readonly bucket = "states";
   readonly client: S3Client;
   readonly #program: string;
@@ -20,10 +20,10 @@ export class WeedServer extends ServerProcess {
   readonly #innerPorts: readonly number[];
   readonly #ports: readonly number[];
 
-  static async start(program: string): Promise<WeedServer> {
+  static async start(program: string): Promise<SeaweedFsServer> {
     const ports = new Set<number>();
     while (ports.size < 2 * PARTS.length - 1) ports.add(await freePort());
-    return new WeedServer(await placeFor("weed"), program, [...ports]).begin();
+    return new SeaweedFsServer(await placeFor("weed"), program, [...ports]).begin();
   }
 
   private constructor(place: ServerPlace, program: string, ports: readonly number[]) {

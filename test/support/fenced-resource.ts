@@ -1,14 +1,14 @@
 import { createServer, type Server, type Socket } from "node:net";
 import { createInterface } from "node:readline";
-import { WitnessRecord } from "./witness-record.ts";
-import type { Line } from "./worker/witness-client.ts";
+import { NameHistory } from "./name-history.ts";
+import type { Line } from "./worker/fenced-resource-client.ts";
 
 /**
  * A resource protected by fencing tokens, as the docs recommend: it rejects a write whose token is lower than the
  * highest seen for that name. It also records the history that its clients report.
  */
-export class Witness implements AsyncDisposable {
-  readonly record = new WitnessRecord();
+export class FencedResource implements AsyncDisposable {
+  readonly record = new NameHistory();
   readonly #server: Server;
   readonly #sockets = new Set<Socket>();
   readonly #highest = new Map<string, number>();
@@ -21,11 +21,11 @@ export class Witness implements AsyncDisposable {
     server.on("connection", (socket) => this.#accept(socket));
   }
 
-  static start(): Promise<Witness> {
+  static start(): Promise<FencedResource> {
     const server = createServer({ noDelay: true });
     return new Promise((resolve, reject) => {
       server.once("error", reject);
-      server.listen({ host: "127.0.0.1", port: 0 }, () => resolve(new Witness(server)));
+      server.listen({ host: "127.0.0.1", port: 0 }, () => resolve(new FencedResource(server)));
     });
   }
 
@@ -40,7 +40,7 @@ export class Witness implements AsyncDisposable {
   }
 
   /** True if all clients have disconnected, which means that all their reports have arrived. */
-  get isQuiet(): boolean {
+  get hasNoClients(): boolean {
     return this.#sockets.size === 0;
   }
 
@@ -70,11 +70,11 @@ export class Witness implements AsyncDisposable {
       return;
     }
     const { name, token, write } = line;
-    const isTaken = token >= (this.#highest.get(name) ?? 0);
-    if (isTaken) this.#highest.set(name, token);
-    if (isTaken) this.#taken += 1;
+    const isAccepted = token >= (this.#highest.get(name) ?? 0);
+    if (isAccepted) this.#highest.set(name, token);
+    if (isAccepted) this.#taken += 1;
     else this.#refused += 1;
-    socket.write(`${JSON.stringify([write, isTaken])}\n`);
+    socket.write(`${JSON.stringify([write, isAccepted])}\n`);
   }
 }
 

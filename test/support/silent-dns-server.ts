@@ -7,7 +7,7 @@ import { getServers, setServers } from "node:dns";
  *
  * @returns the number of DNS queries received
  */
-export async function withSilentNameServer(work: () => Promise<void>): Promise<number> {
+export async function withSilentDnsServer(work: () => Promise<void>): Promise<number> {
   const silent = createSocket("udp4");
   await new Promise<void>((resolve) => silent.bind(0, "127.0.0.1", resolve));
   let questions = 0;

@@ -10,7 +10,7 @@ export interface Served {
 }
 
 /** In-process nodes on one real nats-server, each with its own HTTP service. */
-export class ServiceStage implements AsyncDisposable {
+export class ServiceFixture implements AsyncDisposable {
   readonly nats: NatsServer;
   readonly #served: Served[] = [];
 
@@ -18,8 +18,8 @@ export class ServiceStage implements AsyncDisposable {
     this.nats = nats;
   }
 
-  static async start(): Promise<ServiceStage> {
-    return new ServiceStage(await NatsServer.start());
+  static async start(): Promise<ServiceFixture> {
+    return new ServiceFixture(await NatsServer.start());
   }
 
   async serve(options: ServiceOptions = {}, nodeOptions: Partial<NodeOptions> = {}): Promise<Served> {

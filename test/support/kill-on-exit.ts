@@ -6,7 +6,7 @@ import { type ChildProcess, spawn } from "node:child_process";
  *
  * @param directory a directory to remove at the same time
  */
-export function endWithUs(child: ChildProcess, directory?: string): void {
+export function killOnExit(child: ChildProcess, directory?: string): void {
   // The spawn failed. The caller gets an "error" event.
   if (child.pid === undefined) return;
   const script = `read -r _; kill -9 "$0"${directory === undefined ? "" : '; rm -rf "$1"'}`;

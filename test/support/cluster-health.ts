@@ -6,7 +6,7 @@ import { agree, holderOf, pidsIn } from "./worker-cluster.ts";
 let rounds = 0;
 
 /** Checks that names, groups, calls and monitors work between these nodes, and that the name is freed afterwards. */
-export async function expectServes(workers: readonly [Worker, Worker, Worker]): Promise<void> {
+export async function expectClusterWorks(workers: readonly [Worker, Worker, Worker]): Promise<void> {
   const [first, owner, watcher] = workers;
   rounds += 1;
   const name = `serves ${rounds}`;

@@ -1,11 +1,11 @@
 import { describe, expect, test } from "vitest";
-import { WitnessRecord } from "../support/witness-record.ts";
-import type { Note } from "../support/worker/witness-client.ts";
+import { NameHistory } from "../support/name-history.ts";
+import type { Note } from "../support/worker/fenced-resource-client.ts";
 
 type ClientNote = readonly [client: number, note: Note];
 
 function violations(notes: readonly ClientNote[]): readonly string[] {
-  const record = new WitnessRecord();
+  const record = new NameHistory();
   for (const [client, note] of notes) record.add("x", client, note);
   return [...record.violations()];
 }
@@ -39,7 +39,7 @@ const GOOD: readonly ClientNote[] = [
 describe("lease history checker", () => {
   test("lease history checker accepts consecutive holders and counts them", () => {
     expect(violations(GOOD)).toEqual([]);
-    const record = new WitnessRecord();
+    const record = new NameHistory();
     for (const [client, note] of GOOD) record.add("x", client, note);
     expect([record.acquisitions, record.takeovers]).toEqual([2, 0]);
   });
@@ -135,7 +135,7 @@ describe("lease history checker", () => {
   });
 
   test("lease history checker counts a takeover when the previous holder never released", () => {
-    const record = new WitnessRecord();
+    const record = new NameHistory();
     const lost = GOOD.filter(([, { kind }]) => kind !== "releases" && kind !== "released");
     for (const [client, note] of lost) record.add("x", client, note);
     expect([...record.violations()]).toEqual([]);

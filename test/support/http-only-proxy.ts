@@ -6,7 +6,7 @@ import type { Duplex } from "node:stream";
  * An HTTP proxy that blocks WebSockets, as some networks do. A WebSocket starts with a CONNECT request, which the proxy
  * refuses or never answers.
  */
-export class PlainProxy implements AsyncDisposable {
+export class HttpOnlyProxy implements AsyncDisposable {
   /** The number of CONNECT requests received. */
   tunnels = 0;
   /** The number of long-poll requests forwarded. */
@@ -17,9 +17,9 @@ export class PlainProxy implements AsyncDisposable {
     this.#server = server;
   }
 
-  static async start(tunnels: "refuse" | "hold"): Promise<PlainProxy> {
+  static async start(tunnels: "refuse" | "hold"): Promise<HttpOnlyProxy> {
     const server = createServer();
-    const proxy = new PlainProxy(server);
+    const proxy = new HttpOnlyProxy(server);
     const held = new Set<Duplex>();
     server.on("connect", (_asked, socket: Duplex) => {
       proxy.tunnels += 1;

@@ -1,25 +1,25 @@
 import { fraction, type Random } from "../../src/kernel/random.ts";
 import { pause } from "./eventually.ts";
 import type { ServerProcess } from "./server-process.ts";
-import type { NodeFault, ServerFault, StormStage } from "./storm-stage.ts";
+import type { NodeFault, ServerFault, StormFixture } from "./storm-fixture.ts";
 import type { Worker } from "./worker-client.ts";
 
-export interface StormOptions {
+export interface FaultInjectorOptions {
   readonly random: Random;
   /** Called when the replacement for a killed node has started. */
   onStarted(worker: Worker): Promise<void>;
 }
 
 /** Randomly kills and suspends lease servers and nodes. At most one server and one node are down at a time. */
-export class Storm {
-  readonly #stage: StormStage;
-  readonly #options: StormOptions;
+export class FaultInjector {
+  readonly #fixture: StormFixture;
+  readonly #options: FaultInjectorOptions;
   readonly #faults = new Map<string, number>();
   #endsAtMs = 0;
-  #rages = 0;
+  #runs = 0;
 
-  constructor(stage: StormStage, options: StormOptions) {
-    this.#stage = stage;
+  constructor(fixture: StormFixture, options: FaultInjectorOptions) {
+    this.#fixture = fixture;
     this.#options = options;
   }
 
@@ -32,37 +32,37 @@ export class Storm {
    * Injects faults for this long, and resolves when all servers and nodes are back. Node faults stop early, so that the
    * names of failed nodes are taken over before the end.
    */
-  async rage(ms: number): Promise<void> {
+  async injectFor(ms: number): Promise<void> {
     this.#endsAtMs = performance.now() + ms;
-    this.#rages += 1;
-    const random = (what: string): Random => this.#options.random.fork(`${what} ${this.#rages}`);
-    await Promise.all([this.#hurtServers(random("servers")), this.#hurtNodes(random("nodes"))]);
+    this.#runs += 1;
+    const random = (what: string): Random => this.#options.random.fork(`${what} ${this.#runs}`);
+    await Promise.all([this.#injectServerFaults(random("servers")), this.#injectNodeFaults(random("nodes"))]);
   }
 
   get #leftMs(): number {
     return this.#endsAtMs - performance.now();
   }
 
-  async #hurtServers(random: Random): Promise<void> {
-    const { serverFaults, times } = this.#stage;
+  async #injectServerFaults(random: Random): Promise<void> {
+    const { serverFaults, times } = this.#fixture;
     const faults = shuffledForEver(serverFaults, random);
     for (;;) {
       await this.#pause(times.betweenServers, random);
       if (this.#leftMs <= 0) return;
       const fault: ServerFault = faults.next().value;
-      const server = await this.#stage.victim(fault, random);
-      this.#did(fault);
+      const server = await this.#fixture.pickServer(fault, random);
+      this.#countFault(fault);
       if (fault.endsWith("killed")) {
         await server.kill();
         await this.#pause(times.serverKilled, random);
         await server.run();
       } else await this.#stop(server, times.serverStopped, random);
-      await this.#stage.opened(server);
+      await this.#fixture.waitUntilReady(server);
     }
   }
 
-  async #hurtNodes(random: Random): Promise<void> {
-    const { cluster, nodeFaults, settings, times } = this.#stage;
+  async #injectNodeFaults(random: Random): Promise<void> {
+    const { cluster, nodeFaults, settings, times } = this.#fixture;
     const faults = shuffledForEver(nodeFaults, random);
     // Other nodes can take over a failed node's names after slightly more than one TTL.
     const leftMs = (): number => this.#leftMs - 1.2 * settings.ttlMs;
@@ -75,10 +75,10 @@ export class Storm {
       // A short pause is not expected to cause a takeover, so the node need not hold names first.
       if (fault !== "node paused") await this.#holdFirst(worker, leftMs());
       if (leftMs() <= 0) {
-        await worker.node.letGoOfStrictWork();
+        await worker.node.resumeStrictReleases();
         return;
       }
-      this.#did(fault);
+      this.#countFault(fault);
       if (fault === "node killed") {
         await cluster.kill(worker);
         await this.#options.onStarted(await cluster.add(worker.name));
@@ -86,7 +86,7 @@ export class Storm {
       }
       // After a short pause, the node still holds its leases, or they have only just expired.
       await this.#stop(worker, fault === "node paused" ? times.nodePaused : times.nodeStopped, random);
-      await worker.node.letGoOfStrictWork();
+      await worker.node.resumeStrictReleases();
     }
   }
 
@@ -95,9 +95,9 @@ export class Storm {
    * in time.
    */
   async #holdFirst(worker: Worker, withinMs: number): Promise<void> {
-    const { heldFirst, settings } = this.#stage;
-    if (heldFirst === 0) return;
-    await worker.node.keepStrictWork(heldFirst, Math.min(withinMs, 1.5 * settings.ttlMs));
+    const { namesHeldBeforeFault, settings } = this.#fixture;
+    if (namesHeldBeforeFault === 0) return;
+    await worker.node.holdStrictNames(namesHeldBeforeFault, Math.min(withinMs, 1.5 * settings.ttlMs));
   }
 
   async #stop(
@@ -115,11 +115,11 @@ export class Storm {
 
   /** Sleeps for a random time in this range, which is in multiples of the lease TTL. */
   async #pause([least, most]: readonly [number, number], random: Random): Promise<void> {
-    const drawnMs = (least + (most - least) * fraction(random)) * this.#stage.settings.ttlMs;
+    const drawnMs = (least + (most - least) * fraction(random)) * this.#fixture.settings.ttlMs;
     await pause(Math.max(0, Math.min(drawnMs, this.#leftMs)));
   }
 
-  #did(what: ServerFault | NodeFault): void {
+  #countFault(what: ServerFault | NodeFault): void {
     this.#faults.set(what, (this.#faults.get(what) ?? 0) + 1);
   }
 }

@@ -41,7 +41,7 @@ export function machineMs(): number {
 }
 
 /** A client for the test resource that checks fencing tokens. Messages are sent immediately and in order. */
-export class WitnessClient {
+export class FencedResourceClient {
   readonly #socket: Socket;
   readonly #writes = new Map<number, (isTaken: boolean) => void>();
   #lastWrite = 0;
@@ -56,11 +56,11 @@ export class WitnessClient {
     });
   }
 
-  static connect(port: number): Promise<WitnessClient> {
+  static connect(port: number): Promise<FencedResourceClient> {
     return new Promise((resolve, reject) => {
       const socket = connect({ host: "127.0.0.1", port, noDelay: true });
       socket.once("error", reject);
-      socket.once("connect", () => resolve(new WitnessClient(socket)));
+      socket.once("connect", () => resolve(new FencedResourceClient(socket)));
     });
   }
 

@@ -10,8 +10,8 @@ const SOUTH = ["delhi", "perth"] as const;
 type City = (typeof NORTH)[number] | (typeof SOUTH)[number];
 
 /** Hostile names: they would break a page that renders them as HTML, or shows their control characters unescaped. */
-export const MARKUP = `<img src="x" onerror="document.title='owned'">`;
-export const TURNED = "pay\u202egnillib\u202c/\u200bdue";
+export const HTML_NAME = `<img src="x" onerror="document.title='owned'">`;
+export const BIDI_NAME = "pay\u202egnillib\u202c/\u200bdue";
 const METADATA_BYTES = 16 * 1024;
 const LARGE = { note: `<script>document.title='owned'</script>${"long ".repeat(2_000)}` };
 
@@ -20,7 +20,7 @@ const TTL_MS = 3_000;
 const DETECTION = { heartbeatMs: 200, suspectAfterMs: 800, deadAfterMs: 2_500, disconnectGraceMs: 400 };
 
 /** Five in-process nodes whose bus can be partitioned. One of them runs the HTTP service. */
-export class LiveStage {
+export class LivePageFixture {
   readonly #nodes: ReadonlyMap<City, ClusterNode>;
   readonly #buses: ReadonlyMap<City, PartitionableBus>;
   readonly #leases: MemoryLeaseStore;
@@ -38,7 +38,7 @@ export class LiveStage {
     this.service = service;
   }
 
-  static async start(): Promise<LiveStage> {
+  static async start(): Promise<LivePageFixture> {
     const port = await freePort();
     const leases = memoryLeases({ ttlMs: TTL_MS });
     const buses = new Map<City, PartitionableBus>();
@@ -52,9 +52,14 @@ export class LiveStage {
     const all = [...nodes.values()];
     await eventually(() => all.every((node) => node.nodes().length === all.length));
     await eventually(() => all.every((node) => node.stats().leases.reached === 3));
-    const stage = new LiveStage(nodes, buses, leases, await startService(nodeOf(nodes, "oslo"), { port: 0 }));
-    await stage.#fill();
-    return stage;
+    const fixture = new LivePageFixture(
+      nodes,
+      buses,
+      leases,
+      await startService(nodeOf(nodes, "oslo"), { port: 0 }),
+    );
+    await fixture.#fill();
+    return fixture;
   }
 
   node(name: City): ClusterNode {
@@ -90,8 +95,8 @@ export class LiveStage {
     for (const city of [...NORTH, ...SOUTH]) await register(city, `cache/${city}`, { size: "2 GiB" });
     for (let shard = 1; shard <= 6; shard += 1)
       await register((["lima", "perth", "cairo"] as const)[shard % 3] ?? "lima", `shard/${shard}`);
-    await register("cairo", MARKUP, LARGE);
-    await register("lima", TURNED, { said: "\u202eesrever" });
+    await register("cairo", HTML_NAME, LARGE);
+    await register("lima", BIDI_NAME, { said: "\u202eesrever" });
     for (const city of [...NORTH, ...SOUTH]) {
       const { groups } = this.node(city);
       for (let count = 0; count < 3; count += 1) groups.join("room:lobby", this.node(city).spawn());

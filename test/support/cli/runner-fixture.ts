@@ -4,7 +4,7 @@ import { Cli, type Variables } from "./command.ts";
 import { Journal, type JournalLine } from "./journal.ts";
 
 /** Real servers, and `rollcall register` processes that compete to run one job. Disposal stops them all. */
-export class RunnerStage implements AsyncDisposable {
+export class RunnerFixture implements AsyncDisposable {
   readonly journal = new Journal();
   readonly variables: Variables;
   readonly leaseServers: readonly RedisServer[];
@@ -22,12 +22,12 @@ export class RunnerStage implements AsyncDisposable {
   }
 
   /** @param ttlMs the lease TTL. Without it, no lease servers are started */
-  static async start(ttlMs?: number): Promise<RunnerStage> {
+  static async start(ttlMs?: number): Promise<RunnerFixture> {
     const nats = await NatsServer.start();
     const leaseServers: RedisServer[] = [];
     try {
       for (const _ of ttlMs === undefined ? [] : [1, 2, 3]) leaseServers.push(await RedisServer.start());
-      return new RunnerStage(nats, leaseServers, ttlMs);
+      return new RunnerFixture(nats, leaseServers, ttlMs);
     } catch (error) {
       await endAll([nats, ...leaseServers]);
       throw error;
@@ -46,7 +46,7 @@ export class RunnerStage implements AsyncDisposable {
    * Starts the first runner, waits until its job runs, then starts the others, which wait for the name. Nodes that
    * start together on a busy machine may not discover each other in time, and each would then hold the name.
    */
-  async line([first = "", ...others]: readonly string[], mode: string): Promise<JournalLine> {
+  async startInOrder([first = "", ...others]: readonly string[], mode: string): Promise<JournalLine> {
     this.run(first, { mode });
     const started = await this.journal.started(1);
     await Promise.all(others.map((name) => this.run(name, { mode }).says("Waiting for the name")));

@@ -14,13 +14,13 @@ export interface ObjectStoreHarness extends AsyncDisposable {
   open(): ObjectStore | Promise<ObjectStore>;
 }
 
-export interface Stage {
+export interface StoreFixture {
   readonly store: ObjectStore;
   /** Three clients for the same data. The first one is `store`. */
   readonly clients: readonly [ObjectStore, ObjectStore, ObjectStore];
 }
 
-export type StoreTest = TestAPI<Stage>;
+export type StoreTest = TestAPI<StoreFixture>;
 
 export function idOf(key: Key, { shard = 7, type = "list" } = {}): ObjectId {
   return { type, key, shard };

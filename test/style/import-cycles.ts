@@ -12,7 +12,7 @@ interface Place {
 }
 
 /** Returns the groups of files that form import cycles, using Tarjan's algorithm for strongly connected components. */
-export function importCircles(sources: readonly Source[]): readonly (readonly string[])[] {
+export function importCycles(sources: readonly Source[]): readonly (readonly string[])[] {
   const imports = new Map(sources.map(({ file, source }) => [file, importsOf(file, source)]));
   const places = new Map<string, Place>();
   const open: string[] = [];

@@ -124,6 +124,6 @@ describe("determinism guard", () => {
   test("simulator reports a read of the real clock as a violation", () => {
     const { violation } = runSeed("leak", { invariants: [() => ({ stepped: () => void Date.now() })] });
     expect(violation?.invariant).toBe("no machine throws");
-    expect(violation?.seen).toContain("now was used in a simulated run");
+    expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });
 });

@@ -89,7 +89,7 @@ describe("lease simulation", () => {
   test("lease simulation reports a read of the real clock as a violation", () => {
     const { violation } = runLeasePlan(FAULT_FREE_PLAN, () => void Date.now());
     expect(violation?.invariant).toBe("no machine throws");
-    expect(violation?.seen).toContain("now was used in a simulated run");
+    expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });
 
   test("lease simulation runs a crashed node's operations on its replacement", () => {

@@ -38,3 +38,16 @@ test("scheduled tasks run in order despite cancellations, including repeated and
     }),
   );
 });
+
+test("scheduled tasks run in order of due time whichever one is cancelled", () => {
+  // The heap gets a late left branch and an early right branch, so a task that fills a gap on the left must move up.
+  const dueTimes = [1, 20, 2, 21, 22, 3, 4, 23, 24, 25, 26, 5, 6, 7, 8];
+  for (const [index, cancelled] of dueTimes.entries()) {
+    const schedule = new TaskSchedule();
+    const ran: number[] = [];
+    const cancels = dueTimes.map((atMs) => schedule.at(atMs, () => ran.push(atMs)));
+    cancels[index]?.();
+    schedule.runDue(100);
+    expect(ran).toEqual(dueTimes.filter((atMs) => atMs !== cancelled).sort((left, right) => left - right));
+  }
+});

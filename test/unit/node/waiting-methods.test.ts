@@ -5,6 +5,7 @@ import {
   createPresence,
   createPubSub,
   defineObject,
+  type NodeOptions,
   type WaitingOptions,
 } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
@@ -20,10 +21,10 @@ const Cart = defineObject("cart", {
 const Unhosted = defineObject("unhosted", { state: () => 0, calls: { add: () => 1 } });
 
 /** Returns a node that gets no answer from its peer, which holds the name "held" and hosts carts, or from its lease server. */
-async function startStalled() {
+async function startStalled(limits: NodeOptions["limits"] = {}) {
   const shells = new Shells("waiting");
   const leases = new CuttableLeases(1, DEFAULT_LEASE_SETTINGS, shells.clock, new SeededRandom("leases"));
-  const node = await shells.start("a", { leases });
+  const node = await shells.start("a", { leases, limits });
   const peer = await shells.start("b");
   peer.host(Cart);
   await shells.until(peer.names.register("held", peer.spawn()));
@@ -100,6 +101,21 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
     expect(getEventListeners(signal, "abort")).toEqual([]);
     resume();
   });
+});
+
+test.each([
+  ["scope", "startMs"],
+  ["flushed", "callMs"],
+  ["settled", "registerMs"],
+  ["names.register", "registerMs"],
+  ["names.update", "registerMs"],
+  ["names.waitFor", "registerMs"],
+] as const)("%s without timeoutMs times out after limits.%s", async (method, limit) => {
+  const limits = { callMs: 300, registerMs: 700, startMs: 3_000 };
+  const { node, resume, shells } = await startStalled(limits);
+  const error = await shells.until(Promise.resolve(METHODS[method]?.(node, {})).catch((thrown) => thrown));
+  resume();
+  expect(error).toMatchObject({ code: "TIMEOUT", message: expect.stringContaining(` ${limits[limit]} ms`) });
 });
 
 test("nodes, watches and subscriptions share one listener on their signal", async () => {

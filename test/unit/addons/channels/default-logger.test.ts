@@ -17,3 +17,18 @@ test.each([
   await shells.run(200);
   expect(write.mock.calls.map(([line]) => JSON.parse(String(line)))).toMatchObject([{ library: "rollcall" }]);
 });
+
+test("a client gets the error reply to its failed join even if the channels' logger throws", async () => {
+  const shells = new Shells("logger");
+  const fail = vi.fn(() => {
+    throw new Error("the log is full");
+  });
+  const logger = { debug: fail, info: fail, warn: fail, error: fail };
+  const { app, connect } = serveWithoutSockets(await shells.start("a"), { logger });
+  app.channel("broken", { accepts: {}, emits: {}, on: {}, join: () => Promise.reject(new Error("bug")) });
+  const { send, transport } = connect();
+  send("1", "1", "broken", "phx_join", {});
+  await shells.run(200);
+  expect(fail).toHaveBeenCalled();
+  expect(transport.take()).toMatchObject([["1", "1", "broken", "phx_reply", { status: "error" }]]);
+});

@@ -73,6 +73,31 @@ test("a refused read ends a live channel without sending a value", async () => {
   expect(await set("secret")).toEqual([["refused"]]);
 });
 
+test("a live value stays shared when a client that was refused earlier leaves", async () => {
+  const { nodes, shells } = await startCluster("shared", "a");
+  const [node] = nodes;
+  node.host(Box);
+  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  const join = async (value: unknown) => {
+    await shells.until(node.object(Box, "x").set(value));
+    const events: string[] = [];
+    const subscription = live.subscribe(
+      { type: Box, key: "x", read: "value", args: [], calls: [] },
+      { push: (event) => events.push(event), refuse: () => events.push("refused") },
+    );
+    subscription.start();
+    await shells.run(1_000);
+    return { events, leave: subscription.leave };
+  };
+  const refused = await join("secret");
+  const accepted = await join(1);
+  expect([refused.events, accepted.events]).toEqual([["refused"], ["value"]]);
+  refused.leave();
+  expect(live.size).toBe(1);
+  accepted.leave();
+  expect(live.size).toBe(0);
+});
+
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(
   "a change to the key %j is sent as a correct patch or as the whole value",
   (key) => {

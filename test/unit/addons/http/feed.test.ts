@@ -158,6 +158,18 @@ describe("a watched table", () => {
     expect(second.events).toHaveLength(1);
   });
 
+  test("a table feed never replays changes from before the table was replaced", () => {
+    const table = new Table();
+    table.set("old", 1);
+    table.rows.clear();
+    table.feed.restart();
+    table.set("new", 2);
+    const sink = new Sink();
+    // The epoch is the current one, but the number is from before the replacement.
+    table.watch(sink, "e2.0");
+    expect(sink.events).toEqual([["resync", { items: [["new", 2]], last: true }]]);
+  });
+
   test.each(["", "nonsense", "e1.-1", "e1.99", "e9.0"])(
     "a table feed treats the invalid event id %j as expired",
     (lastEventId) => {

@@ -120,11 +120,11 @@ export class MirroredCluster implements NodeWorld {
     this.probes += 1;
   }
 
-  stepped(): void {
+  afterStep(): void {
     this.events += 1;
   }
 
-  settled(): void {}
+  afterEffects(): void {}
 
   ready(): void {}
 

@@ -181,7 +181,7 @@ test.each(NAMES)("simulator tier %s gives the same run for one seed in two proce
 const LATE = { plan: TOO_LATE, invariant: "all nodes find each other", seen: /sees n0@/, kinds: ["crash"] };
 const SLOW = {
   plan: TOO_SLOW,
-  invariant: "no two hold a name",
+  invariant: "a name has at most one holder",
   seen: /^x: n0 with/,
   kinds: ["cut", "drift"],
 };

@@ -118,10 +118,10 @@ export class MachineCluster {
     this.heal();
     const { network } = this.#world;
     const rest = [...this.nodes.values()].filter((node) => !sides.some((side) => side.includes(node)));
-    const places = [...sides, rest].map((side) => side.map(({ sim }) => sim.place));
+    const nodeIndexes = [...sides, rest].map((side) => side.map(({ sim }) => sim.nodeIndex));
     const { silent } = this;
-    network.cut(places, 1, silent);
-    this.#healing = () => network.cut(places, -1, silent);
+    network.cut(nodeIndexes, 1, silent);
+    this.#healing = () => network.cut(nodeIndexes, -1, silent);
   }
 
   heal(): void {
@@ -132,7 +132,11 @@ export class MachineCluster {
   /** Adds a delay to all later frames from one node to another. Frames on that link stay in order. */
   slow(from: MachineNode, to: MachineNode, byMs: number): void {
     const link = `${from.id}>${to.id}`;
-    this.#world.network.delayFrames(from.sim.place, to.sim.place, byMs - (this.#slowedMs.get(link) ?? 0));
+    this.#world.network.delayFrames(
+      from.sim.nodeIndex,
+      to.sim.nodeIndex,
+      byMs - (this.#slowedMs.get(link) ?? 0),
+    );
     this.#slowedMs.set(link, byMs);
   }
 
@@ -157,11 +161,11 @@ export class MachineCluster {
 
   #recorder(): Invariant {
     return {
-      stepped: (sim, _input, effects) => {
+      afterStep: (sim, _input, effects) => {
         const node = this.#nodeOf(sim);
         for (const effect of effects) node.record(effect);
       },
-      settled: (sim) => this.#nodeOf(sim).afterStep(),
+      afterEffects: (sim) => this.#nodeOf(sim).afterStep(),
     };
   }
 }

@@ -110,7 +110,7 @@ class NameRecord {
   unexplained(): string | undefined {
     const unexplained = findLinearizabilityViolation(this.#history());
     if (unexplained === undefined) return undefined;
-    const last = unexplained.explained.slice(-4).map(written);
+    const last = unexplained.linearizedPrefix.slice(-4).map(written);
     return `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(written).join(", ")} fits`;
   }
 

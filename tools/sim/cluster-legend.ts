@@ -9,7 +9,7 @@ const PROBE_MESSAGES = ["noResponders", "rumour"];
 
 /** The diagram layout for cluster plans: one lane per node. */
 export const CLUSTER_LEGEND: DiagramLegend<Plan> = {
-  laneTitle: (place) => `n${place}`,
+  laneTitle: (laneIndex) => `n${laneIndex}`,
   lanesOf: (lines, plan) => new ClusterLanes(lines, plan),
   isLifecycleEvent: ({ kind, text }) =>
     LIFECYCLE_KINDS.includes(kind) ||

@@ -20,7 +20,7 @@ export class CoverageRecorder implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const world: World = this.#world;
     switch (input.kind) {
       case "frame":
@@ -88,7 +88,7 @@ export class CoverageRecorder implements Invariant {
   #coverSplitBrain(node: SimNode, name: string): void {
     for (const other of this.#world.present) {
       if (other === node || other.machine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id) continue;
-      if (!this.#world.network.reaches(node, other))
+      if (!this.#world.network.canReach(node, other))
         this.#world.cover("both sides of a partition register one name");
     }
   }

@@ -3,14 +3,14 @@ import type { Plan } from "./plan.ts";
 
 interface Span {
   readonly state: LaneState;
-  readonly place: number | undefined;
+  readonly laneIndex: number | undefined;
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
 /** The state of each diagram lane (up, paused, offline or absent) over time. */
 export interface Lanes {
-  stateAt(place: number, atMs: number): LaneState;
+  stateAt(laneIndex: number, atMs: number): LaneState;
 }
 
 /** Derives the lane state of each cluster node from the trace and the plan's faults. */
@@ -24,23 +24,25 @@ export class ClusterLanes implements Lanes {
       const { atMs } = fault;
       switch (fault.kind) {
         case "pause":
-          return [{ state: "paused", place: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [{ state: "paused", laneIndex: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
         case "disconnect":
         case "slowConsumer":
-          return [{ state: "offline", place: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [{ state: "offline", laneIndex: fault.node, fromMs: atMs, untilMs: atMs + fault.forMs }];
         case "busRestart":
-          return [{ state: "offline", place: undefined, fromMs: atMs, untilMs: atMs + fault.forMs }];
+          return [{ state: "offline", laneIndex: undefined, fromMs: atMs, untilMs: atMs + fault.forMs }];
         default:
           return [];
       }
     });
   }
 
-  stateAt(place: number, atMs: number): LaneState {
-    const isAt = (span: Span): boolean =>
-      (span.place === undefined || span.place === place) && span.fromMs <= atMs && atMs < span.untilMs;
-    if (!this.#lifetimes.some(isAt)) return "absent";
-    return this.#spans.find(isAt)?.state ?? "up";
+  stateAt(laneIndex: number, atMs: number): LaneState {
+    const coversTime = (span: Span): boolean =>
+      (span.laneIndex === undefined || span.laneIndex === laneIndex) &&
+      span.fromMs <= atMs &&
+      atMs < span.untilMs;
+    if (!this.#lifetimes.some(coversTime)) return "absent";
+    return this.#spans.find(coversTime)?.state ?? "up";
   }
 }
 
@@ -48,16 +50,16 @@ export class ClusterLanes implements Lanes {
 function lifetimes(lines: readonly TraceLine[]): readonly Span[] {
   const startTimes = new Map<number, number>();
   const spans: Span[] = [];
-  const end = (place: number, untilMs: number): void => {
-    const fromMs = startTimes.get(place);
-    if (fromMs !== undefined) spans.push({ state: "up", place, fromMs, untilMs });
-    startTimes.delete(place);
+  const end = (laneIndex: number, untilMs: number): void => {
+    const fromMs = startTimes.get(laneIndex);
+    if (fromMs !== undefined) spans.push({ state: "up", laneIndex, fromMs, untilMs });
+    startTimes.delete(laneIndex);
   };
-  for (const { kind, place, text, atMs } of lines) {
-    if (kind === "input" && text.startsWith("start")) startTimes.set(place, atMs);
-    if (kind === "ended") end(place, atMs);
+  for (const { kind, laneIndex, text, atMs } of lines) {
+    if (kind === "input" && text.startsWith("start")) startTimes.set(laneIndex, atMs);
+    if (kind === "ended") end(laneIndex, atMs);
   }
-  for (const place of [...startTimes.keys()]) end(place, Number.POSITIVE_INFINITY);
+  for (const laneIndex of [...startTimes.keys()]) end(laneIndex, Number.POSITIVE_INFINITY);
   return spans;
 }
 

@@ -2,8 +2,8 @@ import type { Diagram, DiagramRow } from "./diagram.ts";
 
 const LANE_WIDTH = 90;
 const ROW_HEIGHT = 18;
-const LEFT = 90;
-const TOP = 40;
+const LEFT_MARGIN = 90;
+const TOP_MARGIN = 40;
 /** The width of the text column beside the lanes. */
 const TEXT_WIDTH = 620;
 
@@ -15,20 +15,31 @@ const LANE_STYLES = {
 } as const;
 
 /** Renders the diagram as a complete SVG document. */
-export function diagramToSvg({ places, rows, omittedRows, laneTitle, lanes, violation }: Diagram): string {
-  const xOf = (place: number): number => LEFT + places.indexOf(place) * LANE_WIDTH;
-  const textX = LEFT + places.length * LANE_WIDTH;
-  const height = TOP + (rows.length + 2) * ROW_HEIGHT;
-  const titles = places.map((place) => text(xOf(place), TOP - 14, laneTitle(place), 'text-anchor="middle"'));
-  const before = omittedRows > 0 ? [text(textX, TOP - 14, `… ${omittedRows} rows before these`)] : [];
+export function diagramToSvg({
+  laneIndexes,
+  rows,
+  omittedRows,
+  laneTitle,
+  lanes,
+  violation,
+}: Diagram): string {
+  const xOf = (laneIndex: number): number => LEFT_MARGIN + laneIndexes.indexOf(laneIndex) * LANE_WIDTH;
+  const textX = LEFT_MARGIN + laneIndexes.length * LANE_WIDTH;
+  const height = TOP_MARGIN + (rows.length + 2) * ROW_HEIGHT;
+  const titles = laneIndexes.map((laneIndex) =>
+    text(xOf(laneIndex), TOP_MARGIN - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
+  );
+  const before = omittedRows > 0 ? [text(textX, TOP_MARGIN - 14, `… ${omittedRows} rows before these`)] : [];
   const body = rows.map((row, index) => {
-    const y = TOP + index * ROW_HEIGHT;
-    const pieces = places.map((place) => drawLaneSegment(xOf(place), y, lanes.stateAt(place, row.atMs)));
+    const y = TOP_MARGIN + index * ROW_HEIGHT;
+    const pieces = laneIndexes.map((laneIndex) =>
+      drawLaneSegment(xOf(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
+    );
     const times = row.times > 1 ? ` (${row.times} times)` : "";
     return [
       ...pieces,
       text(8, y + 4, row.atMs.toFixed(3)),
-      drawMarker(row, y, xOf, places),
+      drawMarker(row, y, xOf, laneIndexes),
       text(textX, y + 4, row.text + times),
     ].join("");
   });
@@ -55,12 +66,12 @@ function drawLaneSegment(x: number, y: number, state: keyof typeof LANE_STYLES):
 function drawMarker(
   row: DiagramRow,
   y: number,
-  xOf: (place: number) => number,
-  places: readonly number[],
+  xOf: (laneIndex: number) => number,
+  laneIndexes: readonly number[],
 ): string {
-  if (!places.includes(row.place)) return "";
-  const x = xOf(row.place);
-  if (row.from === undefined || !places.includes(row.from))
+  if (!laneIndexes.includes(row.laneIndex)) return "";
+  const x = xOf(row.laneIndex);
+  if (row.from === undefined || !laneIndexes.includes(row.from))
     return `<circle cx="${x}" cy="${y}" r="3.5" fill="#333"/>`;
   const fromX = xOf(row.from);
   if (!row.isLost)

@@ -10,7 +10,7 @@ const LANE_WIDTH = 9;
 /** One diagram row: an event on a node, or a message between two nodes. */
 export interface DiagramRow {
   readonly atMs: number;
-  readonly place: number;
+  readonly laneIndex: number;
   readonly from: number | undefined;
   readonly isLost: boolean;
   readonly text: string;
@@ -19,19 +19,19 @@ export interface DiagramRow {
 }
 
 export interface Diagram {
-  readonly places: readonly number[];
+  readonly laneIndexes: readonly number[];
   readonly rows: readonly DiagramRow[];
   /** How many earlier rows were dropped to fit the row limit. */
   readonly omittedRows: number;
   /** Returns the heading of a lane. */
-  readonly laneTitle: (place: number) => string;
+  readonly laneTitle: (laneIndex: number) => string;
   readonly lanes: Lanes;
   readonly violation: ViolationData;
 }
 
 /** Describes how to draw the runs of one workload as a diagram. */
 export interface DiagramLegend<P> {
-  readonly laneTitle: (place: number) => string;
+  readonly laneTitle: (laneIndex: number) => string;
   readonly lanesOf: (lines: readonly TraceLine[], plan: P) => Lanes;
   /** True for trace lines that every diagram shows, such as faults and node starts. */
   readonly isLifecycleEvent: (line: TraceLine) => boolean;
@@ -52,11 +52,11 @@ export function drawDiagram<P>(
   const chosen = lines.filter((line) => isRelevant(line, subjects, legend));
   const rows = mergeRepeatedRows(chosen.map((line) => rowOf(line, short, laneTitle)));
   const shown = rows.slice(-MAX_ROWS);
-  const places = [...new Set(lines.map(({ place }) => place).filter((place) => place >= 0))].sort(
-    (left, right) => left - right,
-  );
+  const laneIndexes = [
+    ...new Set(lines.map(({ laneIndex }) => laneIndex).filter((laneIndex) => laneIndex >= 0)),
+  ].sort((left, right) => left - right);
   return {
-    places,
+    laneIndexes,
     rows: shown,
     omittedRows: rows.length - shown.length,
     laneTitle,
@@ -69,12 +69,19 @@ export function drawDiagram<P>(
  * Renders the diagram as text: `●` event, `▶` message arrives, `✗` message lost, `▒` node paused, `┊` node
  * disconnected.
  */
-export function diagramToText({ places, rows, omittedRows, laneTitle, lanes, violation }: Diagram): string {
-  const head = `${"ms".padStart(TIME_WIDTH)}  ${places.map((place) => laneTitle(place).padEnd(LANE_WIDTH)).join("")}`;
+export function diagramToText({
+  laneIndexes,
+  rows,
+  omittedRows,
+  laneTitle,
+  lanes,
+  violation,
+}: Diagram): string {
+  const head = `${"ms".padStart(TIME_WIDTH)}  ${laneIndexes.map((laneIndex) => laneTitle(laneIndex).padEnd(LANE_WIDTH)).join("")}`;
   const body = rows.map((row) => {
-    const cells = places.map((place) => lanes.stateAt(place, row.atMs));
+    const cells = laneIndexes.map((laneIndex) => lanes.stateAt(laneIndex, row.atMs));
     const times = row.times > 1 ? ` (${row.times} times)` : "";
-    return `${row.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${drawRow(places, cells, row)}${row.text}${times}`;
+    return `${row.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${drawRow(laneIndexes, cells, row)}${row.text}${times}`;
   });
   const cut = omittedRows > 0 ? [`${" ".repeat(TIME_WIDTH)}  … ${omittedRows} rows before these`] : [];
   const end = `${violation.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
@@ -84,18 +91,18 @@ export function diagramToText({ places, rows, omittedRows, laneTitle, lanes, vio
 const LANE_SIGNS = { up: "│", paused: "▒", offline: "┊", absent: " " } as const;
 
 function drawRow(
-  places: readonly number[],
+  laneIndexes: readonly number[],
   states: readonly (keyof typeof LANE_SIGNS)[],
   row: DiagramRow,
 ): string {
   const signs = Array.from(states.map((state) => LANE_SIGNS[state].padEnd(LANE_WIDTH)).join(""));
-  const at = places.indexOf(row.place) * LANE_WIDTH;
+  const at = laneIndexes.indexOf(row.laneIndex) * LANE_WIDTH;
   if (at < 0) return signs.join("");
   if (row.from === undefined) {
     signs[at] = "●";
     return signs.join("");
   }
-  const begin = places.indexOf(row.from) * LANE_WIDTH;
+  const begin = laneIndexes.indexOf(row.from) * LANE_WIDTH;
   const step = begin < at ? 1 : -1;
   for (let index = begin + step; index !== at; index += step) signs[index] = signs[index] === " " ? "─" : "┼";
   signs[begin] = "○";
@@ -125,16 +132,16 @@ function isRelevant(
 }
 
 function rowOf(
-  { atMs, place, kind, text, from }: TraceLine,
+  { atMs, laneIndex, kind, text, from }: TraceLine,
   short: IdShortener,
   laneTitle: Diagram["laneTitle"],
 ): DiagramRow {
   const isMessage = kind === "receive" || kind === "lost";
-  const way = isMessage ? `${laneTitle(from ?? -1)} → ${laneTitle(place)}  ` : "";
+  const way = isMessage ? `${laneTitle(from ?? -1)} → ${laneTitle(laneIndex)}  ` : "";
   const what = kind === "fault" ? `fault: ${text}` : kind === "lost" ? `${text}, lost` : text;
   return {
     atMs,
-    place,
+    laneIndex,
     from: isMessage ? from : undefined,
     isLost: kind === "lost",
     text: way + short(what),
@@ -147,7 +154,7 @@ function mergeRepeatedRows(rows: readonly DiagramRow[]): DiagramRow[] {
   const kept: DiagramRow[] = [];
   for (const row of rows) {
     const last = kept.at(-1);
-    if (last !== undefined && last.text === row.text && last.place === row.place) last.times += 1;
+    if (last !== undefined && last.text === row.text && last.laneIndex === row.laneIndex) last.times += 1;
     else kept.push(row);
   }
   return kept;

@@ -87,13 +87,13 @@ export function generate(seed: string, generateSuccessorFaults?: FaultGenerator)
   return {
     ...common,
     ...pickLogSizes(picker("log sizes")),
-    ...(servers.chance(0.4) ? { busServers: servers.between(2, 3) } : {}),
+    ...(servers.withProbability(0.4) ? { busServers: servers.between(2, 3) } : {}),
     // One message per frame. Otherwise all parts of a snapshot would be lost together.
     ...(isDisruptive && gaps.faults.length > 0 ? { frameMessages: 1 } : {}),
-    ...(timeouts.chance(0.3) ? { patienceMs: timeouts.pick([3, 40, 300, 2_000]) } : {}),
+    ...(timeouts.withProbability(0.3) ? { patienceMs: timeouts.pick([3, 40, 300, 2_000]) } : {}),
     delayMs: [0.1, slowest],
     turnMs: [...common.turnMs],
-    resolverMs: lateResolver.chance(0.1) ? [...LATE_RESOLVER_MS] : [...common.resolverMs],
+    resolverMs: lateResolver.withProbability(0.1) ? [...LATE_RESOLVER_MS] : [...common.resolverMs],
     operations: [
       ...varyGroupOperations(picker("members"), operations, common),
       ...generateLargeGroup(picker("assembly"), common),
@@ -119,7 +119,7 @@ function pickShape(seed: string, shape: RandomPicker) {
   const isLossless = swarm < 0.3;
   const hasAllFaults = swarm > 0.8;
   const kinds = [...LOSSLESS_FAULTS, ...(isLossless ? [] : DISRUPTIVE_FAULTS)].filter(
-    () => hasAllFaults || shape.chance(0.5),
+    () => hasAllFaults || shape.withProbability(0.5),
   );
   const nodes = shape.between(2, 5);
   const restAtMs = isLossless ? shape.between(1_500, 4_000) : shape.between(12_000, 20_000);
@@ -132,7 +132,7 @@ function pickShape(seed: string, shape: RandomPicker) {
     delayMs: [0.1, slowest],
     turnMs: [0, shape.pick([0, 1, 5])],
     probeEveryMs: isLossless ? 250 : shape.pick([100, 250, 500]),
-    resolver: shape.chance(0.3) ? "oldest" : shape.pick(RESOLVERS),
+    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(RESOLVERS),
     resolverMs: [0, shape.pick([1, 100, 2_000])],
     restAtMs,
   } as const;
@@ -140,7 +140,7 @@ function pickShape(seed: string, shape: RandomPicker) {
 }
 
 function pickLogSizes(picker: RandomPicker): Pick<Plan, "logSizes"> {
-  if (!picker.chance(0.5)) return {};
+  if (!picker.withProbability(0.5)) return {};
   return {
     logSizes: { tailOperations: picker.pick([1, 4, 20]), operationsPerMessage: picker.pick([1, 3, 10]) },
   };
@@ -175,23 +175,24 @@ function generateFault(
   const other = (node + picker.between(1, nodes - 1)) % nodes;
   const atMs = picker.between(400, restAtMs - 200);
   const most = restAtMs - atMs;
-  const lasting = (range: readonly [number, number]): number => Math.min(most, picker.time(range));
-  const longOrShort = (): number => lasting(picker.chance(0.5) ? LONG_FAULT_MS : SHORT_FAULT_MS);
+  const pickDuration = (range: readonly [number, number]): number => Math.min(most, picker.time(range));
+  const pickAnyDuration = (): number =>
+    pickDuration(picker.withProbability(0.5) ? LONG_FAULT_MS : SHORT_FAULT_MS);
   switch (kind) {
     case "cut":
       return [
         {
           kind,
           atMs,
-          forMs: longOrShort(),
+          forMs: pickAnyDuration(),
           sides: pickPartitionSides(picker, nodes),
-          blackHole: picker.chance(0.4),
+          blackHole: picker.withProbability(0.4),
         },
       ];
     case "deaf":
-      return [{ kind, atMs, forMs: longOrShort(), from: node, to: other }];
+      return [{ kind, atMs, forMs: pickAnyDuration(), from: node, to: other }];
     case "clog": {
-      const forMs = lasting([100, 2_000]);
+      const forMs = pickDuration([100, 2_000]);
       const byMs = picker.between(5, isLossless ? 200 : 1_000);
       return [{ kind, atMs, forMs, from: node, to: other, byMs }];
     }
@@ -200,17 +201,17 @@ function generateFault(
         {
           kind,
           atMs,
-          forMs: longOrShort(),
+          forMs: pickAnyDuration(),
           node,
-          noticeMs: picker.chance(0.5) ? 0 : picker.between(1, 2_000),
+          noticeMs: picker.withProbability(0.5) ? 0 : picker.between(1, 2_000),
         },
       ];
     case "busRestart":
-      return [{ kind, atMs, forMs: lasting([50, 6_000]), spreadMs: picker.between(0, 500) }];
+      return [{ kind, atMs, forMs: pickDuration([50, 6_000]), spreadMs: picker.between(0, 500) }];
     case "slowConsumer":
-      return [{ kind, atMs, node, forMs: lasting([10, 400]) }];
+      return [{ kind, atMs, node, forMs: pickDuration([10, 400]) }];
     case "pause":
-      return [{ kind, atMs, forMs: longOrShort(), node }];
+      return [{ kind, atMs, forMs: pickAnyDuration(), node }];
     case "crash":
     case "depart":
       return generateNodeExit(picker, { kind, atMs, node }, restAtMs);
@@ -221,13 +222,13 @@ function generateFault(
         {
           kind,
           atMs,
-          forMs: lasting([200, 8_000]),
+          forMs: pickDuration([200, 8_000]),
           node,
           rate: 1 + (picker.fraction() - 0.5) * (isLossless ? 0.02 : 0.2),
         },
       ];
     case "repeat":
-      return [{ kind, atMs, forMs: lasting([100, 5_000]), from: node, to: other }];
+      return [{ kind, atMs, forMs: pickDuration([100, 5_000]), from: node, to: other }];
     case "step":
       return [{ kind, atMs, node, byMs: picker.between(-30_000, 30_000) }];
   }
@@ -239,7 +240,7 @@ function generateNodeExit(
   exit: Extract<Fault, { kind: "crash" | "depart" }>,
   restAtMs: number,
 ): Fault[] {
-  if (picker.chance(0.5)) return [exit];
+  if (picker.withProbability(0.5)) return [exit];
   const laterMs = exit.kind === "crash" ? picker.between(0, 3_000) : picker.between(1_200, 2_500);
   return [exit, { kind: "restart", atMs: Math.min(restAtMs, exit.atMs + laterMs), node: exit.node }];
 }
@@ -253,20 +254,20 @@ function generateNodeStart(
   atMs: number,
   node: number,
 ): Fault[] {
-  if (!isLossless && picker.chance(0.3)) return [{ kind: "restart", atMs, node }];
-  const place = nodes + picker.between(0, 2);
-  const start: Fault = { kind: "restart", atMs, node: place };
-  if (picker.chance(0.5)) return [start];
+  if (!isLossless && picker.withProbability(0.3)) return [{ kind: "restart", atMs, node }];
+  const nodeIndex = nodes + picker.between(0, 2);
+  const start: Fault = { kind: "restart", atMs, node: nodeIndex };
+  if (picker.withProbability(0.5)) return [start];
   return [
     start,
-    { kind: "depart", atMs: Math.min(restAtMs, atMs + picker.between(300, 3_000)), node: place },
+    { kind: "depart", atMs: Math.min(restAtMs, atMs + picker.between(300, 3_000)), node: nodeIndex },
   ];
 }
 
 function pickPartitionSides(picker: RandomPicker, nodes: number): number[][] {
-  const sides: number[][] = picker.chance(0.75) ? [[], []] : [[], [], []];
-  for (let place = 0; place < nodes + 3; place += 1)
-    (sides[picker.between(0, sides.length - 1)] ?? []).push(place);
+  const sides: number[][] = picker.withProbability(0.75) ? [[], []] : [[], [], []];
+  for (let nodeIndex = 0; nodeIndex < nodes + 3; nodeIndex += 1)
+    (sides[picker.between(0, sides.length - 1)] ?? []).push(nodeIndex);
   return sides.filter((side) => side.length > 0);
 }
 
@@ -295,7 +296,7 @@ function generateRegistrationRaces(
 ): Operation[] {
   const operations: Operation[] = [];
   for (const [index, fault] of faults.entries()) {
-    if (fault.kind === "drift" || fault.kind === "step" || picker.chance(0.4)) continue;
+    if (fault.kind === "drift" || fault.kind === "step" || picker.withProbability(0.4)) continue;
     // Joining or leaving takes a few round trips. Spread the registrations over all of them.
     const isJoinOrLeave = fault.kind === "restart" || fault.kind === "depart";
     const names = isJoinOrLeave ? picker.between(3, 8) : 1;
@@ -304,7 +305,7 @@ function generateRegistrationRaces(
         fault.atMs + (isJoinOrLeave ? picker.between(0, 8 * slowestMs) : picker.between(-30, 10));
       for (let racer = picker.between(2, 3); racer > 0; racer -= 1) {
         const node = picker.between(0, nodes - 1);
-        const owner = picker.chance(isJoinOrLeave ? 0.9 : 0.5) ? node : picker.between(0, nodes - 1);
+        const owner = picker.withProbability(isJoinOrLeave ? 0.9 : 0.5) ? node : picker.between(0, nodes - 1);
         const process = picker.between(0, processes - 1);
         const atMs = Math.min(restAtMs, fromMs + picker.between(0, slowestMs));
         operations.push({ kind: "register", atMs, node, name: `b${index}.${name}`, owner, process });
@@ -321,7 +322,7 @@ function generateUnregisterRace(
   processes: number,
   restAtMs: number,
 ): Operation[] {
-  if (processes < 2 || picker.chance(0.7)) return [];
+  if (processes < 2 || picker.withProbability(0.7)) return [];
   const owner = picker.between(0, nodes - 1);
   const node = (owner + picker.between(1, nodes - 1)) % nodes;
   const name = picker.pick(["x", "y", "own"]);
@@ -342,14 +343,14 @@ function generateOperation(
 ): Operation {
   const atMs = picker.between(350, restAtMs);
   // Include the nodes that join later.
-  const node = picker.between(0, picker.chance(0.2) ? nodes + 2 : nodes - 1);
-  const owner = picker.between(0, picker.chance(0.2) ? nodes + 2 : nodes - 1);
+  const node = picker.between(0, picker.withProbability(0.2) ? nodes + 2 : nodes - 1);
+  const owner = picker.between(0, picker.withProbability(0.2) ? nodes + 2 : nodes - 1);
   const process = picker.between(0, processes - 1);
   const name = picker.pick(names);
   const group = picker.pick(groups);
   const kind = picker.fraction();
   if (kind < 0.3)
-    return { kind: "register", atMs, node, name, owner: picker.chance(0.7) ? node : owner, process };
+    return { kind: "register", atMs, node, name, owner: picker.withProbability(0.7) ? node : owner, process };
   if (kind < 0.38) return { kind: "takeover", atMs, node, name, owner, process };
   if (kind < 0.46) return { kind: "transfer", atMs, node, name, owner, process };
   if (kind < 0.52) return { kind: "unregister", atMs, node, name };
@@ -365,7 +366,7 @@ function generateOperation(
       node,
       owner,
       process,
-      forMs: picker.chance(0.3) ? picker.between(1, 5_000) : 0,
+      forMs: picker.withProbability(0.3) ? picker.between(1, 5_000) : 0,
     };
   }
   return { kind: "monitorNode", atMs, node, watched: owner };
@@ -377,7 +378,7 @@ function generateMessages(picker: RandomPicker, { nodes, processes, restAtMs }: 
       atMs: picker.between(350, restAtMs),
       node: picker.between(0, nodes - 1),
       process: picker.between(0, processes - 1),
-      times: picker.between(1, picker.chance(0.2) ? 20 : 3),
+      times: picker.between(1, picker.withProbability(0.2) ? 20 : 3),
     };
     const owner = picker.between(0, nodes - 1);
     const process = picker.between(0, processes - 1);
@@ -390,7 +391,7 @@ function generateMessages(picker: RandomPicker, { nodes, processes, restAtMs }: 
 }
 
 function generateDuplicateFrames(picker: RandomPicker, nodes: number, restAtMs: number): Fault[] {
-  if (!picker.chance(0.25)) return [];
+  if (!picker.withProbability(0.25)) return [];
   return Array.from({ length: picker.between(1, 3) }, () =>
     generateFault(picker, "repeat", false, nodes, restAtMs),
   ).flat();

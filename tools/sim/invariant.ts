@@ -5,16 +5,16 @@ import type { SimNode } from "./machine/node.ts";
 /** A property that is checked while the simulation runs. It reports a violation by calling `world.fail`. */
 export interface Invariant {
   /** Called after each step of a node's state machine. */
-  stepped?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
+  afterStep?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
   /**
    * Called only after steps that an application could observe: it made a request, or it received a reply or an event.
-   * Few steps qualify, so this hook costs a tenth of `stepped`.
+   * Few steps qualify, so this hook costs a tenth of `afterStep`.
    */
-  steppedVisibly?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
+  afterVisibleStep?(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
   /** Called after the node has applied the effects of a step. */
-  settled?(node: SimNode, input: NodeInput): void;
+  afterEffects?(node: SimNode, input: NodeInput): void;
   /** Called when a node sends a frame, with the frame's timestamp. */
-  sent?(node: SimNode, stamp: Stamp): void;
+  afterSend?(node: SimNode, stamp: Stamp): void;
   /** Called once at the end of the run, long after the last fault. */
   atQuiescence?(): void;
 }

@@ -33,7 +33,7 @@ export type NameAction =
 /** Describes a history that has no valid sequential order. */
 export interface NonLinearizableHistory {
   /** The longest valid sequence that the search found. */
-  readonly explained: readonly NameOperation[];
+  readonly linearizedPrefix: readonly NameOperation[];
   /** The operations whose timing allows them to come next, but whose results do not. */
   readonly stuckAt: readonly NameOperation[];
 }
@@ -68,7 +68,7 @@ class LinearizationSearch {
   readonly #order: NameOperation[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
   #remaining: number;
-  best: NonLinearizableHistory = { explained: [], stuckAt: [] };
+  best: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
 
   constructor(operations: readonly NameOperation[]) {
     this.#operations = operations;
@@ -99,9 +99,9 @@ class LinearizationSearch {
       this.#order.pop();
       this.#isOrdered[index] = false;
     }
-    if (this.#order.length >= this.best.explained.length) {
+    if (this.#order.length >= this.best.linearizedPrefix.length) {
       const stuckAt = next.flatMap((index) => this.#operations[index] ?? []);
-      this.best = { explained: [...this.#order], stuckAt };
+      this.best = { linearizedPrefix: [...this.#order], stuckAt };
     }
     return false;
   }

@@ -14,7 +14,7 @@ interface Scenario {
 const EMPTY_SCENARIO: Scenario = { operations: [], faults: [] };
 
 /** Generates a plan for the machine tier. Plans with disruptive faults get extra scenarios that only this tier runs. */
-export function generateForMachines(seed: string): Plan {
+export function generateMachinePlan(seed: string): Plan {
   const plan = generate(seed, generateSuccessorFaults);
   if (isPartitionFreePlan(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   const random = new SeededRandom(seed).fork("machines");
@@ -42,19 +42,20 @@ function generateSuccessorFaults(
   picker: RandomPicker,
   { nodes, restAtMs }: PlanShape,
 ): readonly Fault[] | undefined {
-  if (!picker.chance(0.06)) return undefined;
+  if (!picker.withProbability(0.06)) return undefined;
   const node = picker.between(0, nodes - 1);
-  const isPaused = picker.chance(0.3);
-  const forMs = isPaused || picker.chance(0.6) ? picker.between(9_200, 10_500) : picker.between(500, 6_500);
+  const isPaused = picker.withProbability(0.3);
+  const forMs =
+    isPaused || picker.withProbability(0.6) ? picker.between(9_200, 10_500) : picker.between(500, 6_500);
   const atMs = picker.between(600, restAtMs - forMs - 500);
-  const place = nodes + 3;
+  const nodeIndex = nodes + 3;
   const begunMs = atMs + picker.between(isPaused ? 8_100 : 50, forMs - 50);
-  const successor: Fault = { kind: "successor", atMs: begunMs, node: place, of: node };
+  const successor: Fault = { kind: "successor", atMs: begunMs, node: nodeIndex, of: node };
   const away: Fault = isPaused
     ? { kind: "pause", atMs, forMs, node }
     : { kind: "disconnect", atMs, forMs, node, noticeMs: 0 };
-  if (picker.chance(0.7)) return [away, successor];
-  return [away, successor, { kind: "crash", atMs: begunMs + picker.between(0, 1_000), node: place }];
+  if (picker.withProbability(0.7)) return [away, successor];
+  return [away, successor, { kind: "crash", atMs: begunMs + picker.between(0, 1_000), node: nodeIndex }];
 }
 
 /** The earliest time at which an isolated node is ready for operations. */
@@ -65,7 +66,7 @@ const FIRST_OPERATION_MS = 350;
  * nor sequence number breaks the tie.
  */
 function generateTiedRegistrations(picker: RandomPicker, { nodes, processes }: PlanShape): Scenario {
-  if (!picker.chance(0.04)) return EMPTY_SCENARIO;
+  if (!picker.withProbability(0.04)) return EMPTY_SCENARIO;
   const sides = Array.from({ length: nodes }, (_, node) => [node]);
   const names = Array.from({ length: picker.between(1, 3) }, (_, index) => `twin ${index}`);
   const process = picker.between(0, processes - 1);
@@ -75,7 +76,10 @@ function generateTiedRegistrations(picker: RandomPicker, { nodes, processes }: P
     }),
   );
   const forMs = picker.between(500, 4_000);
-  return { operations, faults: [{ kind: "cut", atMs: 0, forMs, sides, blackHole: picker.chance(0.4) }] };
+  return {
+    operations,
+    faults: [{ kind: "cut", atMs: 0, forMs, sides, blackHole: picker.withProbability(0.4) }],
+  };
 }
 
 /** Drops traffic on one link for a few milliseconds, so that a single message is lost while those around it arrive. */
@@ -84,7 +88,7 @@ function generateSingleMessageLosses(
   operations: readonly Operation[],
   { nodes, restAtMs }: PlanShape,
 ): Fault[] {
-  if (operations.length === 0 || !picker.chance(0.2)) return [];
+  if (operations.length === 0 || !picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(1, 6) }, (): Fault => {
     const { node, atMs } = picker.pick(operations);
     const from = node % nodes;
@@ -98,7 +102,7 @@ function generateExtraScopeJoins(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanShape,
 ): Operation[] {
-  if (!picker.chance(0.2)) return [];
+  if (!picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(2, 2 * nodes) }, (): Operation => {
     const common = { atMs: picker.between(FIRST_OPERATION_MS, restAtMs), node: picker.between(0, nodes - 1) };
     const of = picker.pick(["g", "h"]);

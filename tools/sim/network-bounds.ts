@@ -12,8 +12,8 @@ export function isLinkFault(fault: Fault): fault is LinkFault {
   return fault.kind === "stall" || fault.kind === "break";
 }
 
-export function serverOfPlace({ network }: Plan, place: number): number {
-  return place % (network?.servers ?? 1);
+export function serverOfNode({ network }: Plan, nodeIndex: number): number {
+  return nodeIndex % (network?.servers ?? 1);
 }
 
 /** The one-way delay of the longest link. */
@@ -56,9 +56,11 @@ export function survivableMs(kind: LinkFault["kind"], plan: Plan): number {
 /** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
 export function isSurvivable(fault: LinkFault, plan: Plan): boolean {
   const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
-  const isNear = (other: LinkFault): boolean =>
+  const isCloseInTime = (other: LinkFault): boolean =>
     other !== fault &&
     other.atMs < fault.atMs + fault.forMs + recoveryMs &&
     fault.atMs < other.atMs + other.forMs + recoveryMs;
-  return fault.forMs <= survivableMs(fault.kind, plan) && !plan.faults.filter(isLinkFault).some(isNear);
+  return (
+    fault.forMs <= survivableMs(fault.kind, plan) && !plan.faults.filter(isLinkFault).some(isCloseInTime)
+  );
 }

@@ -29,16 +29,18 @@ export function nodeIndexesUsedBy({ operations, faults }: Plan): ReadonlySet<num
  */
 export function withLowerNodeIndexes(plan: Plan): readonly Plan[] {
   const used = nodeIndexesUsedBy(plan);
-  const places = Array.from({ length: plan.nodes }, (_, place) => place);
-  const last = places.findLast((place) => used.has(place)) ?? 0;
-  return places
-    .filter((place) => place < last && !used.has(place))
+  const nodeIndexes = Array.from({ length: plan.nodes }, (_, nodeIndex) => nodeIndex);
+  const last = nodeIndexes.findLast((nodeIndex) => used.has(nodeIndex)) ?? 0;
+  return nodeIndexes
+    .filter((nodeIndex) => nodeIndex < last && !used.has(nodeIndex))
     .map((free) =>
-      remapNodeIndexes(plan, (place) => (place === last ? free : place === free ? last : place)),
+      remapNodeIndexes(plan, (nodeIndex) =>
+        nodeIndex === last ? free : nodeIndex === free ? last : nodeIndex,
+      ),
     );
 }
 
-function remapNodeIndexes(plan: Plan, move: (place: number) => number): Plan {
+function remapNodeIndexes(plan: Plan, move: (nodeIndex: number) => number): Plan {
   const { operations, faults } = plan;
   const moved = JSON.stringify({ operations, faults }, (key, value) => {
     if (NODE_INDEX_FIELDS.has(key) && typeof value === "number") return move(value);
@@ -50,7 +52,7 @@ function remapNodeIndexes(plan: Plan, move: (place: number) => number): Plan {
 /** Removes nodes that never start from the sides of partitions. */
 export function withoutAbsentNodes(plan: Plan): Plan | undefined {
   const used = nodeIndexesUsedBy(plan);
-  const exists = (place: number): boolean => place < plan.nodes || used.has(place);
+  const exists = (nodeIndex: number): boolean => nodeIndex < plan.nodes || used.has(nodeIndex);
   const all = plan.faults.flatMap((fault) => (fault.kind === "cut" ? fault.sides.flat() : []));
   if (all.every(exists)) return undefined;
   return {

@@ -41,12 +41,12 @@ export function isPartitionFreePlan(plan: Plan): boolean {
 /** The longest time that a graceful shutdown takes, plus a margin. */
 const SHUTDOWN_MS = 1_100;
 
-/** True if no node runs at `place` when the fault at `index` occurs. */
-function isIndexVacant(place: number, index: number, { faults, nodes }: Plan): boolean {
+/** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
+function isIndexVacant(nodeIndex: number, index: number, { faults, nodes }: Plan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
-    if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== place) continue;
+    if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;
     return fault.kind === "depart" && fault.atMs + SHUTDOWN_MS <= (faults[index]?.atMs ?? 0);
   }
-  return place >= nodes;
+  return nodeIndex >= nodes;
 }

@@ -7,7 +7,7 @@ import { CLUSTER, parseWorkloadPlan } from "./any-plan.ts";
  * purpose. So one action can be removed without changing the others.
  */
 
-const place = z.number().int().min(0).max(63);
+const indexSchema = z.number().int().min(0).max(63);
 const ms = z.number().min(0).max(600_000);
 const range = z.tuple([ms, ms]);
 const at = { atMs: ms };
@@ -27,69 +27,69 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("register"),
     ...at,
-    node: place,
+    node: indexSchema,
     name: z.string(),
-    owner: place,
-    process: place,
+    owner: indexSchema,
+    process: indexSchema,
   }),
   z.object({
     kind: z.literal("takeover"),
     ...at,
-    node: place,
+    node: indexSchema,
     name: z.string(),
-    owner: place,
-    process: place,
+    owner: indexSchema,
+    process: indexSchema,
   }),
   z.object({
     kind: z.literal("transfer"),
     ...at,
-    node: place,
+    node: indexSchema,
     name: z.string(),
-    owner: place,
-    process: place,
+    owner: indexSchema,
+    process: indexSchema,
   }),
   /** With `of`, the name is unregistered only if that process holds it. */
   z.object({
     kind: z.literal("unregister"),
     ...at,
-    node: place,
+    node: indexSchema,
     name: z.string(),
-    of: z.object({ owner: place, process: place }).optional(),
+    of: z.object({ owner: indexSchema, process: indexSchema }).optional(),
   }),
-  z.object({ kind: z.literal("update"), ...at, node: place, name: z.string(), meta: z.number() }),
-  z.object({ kind: z.literal("exit"), ...at, node: place, process: place }),
+  z.object({ kind: z.literal("update"), ...at, node: indexSchema, name: z.string(), meta: z.number() }),
+  z.object({ kind: z.literal("exit"), ...at, node: indexSchema, process: indexSchema }),
   /** `with` lists more processes for the same call, and may repeat one. Without `meta`, a member keeps its metadata. */
   z.object({
     kind: z.literal("join"),
     ...at,
-    node: place,
+    node: indexSchema,
     group: z.string(),
-    process: place,
-    with: z.array(place).max(16).optional(),
+    process: indexSchema,
+    with: z.array(indexSchema).max(16).optional(),
     meta: z.number().optional(),
   }),
   z.object({
     kind: z.literal("leave"),
     ...at,
-    node: place,
+    node: indexSchema,
     group: z.string(),
-    process: place,
-    with: z.array(place).max(16).optional(),
+    process: indexSchema,
+    with: z.array(indexSchema).max(16).optional(),
   }),
   z.object({
     kind: z.literal("updateMember"),
     ...at,
-    node: place,
+    node: indexSchema,
     group: z.string(),
-    process: place,
+    process: indexSchema,
     meta: z.number(),
   }),
   /** One process joins many groups in one event loop turn, more than fit in one message. */
   z.object({
     kind: z.literal("crowd"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     groups: z.number().int().min(1).max(5_000),
   }),
   /**
@@ -99,21 +99,27 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("monitor"),
     ...at,
-    node: place,
-    owner: place,
-    process: place,
+    node: indexSchema,
+    owner: indexSchema,
+    process: indexSchema,
     former: z.boolean().optional(),
     forMs: ms,
   }),
-  z.object({ kind: z.literal("monitorNode"), ...at, node: place, watched: place, forMs: ms.optional() }),
+  z.object({
+    kind: z.literal("monitorNode"),
+    ...at,
+    node: indexSchema,
+    watched: indexSchema,
+    forMs: ms.optional(),
+  }),
   /** A process sends or calls `times` times in one event loop turn. Shell tier only. */
   z.object({
     kind: z.literal("say"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     how: z.enum(["send", "call"]),
-    to: z.union([z.object({ owner: place, process: place }), z.object({ name: z.string() })]),
+    to: z.union([z.object({ owner: indexSchema, process: indexSchema }), z.object({ name: z.string() })]),
     times: z.number().int().min(1).max(1_000),
   }),
   /**
@@ -123,9 +129,9 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("ask"),
     ...at,
-    node: place,
-    process: place,
-    to: z.object({ owner: place, process: place }),
+    node: indexSchema,
+    process: indexSchema,
+    to: z.object({ owner: indexSchema, process: indexSchema }),
     withinMs: ms.min(1),
     by: z.enum(["time", "signal"]),
     holdMs: ms,
@@ -139,9 +145,9 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("work"),
     ...at,
-    node: place,
-    process: place,
-    owner: place,
+    node: indexSchema,
+    process: indexSchema,
+    owner: indexSchema,
     mailbox: z.number().int().min(1).max(1_000),
     onError: z.enum(["continue", "exit"]),
     /** How many tasks the worker runs at once. Default: 1. */
@@ -162,10 +168,10 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("claim"),
     ...at,
-    node: place,
+    node: indexSchema,
     name: z.string(),
-    owner: place,
-    process: place,
+    owner: indexSchema,
+    process: indexSchema,
     waits: z.boolean(),
     withinMs: ms.min(1),
     by: z.enum(["time", "signal"]),
@@ -178,16 +184,16 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("askThese"),
     ...at,
-    node: place,
-    process: place,
-    to: z.array(z.object({ owner: place, process: place, former: z.boolean() })).max(16),
+    node: indexSchema,
+    process: indexSchema,
+    to: z.array(z.object({ owner: indexSchema, process: indexSchema, former: z.boolean() })).max(16),
   }),
   /** Starts a second node with the name of a running node. Shell tier only. */
-  z.object({ kind: z.literal("namesake"), ...at, node: place }),
+  z.object({ kind: z.literal("namesake"), ...at, node: indexSchema }),
   /** Allocates each resource up to the node's limit, then releases it all. Shell tier only. */
-  z.object({ kind: z.literal("useUp"), ...at, node: place }),
+  z.object({ kind: z.literal("useUp"), ...at, node: indexSchema }),
   /** A process calls all members of a group. Shell tier only. */
-  z.object({ kind: z.literal("askAll"), ...at, node: place, process: place, group: z.string() }),
+  z.object({ kind: z.literal("askAll"), ...at, node: indexSchema, process: indexSchema, group: z.string() }),
   /**
    * Waits until all peers have the node's writes (`settled`), or the bus has its messages (`flushed`). With `thenDies`,
    * the node is killed as soon as the wait ends. Shell tier only.
@@ -195,7 +201,7 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("await"),
     ...at,
-    node: place,
+    node: indexSchema,
     what: z.enum(["settled", "flushed"]),
     thenDies: z.boolean().optional(),
   }),
@@ -206,17 +212,17 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("aside"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     as: z.enum(["name", "member", "speaker", "caller", "watcher"]),
     of: z.string(),
   }),
   /** Waits until a name has a holder. Shell tier only. */
-  z.object({ kind: z.literal("waitFor"), ...at, node: place, name: z.string(), withinMs: ms.min(1) }),
+  z.object({ kind: z.literal("waitFor"), ...at, node: indexSchema, name: z.string(), withinMs: ms.min(1) }),
   /** Picks members of a group with every available strategy. Shell tier only. */
-  z.object({ kind: z.literal("pick"), ...at, node: place, group: z.string() }),
+  z.object({ kind: z.literal("pick"), ...at, node: indexSchema, group: z.string() }),
   /** Monitors the current holder of a name. Shell tier only. */
-  z.object({ kind: z.literal("monitorHolder"), ...at, node: place, name: z.string() }),
+  z.object({ kind: z.literal("monitorHolder"), ...at, node: indexSchema, name: z.string() }),
   /**
    * Adds a watcher of names, groups, nodes and presences for `forMs` (0 means forever), which takes `paceMs` per event.
    * With `one`, it watches a single name and a single group. Shell tier only.
@@ -224,7 +230,7 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("look"),
     ...at,
-    node: place,
+    node: indexSchema,
     one: z.boolean(),
     forMs: ms,
     paceMs: ms,
@@ -234,8 +240,8 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("bulk"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     as: z.enum(["name", "member"]),
     of: z.string(),
     bytes: z.number().int().min(0).max(1_000_000),
@@ -244,8 +250,8 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("present"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     topic: z.string(),
     key: z.string(),
     how: z.enum(["track", "update", "untrack", "untrackTopic", "untrackAll"]),
@@ -258,16 +264,16 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("subscribe"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     topic: z.string(),
     as: z.enum(SUBSCRIBER_KINDS),
   }),
   z.object({
     kind: z.literal("unsubscribe"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     topic: z.string(),
     as: z.enum(SUBSCRIBER_KINDS),
     by: z.enum(["hand", "signal"]),
@@ -279,20 +285,20 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("broadcast"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     topic: z.string(),
     how: z.enum(["all", "others", "local", "direct"]),
     /** Excludes one of the sender's listeners on the topic, if it has one, instead of the sender itself. */
     spares: z.literal("listener").optional(),
-    to: place.optional(),
+    to: indexSchema.optional(),
     times: z.number().int().min(1).max(1_000),
   }),
   z.object({
     kind: z.literal("publish"),
     ...at,
-    node: place,
-    process: place,
+    node: indexSchema,
+    process: indexSchema,
     group: z.string(),
     times: z.number().int().min(1).max(1_000),
   }),
@@ -309,7 +315,7 @@ const fault = z.discriminatedUnion("kind", [
     kind: z.literal("cut"),
     ...at,
     forMs: ms,
-    sides: z.array(z.array(place)),
+    sides: z.array(z.array(indexSchema)),
     blackHole: z.boolean(),
   }),
   /**
@@ -320,45 +326,51 @@ const fault = z.discriminatedUnion("kind", [
     kind: z.literal("deaf"),
     ...at,
     forMs: ms,
-    from: place,
-    to: place,
+    from: indexSchema,
+    to: indexSchema,
     share: z.number().gt(0).max(1).optional(),
   }),
   /** Delays frames in one direction by `byMs`. */
-  z.object({ kind: z.literal("clog"), ...at, forMs: ms, from: place, to: place, byMs: ms }),
+  z.object({ kind: z.literal("clog"), ...at, forMs: ms, from: indexSchema, to: indexSchema, byMs: ms }),
   /**
    * Duplicates frames in one direction. Nodes drop duplicates before their state machine, so the machine tier ignores
    * this fault.
    */
-  z.object({ kind: z.literal("repeat"), ...at, forMs: ms, from: place, to: place }),
+  z.object({ kind: z.literal("repeat"), ...at, forMs: ms, from: indexSchema, to: indexSchema }),
   /** Disconnects a node from the bus. It notices after `noticeMs`, and what it sends until then is silently lost. */
-  z.object({ kind: z.literal("disconnect"), ...at, forMs: ms, node: place, noticeMs: ms }),
+  z.object({ kind: z.literal("disconnect"), ...at, forMs: ms, node: indexSchema, noticeMs: ms }),
   /** Disconnects all nodes from the bus. Each reconnects at a random time within `spreadMs` after the outage. */
   z.object({ kind: z.literal("busRestart"), ...at, forMs: ms, spreadMs: ms }),
   /** The server disconnects a node that reads too slowly. Frames in flight to it are lost. */
-  z.object({ kind: z.literal("slowConsumer"), ...at, node: place, forMs: ms }),
+  z.object({ kind: z.literal("slowConsumer"), ...at, node: indexSchema, forMs: ms }),
   /** Pauses the node's OS process. */
-  z.object({ kind: z.literal("pause"), ...at, forMs: ms, node: place }),
-  z.object({ kind: z.literal("crash"), ...at, node: place }),
+  z.object({ kind: z.literal("pause"), ...at, forMs: ms, node: indexSchema }),
+  z.object({ kind: z.literal("crash"), ...at, node: indexSchema }),
   /** Starts a new incarnation of the node. If the old one is still running, it is killed at the same moment. */
-  z.object({ kind: z.literal("restart"), ...at, node: place }),
+  z.object({ kind: z.literal("restart"), ...at, node: indexSchema }),
   /** Starts a node at a new index with the name of node `of`, provided that this node is unreachable. Machine tier only. */
-  z.object({ kind: z.literal("successor"), ...at, node: place, of: place }),
+  z.object({ kind: z.literal("successor"), ...at, node: indexSchema, of: indexSchema }),
   /** Shuts a node down gracefully. With `drains`, its processes finish their work first. */
-  z.object({ kind: z.literal("depart"), ...at, node: place, drains: z.boolean().optional() }),
+  z.object({ kind: z.literal("depart"), ...at, node: indexSchema, drains: z.boolean().optional() }),
   /** The node's clock runs faster or slower by the factor `rate`. */
-  z.object({ kind: z.literal("drift"), ...at, forMs: ms, node: place, rate: z.number().min(0.5).max(2) }),
+  z.object({
+    kind: z.literal("drift"),
+    ...at,
+    forMs: ms,
+    node: indexSchema,
+    rate: z.number().min(0.5).max(2),
+  }),
   /** The node's wall clock jumps by `byMs`. */
-  z.object({ kind: z.literal("step"), ...at, node: place, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...at, node: indexSchema, byMs: z.number() }),
   /** Permanently lowers the bus servers' maximum frame size. Shell tier only. */
   z.object({ kind: z.literal("narrow"), ...at, bytes: z.number().int().min(1_024) }),
   /**
    * A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. Shell tier
    * only.
    */
-  z.object({ kind: z.literal("stall"), ...at, forMs: ms, link: place }),
+  z.object({ kind: z.literal("stall"), ...at, forMs: ms, link: indexSchema }),
   /** A link between bus servers loses all frames, and probes across it get "no responders". Shell tier only. */
-  z.object({ kind: z.literal("break"), ...at, forMs: ms, link: place }),
+  z.object({ kind: z.literal("break"), ...at, forMs: ms, link: indexSchema }),
 ]);
 export type Fault = z.infer<typeof fault>;
 
@@ -367,7 +379,9 @@ const bandwidth = z.number().int().min(1).optional();
 /** The bus servers, to which nodes connect round-robin, and the links between them. Bandwidth is unlimited by default. */
 const network = z.object({
   servers: z.number().int().min(1).max(16),
-  links: z.array(z.object({ between: z.tuple([place, place]), delayMs: ms, bytesPerSecond: bandwidth })),
+  links: z.array(
+    z.object({ between: z.tuple([indexSchema, indexSchema]), delayMs: ms, bytesPerSecond: bandwidth }),
+  ),
   /** The bandwidth between each node and its server. */
   nodeBytesPerSecond: bandwidth,
 });
@@ -400,7 +414,7 @@ export const planSchema = z.object({
   /** The maximum frame size of the bus. Default: as in NATS. */
   frameBytes: z.number().int().min(1_024).optional(),
   /** Nodes that watch a single name and a single group. All other nodes watch everything. Shell tier only. */
-  watchingOne: z.array(place).optional(),
+  watchingOne: z.array(indexSchema).optional(),
   /** How often each node probes whether the next node in the ring is alive. */
   probeEveryMs: ms,
   resolver: z.enum(RESOLVERS),

@@ -12,7 +12,7 @@ export class RandomPicker {
     return fraction(this.#random);
   }
 
-  chance(probability: number): boolean {
+  withProbability(probability: number): boolean {
     return this.fraction() < probability;
   }
 

@@ -6,7 +6,7 @@ import { FaultInjector } from "./machine/faults.ts";
 import { OperationRunner } from "./machine/operations.ts";
 import { describeFault, type TraceLine } from "./machine/trace-lines.ts";
 import { World } from "./machine/world.ts";
-import { generateForMachines } from "./machine-scenarios.ts";
+import { generateMachinePlan } from "./machine-scenarios.ts";
 import type { Plan } from "./plan.ts";
 import { Violation } from "./violation.ts";
 
@@ -32,7 +32,7 @@ export interface RunResult {
   readonly events: number;
   /** The run's fingerprint. Identical runs have the same hash. */
   readonly hash: string;
-  readonly marks: readonly string[];
+  readonly coveragePoints: readonly string[];
   /** How often each kind of fault was injected. */
   readonly injected: ReadonlyMap<string, number>;
   /** The kinds of fault that had an observable effect. */
@@ -49,7 +49,7 @@ export interface RunOptions {
 
 /** @param seed a plan, or the seed to generate one from */
 export function runSeed(seed: string | Plan, options: RunOptions = {}): RunResult {
-  const plan = typeof seed === "string" ? generateForMachines(seed) : seed;
+  const plan = typeof seed === "string" ? generateMachinePlan(seed) : seed;
   // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
   if (options.tracer === undefined) {
     const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runMachines(plan, options)));
@@ -80,7 +80,7 @@ function runMachines(plan: Plan, options: RunOptions): RunResult {
     seed: plan.seed,
     events: world.events,
     hash: world.trace.value,
-    marks: [...world.coveragePoints],
+    coveragePoints: [...world.coveragePoints],
     injected: world.injected,
     effective: world.effective,
     violation,
@@ -95,7 +95,7 @@ function execute(world: World): void {
   const at = (atMs: number, run: () => void): void => {
     clock.after(Math.max(0, atMs - world.nowMs), run);
   };
-  for (let place = 0; place < plan.nodes; place += 1) world.start(place);
+  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) world.start(nodeIndex);
   for (const operation of plan.operations) at(operation.atMs, () => operations.execute(operation));
   for (const fault of plan.faults)
     at(fault.atMs, () => {

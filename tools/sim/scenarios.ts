@@ -18,9 +18,9 @@ export function generateSplitBrain(
   shape: PlanShape,
   probability = 1,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (probability < 1 && !picker.chance(probability)) return { operations: [], faults: [] };
+  if (probability < 1 && !picker.withProbability(probability)) return { operations: [], faults: [] };
   const { nodes, restAtMs } = shape;
-  const count = picker.chance(0.6) || nodes < 3 ? 2 : 3;
+  const count = picker.withProbability(0.6) || nodes < 3 ? 2 : 3;
   const sides: number[][] = Array.from({ length: count }, () => []);
   const turn = picker.between(0, nodes - 1);
   for (let index = 0; index < nodes + 3; index += 1) {
@@ -32,16 +32,26 @@ export function generateSplitBrain(
   const healedAtMs = Math.min(restAtMs - 2_500, atMs + picker.between(5_500, 12_000));
   // The partition would be too short for both sides to register a name.
   if (healedAtMs < atMs + 200) return { operations: [], faults: [] };
-  const cut: Fault = { kind: "cut", atMs, forMs: healedAtMs - atMs, sides, blackHole: picker.chance(0.4) };
+  const cut: Fault = {
+    kind: "cut",
+    atMs,
+    forMs: healedAtMs - atMs,
+    sides,
+    blackHole: picker.withProbability(0.4),
+  };
   const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
   const operations = names.flatMap((name) => {
     const claims = sides.map((side) =>
       generateRegistration(picker, shape, name, side, [atMs + 50, healedAtMs - 50]),
     );
     // Sometimes all sides register at the same time, so that the timestamps tie.
-    return picker.chance(0.3) ? claims.map((claim) => ({ ...claim, atMs: claims[0]?.atMs ?? atMs })) : claims;
+    return picker.withProbability(0.3)
+      ? claims.map((claim) => ({ ...claim, atMs: claims[0]?.atMs ?? atMs }))
+      : claims;
   });
-  const faults = picker.chance(0.5) ? [cut, ...generateFaultsAfterHeal(picker, shape, healedAtMs)] : [cut];
+  const faults = picker.withProbability(0.5)
+    ? [cut, ...generateFaultsAfterHeal(picker, shape, healedAtMs)]
+    : [cut];
   return { operations, faults };
 }
 
@@ -52,9 +62,9 @@ function generateRegistration(
   side: readonly number[],
   within: readonly [number, number],
 ): Operation {
-  const there = side.filter((place) => place < nodes);
+  const there = side.filter((nodeIndex) => nodeIndex < nodes);
   const node = picker.pick(there);
-  const owner = picker.chance(0.7) ? node : picker.pick(there);
+  const owner = picker.withProbability(0.7) ? node : picker.pick(there);
   const process = picker.between(0, processes - 1);
   return { kind: "register", atMs: picker.between(...within), node, name, owner, process };
 }
@@ -90,7 +100,7 @@ function generateFaultAfterHeal(
         atMs,
         forMs,
         node,
-        noticeMs: picker.chance(0.5) ? 0 : picker.between(1, 500),
+        noticeMs: picker.withProbability(0.5) ? 0 : picker.between(1, 500),
       };
   }
 }
@@ -107,7 +117,7 @@ export function generateSlowLinkRaces(
   const operations: Operation[] = [];
   const faults: Fault[] = [];
   for (const [index, move] of moves.entries()) {
-    if ((move.kind !== "restart" && move.kind !== "depart") || picker.chance(0.3)) continue;
+    if ((move.kind !== "restart" && move.kind !== "depart") || picker.withProbability(0.3)) continue;
     const from = picker.between(0, nodes - 1);
     const to = (from + picker.between(1, nodes - 1)) % nodes;
     const slowAtMs = Math.max(0, move.atMs - picker.between(30, 60));
@@ -141,7 +151,7 @@ export function generateCrashedWaiter(
   picker: RandomPicker,
   { nodes, processes, restAtMs, slowestMs }: PlanShape & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (nodes < 3 || !picker.chance(0.1)) return { operations: [], faults: [] };
+  if (nodes < 3 || !picker.withProbability(0.1)) return { operations: [], faults: [] };
   const first = picker.between(0, nodes - 1);
   const second = (first + picker.between(1, nodes - 1)) % nodes;
   const atMs = picker.between(600, restAtMs - 6_000);
@@ -171,7 +181,7 @@ export function generateLostReply(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (!picker.chance(0.1)) return { operations: [], faults: [] };
+  if (!picker.withProbability(0.1)) return { operations: [], faults: [] };
   const owner = picker.between(0, nodes - 1);
   const node = (owner + picker.between(1, nodes - 1)) % nodes;
   const atMs = picker.between(600, restAtMs - 11_000);
@@ -201,7 +211,7 @@ export function generateBriefLosses(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
-  if (!picker.chance(0.15)) return undefined;
+  if (!picker.withProbability(0.15)) return undefined;
   const briefLosses = Array.from({ length: picker.between(1, 2) }, (_, index) => {
     const from = picker.between(0, nodes - 1);
     const to = (from + picker.between(1, nodes - 1)) % nodes;
@@ -263,7 +273,7 @@ export function generateSnapshotGaps(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanShape,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
-  if (restAtMs < 6_000 || !picker.chance(0.2)) return { operations: [], faults: [] };
+  if (restAtMs < 6_000 || !picker.withProbability(0.2)) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
   const newcomer = nodes + picker.between(0, 2);
   const atMs = picker.between(1_000, restAtMs - 3_000);
@@ -287,7 +297,7 @@ export function generateQueuedTakeovers(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanShape,
 ): Operation[] {
-  if (processes < 2 || picker.chance(0.4)) return [];
+  if (processes < 2 || picker.withProbability(0.4)) return [];
   const atMs = picker.between(600, restAtMs - 200);
   const node = picker.between(0, nodes - 1);
   return Array.from({ length: processes }, (_, process) => {
@@ -300,7 +310,7 @@ export function generateQueuedTakeovers(
  * others.
  */
 export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: PlanShape): Operation[] {
-  if (!picker.chance(0.01)) return [];
+  if (!picker.withProbability(0.01)) return [];
   const atMs = picker.between(400, Math.floor(restAtMs / 2));
   return [
     {
@@ -324,11 +334,11 @@ export function varyGroupOperations(
 ): Operation[] {
   return operations.flatMap((operation): Operation[] => {
     if (operation.kind !== "join" && operation.kind !== "leave") return [operation];
-    const several = picker.chance(0.35)
+    const several = picker.withProbability(0.35)
       ? Array.from({ length: picker.between(1, 2) }, () => picker.between(0, processes - 1))
       : undefined;
-    const omitsMeta = picker.chance(0.3);
-    const isUpdated = picker.chance(0.4);
+    const omitsMeta = picker.withProbability(0.3);
+    const isUpdated = picker.withProbability(0.4);
     const laterMs = operation.atMs + picker.between(1, 2_000);
     const meta = picker.between(4, 9);
     const varied: Operation =
@@ -353,13 +363,13 @@ export function varyMonitors(
   const lost = faults.filter((fault) => fault.kind === "deaf" || fault.kind === "disconnect");
   return operations.map((operation): Operation => {
     if (operation.kind === "monitor") {
-      const varied = { ...operation, former: picker.chance(0.25) };
+      const varied = { ...operation, former: picker.withProbability(0.25) };
       const fault = lost.find(({ atMs }) => atMs > operation.atMs);
-      return fault === undefined || picker.chance(0.3)
+      return fault === undefined || picker.withProbability(0.3)
         ? varied
         : { ...varied, ...cancelDuringLoss(picker, varied, fault) };
     }
-    if (operation.kind !== "monitorNode" || picker.chance(0.5)) return operation;
+    if (operation.kind !== "monitorNode" || picker.withProbability(0.5)) return operation;
     return { ...operation, forMs: picker.between(1, 5_000) };
   });
 }
@@ -383,7 +393,7 @@ export function generateLargeGroup(
 ): Operation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;
-  if (!isLarge || !picker.chance(0.35)) return [];
+  if (!isLarge || !picker.withProbability(0.35)) return [];
   const fromMs = picker.between(350, restAtMs - 1_000);
   const allProcesses = Array.from({ length: processes }, (_, process) => process);
   const joins = Array.from({ length: nodes }, (_, node): Operation => {

@@ -9,7 +9,7 @@ import {
 } from "./shrink.ts";
 
 /** Simplifications of a whole plan. Nodes are removed from the end, so the others keep their indexes. */
-const PLAN_STEPS: readonly ShrinkStep<Plan>[] = [
+const PLAN_SHRINK_STEPS: readonly ShrinkStep<Plan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
   withoutAbsentNodes,
@@ -30,18 +30,20 @@ const PLAN_STEPS: readonly ShrinkStep<Plan>[] = [
 ];
 
 function withNodeCount(plan: Plan, nodes: number): Plan {
-  const isThere = (each: object): boolean =>
+  const usesRemainingNodes = (each: object): boolean =>
     [...NODE_INDEX_FIELDS].every((role) => {
-      const place: unknown = (each as Readonly<Record<string, unknown>>)[role];
-      return typeof place !== "number" || place < nodes || place >= plan.nodes;
+      const nodeIndex: unknown = (each as Readonly<Record<string, unknown>>)[role];
+      return typeof nodeIndex !== "number" || nodeIndex < nodes || nodeIndex >= plan.nodes;
     });
   return {
     ...plan,
     nodes,
-    operations: plan.operations.filter(isThere),
-    faults: plan.faults.filter(isThere).map((fault) => {
+    operations: plan.operations.filter(usesRemainingNodes),
+    faults: plan.faults.filter(usesRemainingNodes).map((fault) => {
       if (fault.kind !== "cut") return fault;
-      const sides = fault.sides.map((side) => side.filter((place) => place < nodes || place >= plan.nodes));
+      const sides = fault.sides.map((side) =>
+        side.filter((nodeIndex) => nodeIndex < nodes || nodeIndex >= plan.nodes),
+      );
       return { ...fault, sides: sides.filter((side) => side.length > 0) };
     }),
   };
@@ -72,7 +74,7 @@ function shrinkOperation(operation: Operation): Operation[] {
 
 /** The shrink steps for cluster plans, on any tier. */
 export const CLUSTER_SHRINK_STEPS: ShrinkSteps<Plan> = {
-  changes: PLAN_STEPS,
+  changes: PLAN_SHRINK_STEPS,
   withLowerNodeIndexes,
   faults: shrinkFault,
   operations: shrinkOperation,

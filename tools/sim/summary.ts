@@ -37,7 +37,7 @@ export class SummaryBuilder {
   #events = 0;
   readonly #faults = new Map<string, FaultCount>();
   readonly #expected: readonly string[];
-  readonly #marks = new Map<string, number>();
+  readonly #coverageCounts = new Map<string, number>();
   readonly #failures = new Map<string, number>();
   readonly #violations: FailedSeed[] = [];
 
@@ -56,14 +56,14 @@ export class SummaryBuilder {
     this.#expected = expected;
   }
 
-  add({ seed, events, injected, effective, marks, violation }: RunResult): void {
+  add({ seed, events, injected, effective, coveragePoints, violation }: RunResult): void {
     this.#seeds += 1;
     this.#events += events;
     for (const [kind, count] of injected)
       this.#addFault(kind, { injected: count, runs: 1, effective: effective.has(kind) ? 1 : 0 });
     // A fault can act as another kind: a graceful shutdown of a paused node is a crash.
     for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, ZERO_COUNT);
-    for (const point of marks) increase(this.#marks, point, 1);
+    for (const point of coveragePoints) increase(this.#coverageCounts, point, 1);
     if (violation !== undefined) this.#addViolation({ seed, ...violation });
   }
 
@@ -72,7 +72,7 @@ export class SummaryBuilder {
     this.#seeds += summary.seeds;
     this.#events += summary.events;
     for (const [kind, count] of Object.entries(summary.faults)) this.#addFault(kind, count);
-    for (const [point, count] of Object.entries(summary.marks)) increase(this.#marks, point, count);
+    for (const [point, count] of Object.entries(summary.marks)) increase(this.#coverageCounts, point, count);
     for (const [invariant, count] of Object.entries(summary.failures))
       increase(this.#failures, invariant, count);
     for (const violation of summary.violations) this.#keep(violation);
@@ -85,8 +85,8 @@ export class SummaryBuilder {
       elapsedMs: Math.round(elapsedMs),
       seedsPerSecond: elapsedMs > 0 ? Math.round((this.#seeds * 10_000) / elapsedMs) / 10 : 0,
       faults: Object.fromEntries([...this.#faults].sort(byKey)),
-      marks: Object.fromEntries([...this.#marks].sort(byKey)),
-      unreached: this.#expected.filter((point) => !this.#marks.has(point)),
+      marks: Object.fromEntries([...this.#coverageCounts].sort(byKey)),
+      unreached: this.#expected.filter((point) => !this.#coverageCounts.has(point)),
       failures: Object.fromEntries([...this.#failures].sort(byKey)),
       violations: [...this.#violations],
     };

@@ -16,7 +16,7 @@ import { type LeasePlan, parseLeasePlan } from "./leases/plan.ts";
 import { runLeasePlan } from "./leases/run.ts";
 import { LEASE_SHRINK_STEPS } from "./leases/shrink-steps.ts";
 import type { Tracer } from "./machine/trace-lines.ts";
-import { generateForMachines } from "./machine-scenarios.ts";
+import { generateMachinePlan } from "./machine-scenarios.ts";
 import { EXPECTED_OBJECT_COVERAGE } from "./objects/coverage-points.ts";
 import { OBJECT_DIAGRAM_LEGEND } from "./objects/diagram-legend.ts";
 import { generateObjectPlan } from "./objects/generate.ts";
@@ -25,7 +25,7 @@ import { runObjectPlan } from "./objects/run.ts";
 import { OBJECT_SHRINK_STEPS } from "./objects/shrink-steps.ts";
 import { type Fault, type Plan, parsePlan } from "./plan.ts";
 import { type RunResult, runSeed } from "./run.ts";
-import { EXPECTED_SHELL_COVERAGE_POINTS } from "./shell/coverage-points.ts";
+import { EXPECTED_SHELL_COVERAGE } from "./shell/coverage-points.ts";
 import { generateShellPlan } from "./shell/generate.ts";
 import { generateNetworkPlan } from "./shell/generate-network.ts";
 import { runShellSeed } from "./shell/run.ts";
@@ -63,7 +63,7 @@ export const TIERS: Tiers = {
     name: "machine",
     options: ["--tier", "machine"],
     run: (plan, tracer) => runSeed(plan, { tracer }),
-    generate: generateForMachines,
+    generate: generateMachinePlan,
     expectedCoveragePoints: EXPECTED_COVERAGE_POINTS,
     seedsForFullCoverage: 10_000,
   },
@@ -71,16 +71,16 @@ export const TIERS: Tiers = {
     ...CLUSTER_TIER_DEFAULTS,
     name: "shell",
     options: ["--tier", "shell"],
-    run: runWholeNodes,
+    run: runShellTier,
     generate: generateShellPlan,
-    expectedCoveragePoints: EXPECTED_SHELL_COVERAGE_POINTS,
+    expectedCoveragePoints: EXPECTED_SHELL_COVERAGE,
     seedsForFullCoverage: 1_000,
   },
   network: {
     ...CLUSTER_TIER_DEFAULTS,
     name: "network",
     options: ["--tier", "network"],
-    run: runWholeNodes,
+    run: runShellTier,
     generate: generateNetworkPlan,
     expectedCoveragePoints: ["a large table is fetched", "a node starts while a peer is reachable"],
     seedsForFullCoverage: 100,
@@ -139,8 +139,8 @@ const EFFECT_COUNTERS: Partial<Record<Fault["kind"], string>> = {
   repeat: "repeated",
 };
 
-async function runWholeNodes(plan: Plan, tracer?: Tracer): Promise<RunResult> {
-  const { events, hash, marks, injected, effects, violation } = await runShellSeed(plan, { tell: tracer });
+async function runShellTier(plan: Plan, tracer?: Tracer): Promise<RunResult> {
+  const { events, hash, coveragePoints, injected, effects, violation } = await runShellSeed(plan, { tracer });
   const effectiveKinds = [...injected.keys()].filter((kind) => {
     const effect = EFFECT_COUNTERS[kind];
     return effect === undefined || (effects[effect] ?? 0) > 0;
@@ -149,7 +149,7 @@ async function runWholeNodes(plan: Plan, tracer?: Tracer): Promise<RunResult> {
     seed: plan.seed,
     events,
     hash,
-    marks: [...marks],
+    coveragePoints: [...coveragePoints],
     injected,
     effective: new Set(effectiveKinds),
     violation:

@@ -12,7 +12,7 @@ export const PUBLIC_API: readonly Mutant[] = [
         replace: "if (!this.queued && this.#handling === 0)",
       },
     ],
-    detectedBy: ["where there is room for a message it does not wait"],
+    detectedBy: ["a message does not wait while a handler slot is free"],
     seeds: 150,
   },
   {
@@ -25,7 +25,7 @@ export const PUBLIC_API: readonly Mutant[] = [
         replace: "    void notified.then(() => {\n      pendingNotices = 0;\n    });",
       },
     ],
-    detectedBy: ["who drains waits for its processes"],
+    detectedBy: ["a draining node waits for its processes"],
     seeds: 120,
   },
   {
@@ -34,7 +34,7 @@ export const PUBLIC_API: readonly Mutant[] = [
     edits: [
       { file: "src/node/effects.ts", find: '    case "clash":\n      return event.name;\n', replace: "" },
     ],
-    detectedBy: ["who watches one thing is told all that is told of it"],
+    detectedBy: ["a filtered watch gets every matching event"],
     seeds: 60,
   },
   {
@@ -60,7 +60,7 @@ export const PUBLIC_API: readonly Mutant[] = [
         replace: "else this.#cancelRetry = this.#shell.onceResumed(() => this.resolve());",
       },
     ],
-    detectedBy: ["what was flushed outlives its node"],
+    detectedBy: ["a flushed message survives its node's crash"],
     seeds: 230,
   },
   {
@@ -86,7 +86,7 @@ export const PUBLIC_API: readonly Mutant[] = [
         replace: 'method: "flushed", options: undefined as typeof options,',
       },
     ],
-    detectedBy: ["a caller waits no longer than it said"],
+    detectedBy: ["a caller waits no longer than its timeout"],
     seeds: 270,
   },
 ];

@@ -13,7 +13,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "await this.#reportExits(processes);\n    monitors.close();",
       },
     ],
-    detectedBy: ["a node is not told of its own stop"],
+    detectedBy: ["a node's own stop fires none of its monitors"],
     seeds: 60,
   },
   {
@@ -26,7 +26,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: ["who is spared hears nothing"],
+    detectedBy: ["an excluded member receives nothing"],
     seeds: 60,
   },
   {
@@ -39,7 +39,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "const newMeta = makeMeta(fields, this.#nextRef(), latest.meta.phx_ref_prev);",
       },
     ],
-    detectedBy: ["a presence is what was said last"],
+    detectedBy: ["a presence shows its latest update"],
     seeds: 60,
   },
   {
@@ -65,7 +65,10 @@ export const SHELL: readonly Mutant[] = [
         replace: "?? this.dequeuedCount) < this.dequeuedCount - 1)",
       },
     ],
-    detectedBy: ["what is missed comes before what is heard", "what is missed adds up"],
+    detectedBy: [
+      "missed messages are reported before later ones arrive",
+      "missed counts match dropped messages",
+    ],
     seeds: 90,
   },
   {
@@ -80,8 +83,8 @@ export const SHELL: readonly Mutant[] = [
     ],
     detectedBy: [
       "no work is left unfinished",
-      "nobody waits long when all is well",
-      "no message is lost when nothing goes wrong",
+      "no request times out without faults",
+      "no message is lost without faults",
     ],
     seeds: 30,
   },
@@ -95,7 +98,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "lost += 1;",
       },
     ],
-    detectedBy: ["calls end when their callee does"],
+    detectedBy: ["calls fail when the callee exits"],
     seeds: 210,
   },
   {
@@ -108,7 +111,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: ["calls end when their callee does"],
+    detectedBy: ["calls fail when the callee exits"],
     seeds: 210,
   },
   {
@@ -121,7 +124,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: ["the signal of who has ended is aborted"],
+    detectedBy: ["an exited process's signal is aborted"],
     seeds: 30,
   },
   {
@@ -134,7 +137,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "() => pendingNotices === 0 || core.processes.idle",
       },
     ],
-    detectedBy: ["who drains waits for its processes", "who drains answers first"],
+    detectedBy: ["a draining node waits for its processes", "a draining node answers pending calls"],
     seeds: 140,
   },
   {
@@ -147,7 +150,7 @@ export const SHELL: readonly Mutant[] = [
         replace: 'if (this.#phase !== "stopping") return',
       },
     ],
-    detectedBy: ["who drains takes no new work"],
+    detectedBy: ["a draining node accepts no new work"],
     seeds: 100,
   },
   {
@@ -160,7 +163,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "call.reject(new NodeDownError(node));\n      return;",
       },
     ],
-    detectedBy: ["calls end when their callee's node is given up"],
+    detectedBy: ["calls fail when the callee's node goes down"],
     seeds: 270,
   },
   {
@@ -175,7 +178,7 @@ export const SHELL: readonly Mutant[] = [
           'this.#siftUp(last, index);\n    if (!("expire" in last)) this.#siftDown(last, last.heapIndex);',
       },
     ],
-    detectedBy: ["a caller waits no longer than it said", "nobody waits long when all is well"],
+    detectedBy: ["a caller waits no longer than its timeout", "no request times out without faults"],
     seeds: 210,
   },
   {
@@ -188,7 +191,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (key === undefined || this.#tableWatchers.size > 0) return;\n    for",
       },
     ],
-    detectedBy: ["who watches knows what the tables hold"],
+    detectedBy: ["watch events add up to the node's tables"],
     seeds: 30,
   },
   {
@@ -201,7 +204,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (key !== undefined && watchers.size <= 1) this.#keyWatchers.delete(key);",
       },
     ],
-    detectedBy: ["who watches knows what the tables hold"],
+    detectedBy: ["watch events add up to the node's tables"],
     seeds: 60,
   },
   {
@@ -214,7 +217,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "return this.#tableWatchers.size === 0;",
       },
     ],
-    detectedBy: ["who watches knows what the tables hold"],
+    detectedBy: ["watch events add up to the node's tables"],
     seeds: 60,
   },
   {
@@ -227,7 +230,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "return",
       },
     ],
-    detectedBy: ["who falls behind is told the state once"],
+    detectedBy: ["a slow watcher gets a single resync"],
     seeds: 120,
   },
   {
@@ -279,7 +282,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "true",
       },
     ],
-    detectedBy: ["who settles waits for what was asked before", "who has settled is known everywhere"],
+    detectedBy: ["settled() waits for earlier requests", "after settled(), all nodes have the node's writes"],
     seeds: 270,
   },
   {
@@ -293,7 +296,7 @@ export const SHELL: readonly Mutant[] = [
           "return [...this.#scopes].slice(0, 1).flatMap(([name, scope]) =>\n      [...scope.writePositions]",
       },
     ],
-    detectedBy: ["who has settled is known everywhere"],
+    detectedBy: ["after settled(), all nodes have the node's writes"],
     seeds: 550,
   },
   {
@@ -306,7 +309,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "return scope.log.positionOf(want.owner) >= want.position - 1;",
       },
     ],
-    detectedBy: ["who has settled is known everywhere"],
+    detectedBy: ["after settled(), all nodes have the node's writes"],
     seeds: 410,
   },
   {
@@ -319,7 +322,7 @@ export const SHELL: readonly Mutant[] = [
         replace: 'return reader.localMembers(checkText(to.group, "to.group")).map',
       },
     ],
-    detectedBy: ["everybody who is called has an outcome"],
+    detectedBy: ["a multicall has an outcome per target"],
     seeds: 60,
   },
   {
@@ -332,7 +335,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "const scope = DEFAULT_SCOPE;",
       },
     ],
-    detectedBy: ["everybody who is called has an outcome"],
+    detectedBy: ["a multicall has an outcome per target"],
     seeds: 60,
   },
   {
@@ -347,7 +350,7 @@ export const SHELL: readonly Mutant[] = [
     ],
     detectedBy: [
       "a down event names the monitored target",
-      "no message is lost when nothing goes wrong",
+      "no message is lost without faults",
       "a process that is down has no names or groups",
       "monitors are counted",
     ],
@@ -363,7 +366,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "const nodeRecipients = members;",
       },
     ],
-    detectedBy: ["a publish is for every member"],
+    detectedBy: ["a publish targets every member"],
     seeds: 30,
   },
   {
@@ -378,7 +381,7 @@ export const SHELL: readonly Mutant[] = [
           '    if ("expire" in last) return this.#siftDown(last, index);\n    this.#siftUp(last, index);\n    this.#siftDown(last, last.heapIndex);',
       },
     ],
-    detectedBy: ["a caller waits no longer than it said"],
+    detectedBy: ["a caller waits no longer than its timeout"],
     seeds: 600,
   },
   {
@@ -391,7 +394,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "if (this.#handling > 0)",
       },
     ],
-    detectedBy: ["a call is a circle only while its callee is busy with what led to it"],
+    detectedBy: ["a call cycle is reported only while the callee is blocked in it"],
     seeds: 600,
   },
   {
@@ -404,7 +407,7 @@ export const SHELL: readonly Mutant[] = [
         replace: "this.#recordRemoteWrite(pending.owner, outcome.position)",
       },
     ],
-    detectedBy: ["nobody waits long when all is well", "who has settled is known everywhere"],
+    detectedBy: ["no request times out without faults", "after settled(), all nodes have the node's writes"],
     seeds: 600,
   },
   {

@@ -56,7 +56,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     detectedBy: [
       "no group contains a dead process",
       "all read methods agree",
-      "no member is dead",
+      "no group contains a dead process",
       "all nodes agree on the groups",
     ],
     seeds: 220,
@@ -141,7 +141,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
     detectedBy: [
       "no work is left unfinished",
       "every promise is settled",
-      "all who have a scope open agree on it",
+      "all nodes that opened a scope agree on it",
     ],
     seeds: 6800,
   },
@@ -155,7 +155,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "this.#lastStream?.to === to",
       },
     ],
-    detectedBy: ["messages tell who sent them"],
+    detectedBy: ["messages carry the right sender"],
     seeds: 30,
   },
   {
@@ -168,7 +168,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "if (only !== undefined && node !== only) break;",
       },
     ],
-    detectedBy: ["a publish is for every member"],
+    detectedBy: ["a publish targets every member"],
     seeds: 30,
   },
   {
@@ -181,7 +181,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: ["who has ended lets go of its signal"],
+    detectedBy: ["abort listeners are removed after use"],
     seeds: 30,
   },
   {
@@ -194,7 +194,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "    if (this.#settled) return;\n    this.reject(this.#options.signal?.reason);",
       },
     ],
-    detectedBy: ["a call that is over is not begun", "a cancelled registration is rolled back"],
+    detectedBy: ["an expired or cancelled call is not started", "a cancelled registration is rolled back"],
     seeds: 560,
   },
   {
@@ -207,7 +207,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "if (first === undefined) return undefined;\n    void second;",
       },
     ],
-    detectedBy: ["who does two things at once closes no circle"],
+    detectedBy: ["concurrent calls are not mistaken for a cycle"],
     seeds: 900,
   },
   {
@@ -234,7 +234,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "",
       },
     ],
-    detectedBy: ["what was released is gone everywhere for who has settled"],
+    detectedBy: ["after settled(), released names are gone on all nodes"],
     seeds: 600,
   },
   {
@@ -247,7 +247,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "if (!this.#options.connection.connected) throw new Error(",
       },
     ],
-    detectedBy: ["what was flushed outlives its node"],
+    detectedBy: ["a flushed message survives its node's crash"],
     seeds: 350,
   },
   {
@@ -260,7 +260,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "return { down: Promise.resolve(down), cancel: () => true };",
       },
     ],
-    detectedBy: ["a monitor that has fired is not cancelled"],
+    detectedBy: ["a fired monitor cannot be cancelled"],
     seeds: 30,
   },
   {
@@ -273,7 +273,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: 'verdict.meta ? Value.encode(verdict.meta, this.#options.metadata, "meta") : undefined;',
       },
     ],
-    detectedBy: ["a winner shows what the verdict said"],
+    detectedBy: ["a clash winner has the verdict's metadata"],
     seeds: 900,
   },
   {
@@ -310,7 +310,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: '"suspect"',
       },
     ],
-    detectedBy: ["who watches knows what the tables hold"],
+    detectedBy: ["watch events add up to the node's tables"],
     seeds: 100,
   },
   {
@@ -323,7 +323,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "        before.id !== after.id ||\n",
       },
     ],
-    detectedBy: ["who watches knows what the tables hold", "only what was registered is unregistered"],
+    detectedBy: ["watch events add up to the node's tables", "only what was registered is unregistered"],
     seeds: 30,
   },
   {
@@ -337,7 +337,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
           'if (entry.supersedes.length > 0) this.#end(entry, { kind: "ended", reason: { kind: "normal" } });',
       },
     ],
-    detectedBy: ["who is told of an end is told its reason"],
+    detectedBy: ["exit reasons are reported accurately"],
     seeds: 50,
   },
   {
@@ -376,7 +376,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "if (last !== undefined) last.missed += 1;",
       },
     ],
-    detectedBy: ["a process is told how many messages are missing, and where"],
+    detectedBy: ["dropped messages are reported at the position of the gap"],
     seeds: 120,
   },
   {
@@ -389,7 +389,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: 'if (this.settings.onError === "exit" && delivery.reply !== undefined) this.exit(',
       },
     ],
-    detectedBy: ["a process ends when it should", "who has ended begins nothing"],
+    detectedBy: ["a process exits exactly when expected", "an exited process starts no handler"],
     seeds: 120,
   },
   {
@@ -402,7 +402,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "return reply?.isAbandoned(this.#host.nowMs()) !== true;",
       },
     ],
-    detectedBy: ["a call has the outcome of what its handler did"],
+    detectedBy: ["a call's outcome matches its handler's result"],
     seeds: 80,
   },
   {
@@ -415,7 +415,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: 'if (kind === "updated") this.wake();',
       },
     ],
-    detectedBy: ["who waits for a name has its turn"],
+    detectedBy: ["a waiting registration gets a free name"],
     seeds: 1100,
   },
   {
@@ -428,7 +428,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "to: addresses[failures.length] as Address",
       },
     ],
-    detectedBy: ["everybody who is called has an outcome"],
+    detectedBy: ["a multicall has an outcome per target"],
     seeds: 140,
   },
   {
@@ -441,7 +441,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "own?.byGroup.clear();",
       },
     ],
-    detectedBy: ["a presence is what was said last"],
+    detectedBy: ["a presence shows its latest update"],
     seeds: 370,
   },
   {
@@ -454,7 +454,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
         replace: "this.#open.size > limits.monitors",
       },
     ],
-    detectedBy: ["a limit is reached at its number"],
+    detectedBy: ["a limit applies at its configured value"],
     seeds: 270,
   },
   {

@@ -47,7 +47,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "",
       },
     ],
-    detectedBy: ["who has settled is known everywhere"],
+    detectedBy: ["after settled(), all nodes have the node's writes"],
     seeds: 800,
   },
   {
@@ -56,7 +56,7 @@ export const SURVIVORS: readonly Survivor[] = [
       "a call that waits in a mailbox while its cancellation is lost. Today the invariant allows any outcome after a lost cancellation",
     tier: "shell",
     edits: [{ file: "src/node/inbox.ts", find: "lateMs: lateMs ?? 0 };", replace: "lateMs: 0 };" }],
-    detectedBy: ["a call that is over is not begun"],
+    detectedBy: ["an expired or cancelled call is not started"],
     seeds: 800,
   },
   {
@@ -71,10 +71,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "this.#options.early.take(node);",
       },
     ],
-    detectedBy: [
-      "no message is lost when nothing goes wrong",
-      "no broadcast is lost when nothing goes wrong",
-    ],
+    detectedBy: ["no message is lost without faults", "no broadcast is lost without faults"],
     seeds: 800,
   },
   {
@@ -89,7 +86,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "} else if (this.#waiting.length > 0) {",
       },
     ],
-    detectedBy: ["no message is lost when nothing goes wrong"],
+    detectedBy: ["no message is lost without faults"],
     seeds: 800,
   },
   {
@@ -132,7 +129,7 @@ export const SURVIVORS: readonly Survivor[] = [
         replace: "return READ_MS.first;",
       },
     ],
-    detectedBy: ["a slow store gets the time it needs"],
+    detectedBy: ["a slow store is tolerated"],
     seeds: 760,
   },
 ];

@@ -3,7 +3,7 @@ import type { Mutant } from "./mutant.ts";
 const GROUP_AGREEMENT_RULES = [
   "all nodes agree on the groups",
   "groups are the union of each node's local members",
-  "no member is dead",
+  "no group contains a dead process",
 ];
 const TABLE_AGREEMENT_RULES = [
   ...GROUP_AGREEMENT_RULES,

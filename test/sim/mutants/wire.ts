@@ -1,10 +1,7 @@
 import type { Mutant } from "./mutant.ts";
 
-const MESSAGE_LOSS_RULES = [
-  "no message is lost when nothing goes wrong",
-  "no broadcast is lost when nothing goes wrong",
-];
-const CANCELLED_CALL_RULES = ["a call that is over is not begun"];
+const MESSAGE_LOSS_RULES = ["no message is lost without faults", "no broadcast is lost without faults"];
+const CANCELLED_CALL_RULES = ["an expired or cancelled call is not started"];
 
 /** Bugs in sending and receiving messages: ordering, duplicates, loss and late delivery. */
 export const WIRE: readonly Mutant[] = [
@@ -23,7 +20,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "flush(): void {\n    this.#flushStateAtEndOfTurn();",
       },
     ],
-    detectedBy: ["who hears a message knows what its sender wrote before"],
+    detectedBy: ["a receiver sees the sender's earlier writes"],
     seeds: 270,
   },
   {
@@ -36,7 +33,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "const route",
       },
     ],
-    detectedBy: ["messages of a pair keep their order and come once"],
+    detectedBy: ["messages from one sender arrive in order, once"],
     seeds: 270,
   },
   {
@@ -49,7 +46,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "if (frame.sequence >= 0) {",
       },
     ],
-    detectedBy: ["messages of a pair keep their order and come once"],
+    detectedBy: ["messages from one sender arrive in order, once"],
     seeds: 150,
   },
   {
@@ -75,7 +72,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "if (this.bytes > 0)",
       },
     ],
-    detectedBy: ["nothing waits for a bus that has taken it"],
+    detectedBy: ["the outbound queue empties"],
     seeds: 30,
   },
   {
@@ -121,7 +118,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "firstOpen",
       },
     ],
-    detectedBy: ["what the bus has taken is not sent again"],
+    detectedBy: ["a frame that the bus accepted is not resent"],
     seeds: 100,
   },
   {
@@ -160,7 +157,7 @@ export const WIRE: readonly Mutant[] = [
         replace: "entry.id !== command.id",
       },
     ],
-    detectedBy: ["no update is lost", "an update is made before it is answered"],
+    detectedBy: ["no update is lost", "an update is applied before it resolves"],
     seeds: 150,
   },
   {

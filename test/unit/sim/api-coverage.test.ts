@@ -6,7 +6,7 @@ import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
-import { generateForMachines } from "../../../tools/sim/machine-scenarios.ts";
+import { generateMachinePlan } from "../../../tools/sim/machine-scenarios.ts";
 import type { Operation } from "../../../tools/sim/plan.ts";
 import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
@@ -85,7 +85,7 @@ function documentedMethods(): ReadonlyMap<string, string> {
 test("simulator docs list every public method under the tiers that call it", async () => {
   const machineMethods = new Set<string | undefined>(["node.stop"]);
   for (let seed = 1; seed <= 30; seed += 1)
-    for (const { kind } of generateForMachines(`interface ${seed}`).operations)
+    for (const { kind } of generateMachinePlan(`interface ${seed}`).operations)
       machineMethods.add(METHOD_OF_OPERATION[kind]);
   const expected = [...documentedMethods()].flatMap(([method, column]) =>
     column === "neither" ? [] : [method],

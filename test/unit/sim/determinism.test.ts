@@ -122,7 +122,7 @@ describe("determinism guard", () => {
   });
 
   test("simulator reports a read of the real clock as a violation", () => {
-    const { violation } = runSeed("leak", { invariants: [() => ({ stepped: () => void Date.now() })] });
+    const { violation } = runSeed("leak", { invariants: [() => ({ afterStep: () => void Date.now() })] });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });

@@ -63,14 +63,21 @@ const SLOW_CLOCK_PLAN: LeasePlan = {
 
 describe("lease simulation", () => {
   test("lease simulation violates no invariant and reaches its main coverage points", () => {
-    const marks = new Set<string>();
+    const coveragePoints = new Set<string>();
     for (let seed = 0; seed < SEEDS; seed += 1) {
       const result = runLeasePlan(generateLeasePlan(`unit ${seed}`));
       expect(result).toMatchObject({ violation: undefined });
-      for (const mark of result.marks) marks.add(mark);
+      for (const point of result.coveragePoints) coveragePoints.add(point);
     }
-    for (const mark of ["a floor is given", "ask", "attach", "lost", "passOn", "refused: noQuorum"]) {
-      expect([...marks]).toContain(mark);
+    for (const point of [
+      "a server is given a token floor",
+      "ask",
+      "attach",
+      "lost",
+      "passOn",
+      "refused: noQuorum",
+    ]) {
+      expect([...coveragePoints]).toContain(point);
     }
   });
 
@@ -103,11 +110,15 @@ describe("lease simulation", () => {
 });
 
 describe("scripted lease scenarios", () => {
-  test.each<[what: string, scenario: LeaseScenarioGenerator, marks: string[]]>([
+  test.each<[what: string, scenario: LeaseScenarioGenerator, coveragePoints: string[]]>([
     ["a delayed release", delayedReleaseScenario, ["granted", "answer: stale"]],
-    ["a fencing token in flight", tokenInFlightScenario, ["servers forget: lost", "a floor is given"]],
+    [
+      "a fencing token in flight",
+      tokenInFlightScenario,
+      ["server data after a fault: lost", "a server is given a token floor"],
+    ],
     ["a slow final reply", slowLastReplyScenario, ["granted", "lost"]],
-  ])("lease scenario with %s reaches its coverage points for any seed", (_what, scenario, marks) => {
+  ])("lease scenario with %s reaches its coverage points for any seed", (_what, scenario, coveragePoints) => {
     const draw = new RandomPicker(new SeededRandom("stories"));
     for (let count = 0; count < repeated(8); count += 1) {
       const servers = draw.pick([3, 5]);
@@ -121,7 +132,7 @@ describe("scripted lease scenarios", () => {
       expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
       const result = runLeasePlan(plan);
       expect(result.violation).toBeUndefined();
-      expect(result.marks).toEqual(expect.arrayContaining(marks));
+      expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
     }
   });
 });
@@ -236,7 +247,7 @@ describe("failure reports of the lease simulation", () => {
   });
 
   test("failing lease plan shrinks to the nodes, operations and faults that it needs", () => {
-    expect(report?.invariant).toBe("no two hold a name");
+    expect(report?.invariant).toBe("a name has at most one holder");
     expect(report?.plan).toMatchObject({ servers: 3, nodes: 2, delayMs: [1, 1] });
     expect(report?.plan.operations.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
       "acquire x",
@@ -261,7 +272,7 @@ describe("failure reports of the lease simulation", () => {
   });
 
   test("lease failure report shows the invariant, the plan and the replay command", () => {
-    expect(text).toContain("breaks a rule: no two hold a name");
+    expect(text).toContain("breaks a rule: a name has at most one holder");
     expect(text).toContain("npm run sim -- --workload leases --seed calm\n");
     expect(report && formatReport(report, "found.json")).toContain(
       "npm run sim -- --workload leases --plan found.json",
@@ -275,7 +286,7 @@ describe("failure reports of the lease simulation", () => {
     expect(text).toMatch(/▶ .* n\d → s\d {2}acquire x \(claim \d+\)$/m);
     expect(text).toMatch(/◀.* s\d → n\d {2}x: granted \d+$/m);
     expect(text).toMatch(/● .* granted x with \d+/m);
-    expect(text).toMatch(/no two hold a name: x: n\d with \d+ and n\d with \d+$/m);
+    expect(text).toMatch(/a name has at most one holder: x: n\d with \d+ and n\d with \d+$/m);
     expect(text).not.toContain("renew");
     expect(text).not.toMatch(/^ +-\d.*(takes part|keeps out)/m);
   });
@@ -289,8 +300,8 @@ describe("failure reports of the lease simulation", () => {
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
       shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
-      run: (plan, tell) => {
-        const result = runLeasePlan(plan, tell);
+      run: (plan, tracer) => {
+        const result = runLeasePlan(plan, tracer);
         const isAll = plan.faults.length === 4 && plan.operations.length === 2;
         const violation = isAll ? { invariant: "canary", seen: "x", atMs: 4_000 } : undefined;
         return { ...result, violation };
@@ -304,7 +315,7 @@ describe("failure reports of the lease simulation", () => {
     ];
     const shown = await buildFailureReport({ ...FAULT_FREE_PLAN, faults }, tier);
     const lanes = shown?.diagram.lanes;
-    const at = (atMs: number) => [0, 1, 2, 100, 101, 102].map((place) => lanes?.stateAt(place, atMs));
+    const at = (atMs: number) => [0, 1, 2, 100, 101, 102].map((laneIndex) => lanes?.stateAt(laneIndex, atMs));
     expect(at(1_000)).toEqual(["up", "up", "up", "up", "up", "up"]);
     expect(at(2_350)).toEqual(["up", "paused", "up", "paused", "up", "offline"]);
     expect(at(3_900)).toEqual(["up", "up", "up", "up", "up", "up"]);

@@ -147,7 +147,7 @@ describe("non-linearizable histories", () => {
   test("linearizability checker reports the longest valid prefix and the operation that does not fit", () => {
     const history = [at(0, 1, registered(1)), at(2, 3, found(1)), at(4, 5, found(9))];
     expect(findLinearizabilityViolation(history)).toEqual({
-      explained: history.slice(0, 2),
+      linearizedPrefix: history.slice(0, 2),
       stuckAt: history.slice(2),
     });
   });

@@ -64,17 +64,17 @@ async function violatedInvariant(plan: Plan): Promise<string | undefined> {
 }
 
 test("pub/sub simulation violates no invariant and covers every subscribe and broadcast mode", async () => {
-  const { violation, marks } = await runShellSeed(parsePlan(JSON.stringify(PUBSUB_PLAN)));
+  const { violation, coveragePoints } = await runShellSeed(parsePlan(JSON.stringify(PUBSUB_PLAN)));
   expect(violation).toBe(undefined);
-  for (const mark of [
+  for (const point of [
     ...["all", "others", "local", "direct"].map((how) => `broadcasts: ${how}`),
     ...["process", "listener", "slow"].map((as) => `subscribes: ${as}`),
     "unsubscribes: hand",
     "unsubscribes: signal",
-    "who subscribes twice hears twice",
-    "a slow listener is told what it missed",
+    "two subscriptions each get a message",
+    "a slow listener gets a missed count",
   ])
-    expect(marks).toContain(mark);
+    expect(coveragePoints).toContain(point);
 });
 
 describe("simulator detects pub/sub bugs", () => {
@@ -88,7 +88,7 @@ describe("simulator detects pub/sub bugs", () => {
       broadcast.apply(this, what);
       later();
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("messages from one sender arrive in order, once");
   });
 
   test("simulator detects a broadcast that is delivered twice", async () => {
@@ -100,7 +100,7 @@ describe("simulator detects pub/sub bugs", () => {
       receive.apply(this, what);
       receive.apply(this, what);
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("what is broadcast comes once for each subscription");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("a broadcast arrives once per subscription");
   });
 
   test("simulator detects duplicate broadcast frames that are not filtered out", async () => {
@@ -113,7 +113,7 @@ describe("simulator detects pub/sub bugs", () => {
     });
     const faults: Plan["faults"] = [{ kind: "repeat", atMs: 5_500, forMs: 4_000, from: 0, to: 1 }];
     expect(await violatedInvariant({ ...PUBSUB_PLAN, faults })).toBe(
-      "what is broadcast comes once for each subscription",
+      "a broadcast arrives once per subscription",
     );
   });
 
@@ -127,7 +127,7 @@ describe("simulator detects pub/sub bugs", () => {
       count += 1;
       if (count % 5 !== 0) receive.apply(this, what);
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost when nothing goes wrong");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost without faults");
   });
 
   test("simulator detects a broadcast that skips one subscriber", async () => {
@@ -138,7 +138,7 @@ describe("simulator detects pub/sub bugs", () => {
     ) {
       return [...of.call(this, topic)].slice(1);
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost when nothing goes wrong");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no broadcast is lost without faults");
   });
 
   test("simulator detects a broadcast delivered to another topic's subscribers", async () => {
@@ -159,14 +159,14 @@ describe("simulator detects pub/sub bugs", () => {
     }));
     expect(
       await violatedInvariant({ ...PUBSUB_PLAN, operations: [...hall, ...PUBSUB_PLAN.operations] }),
-    ).toBe("only who subscribes to a topic hears it");
+    ).toBe("only a topic's subscribers receive its messages");
   });
 
   test("simulator detects a broadcast delivered after unsubscribe", async () => {
     vi.spyOn(LocalProcess.prototype, "exit").mockImplementation(() => {});
     vi.spyOn(NodeTopics.prototype, "remove").mockImplementation(() => {});
     expect(await violatedInvariant(PUBSUB_PLAN)).toMatch(
-      /^who has unsubscribed is not called any more$|^only who subscribes/,
+      /^an unsubscribed listener is not called$|^only a topic's subscribers/,
     );
   });
 
@@ -183,7 +183,7 @@ describe("simulator detects pub/sub bugs", () => {
     vi.spyOn(LocalProcess.prototype, "exit").mockImplementation(function (this: LocalProcess, reason) {
       if (reason !== undefined) exit.call(this, reason);
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("no process is left behind");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("subscriptions leak no process");
   });
 
   test("simulator detects a node that still advertises a topic without subscribers", async () => {
@@ -201,7 +201,7 @@ describe("simulator detects pub/sub bugs", () => {
       { kind: "unsubscribe", atMs: 4_000, node: 0, ...room, as: "process", by: "hand" },
     ];
     expect(await violatedInvariant({ ...PUBSUB_PLAN, operations })).toBe(
-      "who has subscribers is known everywhere",
+      "all nodes know which nodes have subscribers",
     );
   });
 
@@ -215,7 +215,7 @@ describe("simulator detects pub/sub bugs", () => {
     ) {
       return publish.call(this, group, message, options && { ...options, except: undefined });
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("who says it does not hear it");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("a broadcast skips its excluded sender");
   });
 
   test("simulator detects a direct broadcast delivered to the wrong node", async () => {
@@ -228,7 +228,7 @@ describe("simulator detects pub/sub bugs", () => {
     ) {
       return publish.call(this, group, message, options && { ...options, only: undefined });
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("only the node that is meant hears it");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("a broadcast reaches only its target node");
   });
 
   test("simulator detects dropped messages that are missing from the stats", async () => {
@@ -237,12 +237,12 @@ describe("simulator detects pub/sub bugs", () => {
       const real = stats.call(this);
       return { ...real, messages: { ...real.messages, mailboxFull: 0 } };
     });
-    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("what is missed adds up");
+    expect(await violatedInvariant(PUBSUB_PLAN)).toBe("missed counts match dropped messages");
   });
 
   test.each([
-    ["always zero", 0, "no broadcast is lost when nothing goes wrong"],
-    ["too high", 2, "what is missed comes before what is heard"],
+    ["always zero", 0, "no broadcast is lost without faults"],
+    ["too high", 2, "missed messages are reported before later ones arrive"],
   ])("simulator detects a listener whose missed-message count is %s", async (_what, factor, rule) => {
     const { subscribe } = NodePubSub.prototype;
     vi.spyOn(NodePubSub.prototype, "subscribe").mockImplementation(function (
@@ -274,6 +274,6 @@ describe("simulator detects pub/sub bugs", () => {
       const rule = await violatedInvariant(generateShellPlan(`astray ${seed}`));
       if (rule !== undefined) found.add(rule);
     }
-    expect([...found]).toEqual(["no broadcast is lost when nothing goes wrong"]);
+    expect([...found]).toEqual(["no broadcast is lost without faults"]);
   });
 });

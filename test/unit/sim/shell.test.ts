@@ -56,13 +56,13 @@ describe("full-node simulation", () => {
   test("full-node simulation violates no invariant on generated plans", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
-      const { violation, marks } = await runShellSeed(generateShellPlan(`shell ${seed}`));
+      const { violation, coveragePoints } = await runShellSeed(generateShellPlan(`shell ${seed}`));
       if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
-      for (const mark of marks) reached.set(mark, (reached.get(mark) ?? 0) + 1);
+      for (const point of coveragePoints) reached.set(point, (reached.get(point) ?? 0) + 1);
     }
     // The situations that this simulation exists to test must occur regularly.
-    for (const mark of ["a clash of 2", "done: takeover", "done: transfer", "a call is answered"])
-      expect(reached.get(mark), mark).toBeGreaterThanOrEqual(SEEDS / 6);
+    for (const point of ["a clash of 2", "done: takeover", "done: transfer", "a call is answered"])
+      expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
   test("full-node plans contain the state machine plan of the same seed and stay lossless if it is", () => {
@@ -99,7 +99,7 @@ describe("full-node simulation", () => {
     const seen: string[] = [];
     const { violation } = await runShellSeed(
       { ...MESSAGING_PLAN, operations, faults: [] },
-      { tell: ({ text }) => seen.push(text) },
+      { tracer: ({ text }) => seen.push(text) },
     );
     expect(violation).toBe(undefined);
     // An unregister for a process that has already lost the name must not release it.
@@ -126,17 +126,17 @@ describe("full-node simulation", () => {
     for (const seed of ["a", "b", "c"]) {
       const plan = generate(seed);
       const { hash, events } = await runShellSeed(plan);
-      expect(await runShellSeed(plan, { tell: () => {} })).toMatchObject({ hash, events });
+      expect(await runShellSeed(plan, { tracer: () => {} })).toMatchObject({ hash, events });
       hashes.add(hash);
     }
     expect(hashes.size).toBe(3);
   });
 
   test("simulated nodes drop duplicated frames", async () => {
-    const { violation, effects, marks } = await runShellSeed(MESSAGING_PLAN);
+    const { violation, effects, coveragePoints } = await runShellSeed(MESSAGING_PLAN);
     expect(violation).toBe(undefined);
     expect(effects["repeated"]).toBeGreaterThan(5);
-    expect(marks).toContain("a copy of a frame was dropped");
+    expect(coveragePoints).toContain("a duplicate frame was dropped");
   });
 });
 
@@ -151,7 +151,7 @@ describe("simulator detects bugs in full nodes", () => {
       if (frame !== undefined) seen.set(data, frame);
       return frame;
     });
-    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages from one sender arrive in order, once");
   });
 
   test("simulator detects reordered messages", async () => {
@@ -164,7 +164,7 @@ describe("simulator detects bugs in full nodes", () => {
       send.apply(this, what);
       later();
     });
-    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages of a pair keep their order and come once");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("messages from one sender arrive in order, once");
   });
 
   test("simulator detects lost messages", async () => {
@@ -174,7 +174,7 @@ describe("simulator detects bugs in full nodes", () => {
       count += 1;
       if (count % 9 !== 0) send.apply(this, what);
     });
-    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("no message is lost when nothing goes wrong");
+    expect(await violatedInvariant(MESSAGING_PLAN)).toBe("no message is lost without faults");
   });
 
   test("simulator detects a node that uses a real timer", async () => {
@@ -241,7 +241,7 @@ describe("failure reports of the full-node simulation", () => {
     expect(plan.operations).toMatchObject([{ kind: "register" }, { kind: "say", times: 2 }]);
     expect(plan).toMatchObject({ processes: 1, faults: [] });
     const text = formatReport(report);
-    expect(text).toContain("breaks a rule: no message is lost when nothing goes wrong");
+    expect(text).toContain("breaks a rule: no message is lost without faults");
     expect(text).toContain("npm run sim -- --tier shell --seed 'crowded 1'");
     expect(parsePlan(formatPlan(plan))).toEqual(plan);
     expect(text).toMatch(/^ +ms {2}n0 +n1$/m);
@@ -266,22 +266,22 @@ test("full-node simulation trace shows received and lost frames, faults, operati
   ];
   await runShellSeed(
     { ...MESSAGING_PLAN, operations: [...asked, ...MESSAGING_PLAN.operations.slice(3, 6)], faults },
-    { tell: (line) => lines.push(line) },
+    { tracer: (line) => lines.push(line) },
   );
   const findLine = (kind: string, text: RegExp): TraceLine | undefined =>
     lines.find((line) => line.kind === kind && text.test(line.text));
-  expect(findLine("input", /^starts$/)).toMatchObject({ place: 0, atMs: 0 });
+  expect(findLine("input", /^starts$/)).toMatchObject({ laneIndex: 0, atMs: 0 });
   expect(findLine("input", /^register x n0@/)).toMatchObject({
-    place: 0,
+    laneIndex: 0,
     about: ["x", expect.stringMatching(/^n0@.*\/1$/)],
   });
-  expect(findLine("receive", /^operations x$/)).toMatchObject({ from: 0, place: 1 });
-  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ from: 0, place: 1 });
-  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ from: 1, place: 0 });
-  expect(findLine("receive", /^reply$/)).toMatchObject({ from: 0, place: 1 });
-  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ from: 0, place: 1 });
-  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ place: -1, atMs: 3_340 });
-  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ place: 0 });
+  expect(findLine("receive", /^operations x$/)).toMatchObject({ from: 0, laneIndex: 1 });
+  expect(findLine("receive", /^publish g: 1 of n0@/)).toMatchObject({ from: 0, laneIndex: 1 });
+  expect(findLine("receive", /^call: 1 of n1@/)).toMatchObject({ from: 1, laneIndex: 0 });
+  expect(findLine("receive", /^reply$/)).toMatchObject({ from: 0, laneIndex: 1 });
+  expect(findLine("lost", /^send: \d of n0@/)).toMatchObject({ from: 0, laneIndex: 1 });
+  expect(findLine("fault", /^deaf n0 → n1/)).toMatchObject({ laneIndex: -1, atMs: 3_340 });
+  expect(findLine("nodeEvent", /^sees down n1@/)).toMatchObject({ laneIndex: 0 });
   expect(findLine("seen", /^sees registered x/)).toBeDefined();
   expect(findLine("ended", /^has left$/)).toBeDefined();
 });

@@ -17,14 +17,14 @@ import type { Tier } from "../../../tools/sim/tier.ts";
 import { TIERS } from "../../../tools/sim/tiers.ts";
 
 const ALWAYS_FAILS = {
-  invariants: [(world: World): Invariant => ({ settled: () => world.fail("canary", "it sings") })],
+  invariants: [(world: World): Invariant => ({ afterEffects: () => world.fail("canary", "it sings") })],
 };
 
 /** Fails when the name "x" is registered while a node is paused, which takes one fault and one operation. */
 const FAILS_ON_REGISTER_DURING_PAUSE = {
   invariants: [
     (world: World): Invariant => ({
-      stepped(node, _input, effects) {
+      afterStep(node, _input, effects) {
         for (const effect of effects) {
           if (effect.kind !== "answer" || effect.answer.kind !== "registration") continue;
           if (effect.answer.registration.name === "x" && world.present.some((other) => other.isPaused))
@@ -74,7 +74,7 @@ describe("simulator reports violations", () => {
   });
 
   test("simulator reports a thrown error as a violation with its stack trace", () => {
-    const { violation } = runSeed("throws", { invariants: [() => ({ settled: throwing })] });
+    const { violation } = runSeed("throws", { invariants: [() => ({ afterEffects: throwing })] });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toMatch(/TypeError: of no kind\n\s+at .*shrink\.test/);
   });

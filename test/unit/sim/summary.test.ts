@@ -15,10 +15,12 @@ test("summary of many simulation runs equals the sum of the single runs", async 
   const each = Array.from({ length: 6 }, (_, index) => runSeed(`s${40 + index}`));
   expect(summary.seeds).toBe(6);
   expect(summary.events).toBe(each.reduce((sum, { events }) => sum + events, 0));
-  for (const [mark, count] of Object.entries(summary.marks))
-    expect(each.filter(({ marks }) => marks.includes(mark))).toHaveLength(count);
-  const reached = EXPECTED_COVERAGE_POINTS.filter((mark) => each.some(({ marks }) => marks.includes(mark)));
-  expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((mark) => !reached.includes(mark)));
+  for (const [point, count] of Object.entries(summary.marks))
+    expect(each.filter(({ coveragePoints }) => coveragePoints.includes(point))).toHaveLength(count);
+  const reached = EXPECTED_COVERAGE_POINTS.filter((point) =>
+    each.some(({ coveragePoints }) => coveragePoints.includes(point)),
+  );
+  expect(summary.unreached).toEqual(EXPECTED_COVERAGE_POINTS.filter((point) => !reached.includes(point)));
 });
 
 test("merged summaries of a split seed range equal the summary of the whole range", async () => {

@@ -73,7 +73,7 @@ export class SimulatedClient {
       if (connection.feed.ready !== undefined) await connection.feed.ready;
       const { size } = this.messages;
       connection.feed.start();
-      if (this.messages.size > size) coverage.add("a replay");
+      if (this.messages.size > size) coverage.add("missed messages are replayed");
     });
     for (const call of this.#calls)
       if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_LIMIT_MS)
@@ -145,14 +145,14 @@ export class SimulatedClient {
       const outcome = status === "ok" ? "done" : (JSON.parse(json) as { outcome: string }).outcome;
       world.recordEvent(member.name, `call ${text}: ${outcome}`);
       if (call.outcome === "done" && outcome === "unknown")
-        world.coverage.add("a forgotten repeat is refused");
+        world.coverage.add("an expired retry is rejected");
       if (call.outcome !== undefined) return;
       call.outcome = outcome;
       if (outcome !== "done") {
         world.coverage.add(`a call fails: ${outcome}`);
         return world.onFailure(member, `${text}: ${json}`);
       }
-      if (ageMs !== undefined) world.coverage.add("a repeat succeeds");
+      if (ageMs !== undefined) world.coverage.add("a retried call succeeds");
       world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
       if (world.isDurable && this.isLive && !this.entries.includes(text))
         world.fail(CALLERS_READ_THEIR_WRITES, `${text} is not in [${this.entries}]`);
@@ -165,7 +165,7 @@ export class SimulatedClient {
     if (event === "stale") this.isLive = false;
     else if (event === "value") this.#onValue(connection, value, version);
     else if (event === "patch") {
-      this.#world.coverage.add("a patch");
+      this.#world.coverage.add("a client receives a patch");
       this.#onValue(connection, applyPatch(connection.entries, ops) as string[], version);
     } else {
       if (event === "reset") this.#onReset();
@@ -180,7 +180,7 @@ export class SimulatedClient {
     this.#lastOfWriter.clear();
     this.resetAtMs = nodes.nowMs;
     if (this.cursor === undefined || this.cursor === "") return;
-    coverage.add("a later reset");
+    coverage.add("a client is reset again");
     const isKept = settings.isStored
       ? storedCursors.has(this.cursor)
       : settings.historyBytes >= LARGE_HISTORY_BYTES;
@@ -208,7 +208,7 @@ export class SimulatedClient {
       this.#version = version;
       return;
     }
-    world.coverage.add("a client holds back an older value");
+    world.coverage.add("a client ignores an older value");
     world.nodes.clock.after(STALE_VALUE_RECONNECT_MS, () => {
       if (this.#isOpen(connection) && !this.isLive) this.connect(connection.server);
     });

@@ -54,11 +54,13 @@ export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelPlan> = {
 
 export function generateChannelPlan(seed: string): ChannelPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
-  const isStored = picker.chance(0.65);
+  const isStored = picker.withProbability(0.65);
   const restAtMs = picker.between(4_000, 25_000);
   const kinds = picker.pick([["drain"], ["drain", "crash"], FAULT_KINDS, FAULT_KINDS, FAULT_KINDS] as const);
   const maxDelayMs = picker.pick([1, 5, 20]);
-  const rolling = picker.chance(0.4) ? generateRollingFault(picker, restAtMs, maxDelayMs) : undefined;
+  const rolling = picker.withProbability(0.4)
+    ? generateRollingFault(picker, restAtMs, maxDelayMs)
+    : undefined;
   const faults =
     rolling?.faults ??
     Array.from({ length: picker.pick([1, 1, 2, 3, 5]) }, () =>
@@ -68,7 +70,7 @@ export function generateChannelPlan(seed: string): ChannelPlan {
   const edges = faults.flatMap(({ atMs, forMs }) => [atMs, atMs + forMs]).filter((atMs) => atMs < restAtMs);
   const operations = Array.from({ length: picker.between(2, 16) }, () => {
     const atMs =
-      edges.length > 0 && picker.chance(0.4)
+      edges.length > 0 && picker.withProbability(0.4)
         ? picker.pick(edges)
         : picker.between(FIRST_OPERATION_MS, restAtMs);
     const spreadMs = picker.pick([5, 30, 500]);
@@ -78,7 +80,7 @@ export function generateChannelPlan(seed: string): ChannelPlan {
   }).flat();
   operations.push(...(rolling?.operations ?? []));
   // An object forgets a call id only after 64 newer calls and 15 s.
-  if (restAtMs > 20_000 && picker.chance(0.5))
+  if (restAtMs > 20_000 && picker.withProbability(0.5))
     operations.push(
       { kind: "call", atMs: FIRST_OPERATION_MS, client: 0, count: 40 },
       { kind: "call", atMs: restAtMs - 2_000, client: 1, count: 70 },
@@ -92,8 +94,12 @@ export function generateChannelPlan(seed: string): ChannelPlan {
     node: 0,
     afterMs: restAtMs,
   } as const;
-  const isOther = (each: ChannelOperation): boolean => each.kind !== "rejoin" || each.client !== away.client;
-  const allOperations = !isStored && picker.chance(0.5) ? [away, ...operations.filter(isOther)] : operations;
+  const isNotRejoinOfAwayClient = (each: ChannelOperation): boolean =>
+    each.kind !== "rejoin" || each.client !== away.client;
+  const allOperations =
+    !isStored && picker.withProbability(0.5)
+      ? [away, ...operations.filter(isNotRejoinOfAwayClient)]
+      : operations;
   return {
     format: 1,
     workload: CHANNELS,
@@ -125,10 +131,10 @@ function generateRollingFault(
     const atMs = FIRST_OPERATION_MS + node * stepMs + 100;
     faults.push({ ...generateFault(picker, kind, restAtMs), atMs, forMs, ...{ node } });
     for (let client = 0; client < CLIENT_COUNT; client += 1) {
-      const justBefore = (): number => atMs - picker.between(0, maxDelayMs + 10);
+      const pickTimeJustBefore = (): number => atMs - picker.between(0, maxDelayMs + 10);
       operations.push(
-        { kind: "broadcast", atMs: justBefore(), node: client % NODE_COUNT, count: 1 },
-        { kind: "call", atMs: justBefore(), client, count: 1 },
+        { kind: "broadcast", atMs: pickTimeJustBefore(), node: client % NODE_COUNT, count: 1 },
+        { kind: "call", atMs: pickTimeJustBefore(), client, count: 1 },
         { kind: "call", atMs: atMs + forMs + picker.between(-20, 50), client, count: 1 },
         {
           kind: "rejoin",

@@ -61,7 +61,7 @@ class ChannelRun {
     for (const server of world.servers) void world.broadcast(server);
     for (const client of this.#clients) client.call();
     await this.#runFor(MAX_CLIENT_LAG_MS + 3 * CHECK_INTERVAL_MS);
-    this.#checkCurrent();
+    this.#checkClientsAreCurrent();
     if (new Set(this.#clients.map(({ cursor, entries }) => `${cursor} ${entries}`)).size > 1)
       world.fail(CLIENTS_STAY_CURRENT, "the clients differ in the end");
     for (const client of this.#clients) client.checkCalls();
@@ -74,7 +74,7 @@ class ChannelRun {
     for (let leftMs = ms; leftMs > 0; leftMs -= CHECK_INTERVAL_MS) {
       await nodes.runFor(Math.min(CHECK_INTERVAL_MS, leftMs));
       for (const client of this.#clients) this.#reconnect(client);
-      if (!settings.faults.some((fault) => this.#mayDelay(fault))) this.#checkCurrent();
+      if (!settings.faults.some((fault) => this.#mayDelayClients(fault))) this.#checkClientsAreCurrent();
     }
   }
 
@@ -110,7 +110,7 @@ class ChannelRun {
   }
 
   /** True if the fault may still make clients lag. A graceful drain must not. */
-  #mayDelay(fault: ObjectFault): boolean {
+  #mayDelayClients(fault: ObjectFault): boolean {
     const { mayPartition, nodes, settings } = this.#world;
     const isLeaving = fault.kind === "crash" || fault.kind === "drain";
     const sinceMs = nodes.nowMs - fault.atMs - MAX_CLIENT_LAG_MS;
@@ -121,7 +121,7 @@ class ChannelRun {
     return sinceMs < Math.min(fault.forMs, settings.restAtMs - fault.atMs) + LOSS_DETECTION_MS;
   }
 
-  #checkCurrent(): void {
+  #checkClientsAreCurrent(): void {
     const world = this.#world;
     const { isDurable, mayPartition, nodes } = world;
     const dueMs = nodes.nowMs - MAX_CLIENT_LAG_MS;
@@ -168,7 +168,7 @@ class ChannelRun {
     }
     await world.nodes.runFor(CHECK_INTERVAL_MS);
     if (stormClients.some(({ cursor, isLive }) => cursor === "" || !isLive))
-      world.fail(CLIENTS_STAY_CURRENT, "after a storm");
+      world.fail(CLIENTS_STAY_CURRENT, "after a reconnect storm");
     const { watches } = server.node.stats().objects;
     if (world.ownerLoad > ownerLoad + RECONNECT_STORM_CLIENTS / 4 || watches > 2)
       world.fail(

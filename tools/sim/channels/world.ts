@@ -119,7 +119,9 @@ export class ChannelWorld extends ObjectWorld {
   withSettleDeadline<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
     if (this.plan.faults.some(({ kind }) => kind === "pause")) return promise;
     return promise.finally(
-      member.clock.after(SETTLE_DEADLINE_MS, () => this.fail(CALLS_SETTLE_IN_TIME, `${text} is still open`)),
+      member.clock.after(SETTLE_DEADLINE_MS, () =>
+        this.fail(CALLS_SETTLE_IN_TIME, `${text} is still pending`),
+      ),
     );
   }
 

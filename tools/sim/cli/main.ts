@@ -83,10 +83,10 @@ async function runOne<P extends AnyPlan>(
   tier: Tier<P>,
   { json, svg, plan: file }: SimOptions,
 ): Promise<number> {
-  const { events, hash, marks, violation } = await tier.run(plan);
+  const { events, hash, coveragePoints, violation } = await tier.run(plan);
   if (violation === undefined) {
     const text = json
-      ? JSON.stringify({ tier: tier.name, seed: plan.seed, events, hash, marks }, null, 2)
+      ? JSON.stringify({ tier: tier.name, seed: plan.seed, events, hash, marks: coveragePoints }, null, 2)
       : `Plan ${plan.seed}: no rule was broken in ${events} events (${hash})`;
     process.stdout.write(`${text}\n`);
     if (svg !== undefined)

@@ -28,7 +28,7 @@ export class ArbitersGetFullTimeout implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     /** The claims withdrawn in this step, keyed by name. */
     let withdrawn: Map<string, WithdrawnClaim> | undefined;
     for (const effect of effects) {

@@ -28,11 +28,11 @@ export class BuiltInResolversMatchDocs implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       this.#checkResolvers(effect.details);
-      this.#checkResolvers(withDoubledContenders(effect.details));
+      this.#checkResolvers(withDuplicateContenders(effect.details));
     }
   }
 
@@ -103,7 +103,7 @@ function sortByAge(contenders: readonly Contender[]): readonly Contender[] {
 }
 
 /** Doubles the contenders of a clash by adding a slightly younger process for each. */
-function withDoubledContenders({ contenders, ...clash }: Clash): Clash {
+function withDuplicateContenders({ contenders, ...clash }: Clash): Clash {
   const later = contenders.map((contender) => ({
     ...contender,
     pid: makePid(contender.node, serialOfPid(contender.pid) + 1_000),

@@ -28,7 +28,7 @@ export class WatchersSeeEachClashOnce implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#watchingSinceMs.set(node, this.#world.nowMs);
     for (const effect of effects) {
       if (effect.kind !== "nameEvent") continue;

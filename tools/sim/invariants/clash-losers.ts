@@ -18,7 +18,7 @@ export class ClashLosersAreNotified implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onEvent(node, effect.event);
     }

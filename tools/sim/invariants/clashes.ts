@@ -22,13 +22,13 @@ export class ClashesAreResolvedOnce implements Invariant {
     this.#isPartitionFree = isPartitionFreePlan(world.plan);
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "exit") this.#onExit(node, effect);
     }
   }
 
-  settled(): void {
+  afterEffects(): void {
     const { resolverCalls } = this.#world;
     for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1)
       this.#resolverCall(resolverCalls[this.#checkedCalls] as ResolverCall);

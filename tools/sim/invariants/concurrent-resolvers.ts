@@ -27,7 +27,7 @@ export class OneResolverPerClash implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") {
       this.#resolved(node, this.#open.get(input.clash), effects);
       this.#open.delete(input.clash);

@@ -89,7 +89,8 @@ export class NodesConverge implements Invariant {
       for (const group of reader?.list() ?? []) {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
-          if (!this.#isRunning(pid)) this.#world.fail("no member is dead", `${pid} in ${group}`);
+          if (!this.#isRunning(pid))
+            this.#world.fail("no group contains a dead process", `${pid} in ${group}`);
         }
       }
     }

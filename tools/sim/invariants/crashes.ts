@@ -26,9 +26,9 @@ export class CrashesAreDetected implements Invariant {
     if (this.#failure !== undefined) this.#world.fail("an isolated crash is detected quickly", this.#failure);
   }
 
-  #checkDetected(place: number, atMs: number): void {
+  #checkDetected(nodeIndex: number, atMs: number): void {
     const world: World = this.#world;
-    const crashed = world.allNodes.find((node) => node.place === place && node.endedAtMs === atMs);
+    const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.endedAtMs === atMs);
     if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_MS) return;
     const recentFaults = world.disturbances.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_MS);
     if (recentFaults.length > 1) return;

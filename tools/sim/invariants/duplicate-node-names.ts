@@ -22,7 +22,7 @@ export class NodeNamesAreUnique implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
       const other = this.#world.nodeOf(effect.error.other);
@@ -78,7 +78,7 @@ export class NodeNamesAreUnique implements Invariant {
       for (const other of this.#world.present) {
         if (
           other === node ||
-          this.#world.wasDisturbed(begunMs - FAULT_EFFECT_MS, begunMs + withinMs, [other.place])
+          this.#world.wasDisturbed(begunMs - FAULT_EFFECT_MS, begunMs + withinMs, [other.nodeIndex])
         )
           continue;
         if (node.isAlive && !other.machine.isUp(node.id))
@@ -88,9 +88,10 @@ export class NodeNamesAreUnique implements Invariant {
   }
 
   /** Returns the node's most recent disconnect or pause. */
-  #lastOutage({ place }: SimNode): Disturbance | undefined {
+  #lastOutage({ nodeIndex }: SimNode): Disturbance | undefined {
     return this.#world.disturbances.findLast(
-      ({ kind, places }) => (kind === "disconnect" || kind === "pause") && places?.includes(place),
+      ({ kind, nodeIndexes }) =>
+        (kind === "disconnect" || kind === "pause") && nodeIndexes?.includes(nodeIndex),
     );
   }
 }

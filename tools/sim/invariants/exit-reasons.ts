@@ -8,7 +8,7 @@ import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
-type Left = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
+type LeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
 /** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
 export class ExitReasonsAreAccurate implements Invariant {
@@ -24,7 +24,7 @@ export class ExitReasonsAreAccurate implements Invariant {
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "leave") for (const pid of input.pids) this.#leavers.add(`${input.group} ${pid}`);
     const gone: NodeId[] = [];
     for (const effect of effects) {
@@ -76,7 +76,12 @@ export class ExitReasonsAreAccurate implements Invariant {
     } else if (pid !== undefined) this.#checkExitReason(node, "down", pid, reason);
   }
 
-  #onLeft(node: SimNode, input: NodeInput, { group, member, reason }: Left, gone: readonly NodeId[]): void {
+  #onLeft(
+    node: SimNode,
+    input: NodeInput,
+    { group, member, reason }: LeftEvent,
+    gone: readonly NodeId[],
+  ): void {
     const { pid } = member;
     const subject = `${pid} left ${group}`;
     if (reason.kind !== "released") {

@@ -6,8 +6,8 @@ import { isLosslessPlan } from "../plan-predicates.ts";
  * Times after the last operation: by the first all requests are answered, and by the second all follow-up messages have
  * arrived.
  */
-const ANSWERED_MS = 100;
-const DELIVERED_MS = 1_100;
+const ANSWER_DEADLINE_MS = 100;
+const DELIVERY_DEADLINE_MS = 1_100;
 
 /** When no messages are lost, arbiters drop the state of finished claims promptly, without needing a timeout. */
 export class ArbitersReleaseGrants implements Invariant {
@@ -17,7 +17,7 @@ export class ArbitersReleaseGrants implements Invariant {
   constructor(world: World) {
     this.#world = world;
     if (isLosslessPlan(world.plan))
-      world.clock.after(world.plan.restAtMs + ANSWERED_MS, () => this.#scheduleCheck());
+      world.clock.after(world.plan.restAtMs + ANSWER_DEADLINE_MS, () => this.#scheduleCheck());
   }
 
   atQuiescence(): void {
@@ -29,7 +29,8 @@ export class ArbitersReleaseGrants implements Invariant {
     const isAnswered = allNodes.every((node) =>
       [...node.requests.values()].every(({ answer }) => answer !== undefined),
     );
-    if (isAnswered) this.#world.clock.after(DELIVERED_MS - ANSWERED_MS, () => this.#checkNoGrants());
+    if (isAnswered)
+      this.#world.clock.after(DELIVERY_DEADLINE_MS - ANSWER_DEADLINE_MS, () => this.#checkNoGrants());
   }
 
   #checkNoGrants(): void {

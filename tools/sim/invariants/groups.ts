@@ -24,7 +24,7 @@ export class MembershipsMatchJoins implements Invariant {
     this.#world = world;
   }
 
-  settled(node: SimNode, input: NodeInput): void {
+  afterEffects(node: SimNode, input: NodeInput): void {
     if ("scope" in input && input.scope !== DEFAULT_SCOPE) return;
     switch (input.kind) {
       case "join":

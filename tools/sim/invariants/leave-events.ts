@@ -7,8 +7,8 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode, TrackedRequest } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 
-type Left = Extract<GroupEvent, { kind: "left" }>;
-type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
+type LeftEvent = Extract<GroupEvent, { kind: "left" }>;
+type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
 
 const RULE = "no false leave or release is reported";
 
@@ -28,14 +28,14 @@ export class NoFalseLeaveEvents implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#onLeft(node, effect.event);
       else if (effect.kind === "nameEvent") this.#onName(node, effect.event);
     }
   }
 
-  #onLeft(node: SimNode, { group, member, reason }: Left): void {
+  #onLeft(node: SimNode, { group, member, reason }: LeftEvent): void {
     const key = `${group} ${member.pid}`;
     const actualLeaves = this.#actualLeaves.get(key) ?? 0;
     if (member.node === node.id) {
@@ -54,7 +54,10 @@ export class NoFalseLeaveEvents implements Invariant {
     this.#heldSinceMs.set(`name ${name} ${pid}`, this.#world.nowMs);
   }
 
-  #onUnregistered(node: SimNode, { registration: { name, node: owner, pid }, reason }: Unregistered): void {
+  #onUnregistered(
+    node: SimNode,
+    { registration: { name, node: owner, pid }, reason }: UnregisteredEvent,
+  ): void {
     const key = `name ${name} ${pid}`;
     if (owner === node.id) {
       this.#actualLeaves.set(key, (this.#actualLeaves.get(key) ?? 0) + 1);

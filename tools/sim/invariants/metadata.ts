@@ -8,7 +8,7 @@ import type { World } from "../machine/world.ts";
 export class NameMetadataMatchesWrites implements Invariant {
   readonly #world: World;
   /** All metadata values that registrations and updates supplied, keyed by name. */
-  readonly #supplied = new Map<string, Set<unknown>>();
+  readonly #suppliedMetas = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
   readonly #revisionsAtUnregister = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
@@ -20,7 +20,7 @@ export class NameMetadataMatchesWrites implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "register" || input.kind === "updateName")
       this.#recordSupplied(input.name, input.meta.get());
     for (const effect of effects) {
@@ -71,13 +71,13 @@ export class NameMetadataMatchesWrites implements Invariant {
   }
 
   #recordSupplied(name: string, meta: unknown): void {
-    const supplied = this.#supplied.get(name);
-    if (supplied === undefined) this.#supplied.set(name, new Set([meta]));
-    else supplied.add(meta);
+    const suppliedMetas = this.#suppliedMetas.get(name);
+    if (suppliedMetas === undefined) this.#suppliedMetas.set(name, new Set([meta]));
+    else suppliedMetas.add(meta);
   }
 
   #checkMetadata(name: string, meta: unknown): void {
-    if (this.#supplied.get(name)?.has(meta) !== true)
+    if (this.#suppliedMetas.get(name)?.has(meta) !== true)
       this.#world.fail("a name has metadata that a caller supplied", `${name} has ${meta}`);
   }
 }

@@ -6,7 +6,7 @@ import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** From this long after the last fault, a node may need to resync once more with each watcher that was silent for long. */
-const REPAIRED_MS = 10_000;
+const REPAIR_DEADLINE_MS = 10_000;
 
 /**
  * A node keeps only monitors that have neither fired nor been cancelled, and only the remote watches that those
@@ -24,12 +24,12 @@ export class MonitorsDoNotLeak implements Invariant {
   constructor(world: World) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
-    world.clock.after(world.plan.restAtMs + REPAIRED_MS, () => {
+    world.clock.after(world.plan.restAtMs + REPAIR_DEADLINE_MS, () => {
       for (const node of world.present) this.#repairs.set(node, repairsOf(node));
     });
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor") this.#stateOf(node).set(input.monitor, input.pid);
     else if (input.kind === "monitorNode") this.#stateOf(node).set(input.monitor, undefined);
     else if (input.kind === "demonitor") this.#stateOf(node).delete(input.monitor);

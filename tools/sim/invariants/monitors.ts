@@ -21,7 +21,7 @@ export class MonitorsFire implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor")
       this.#stateOf(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
     else if (input.kind === "monitorNode")
@@ -59,15 +59,15 @@ export class MonitorsFire implements Invariant {
     const owner = "pid" in watch.target ? nodeOfPid(watch.target.pid) : watch.target.node;
     if (down.node !== owner)
       world.fail("a down event names the monitored target", `${down.node} for ${nameOf(watch)}`);
-    if ("pid" in watch.target) this.#checkHoldsNothing(node, watch.target.pid);
+    if ("pid" in watch.target) this.#checkTargetHoldsNothing(node, watch.target.pid);
     if (this.#isTargetDead(watch)) {
       world.cover(`a monitor fires: ${down.reason.kind}`);
       return;
     }
-    const place = world.nodeOf(owner)?.place ?? -1;
+    const nodeIndex = world.nodeOf(owner)?.nodeIndex ?? -1;
     const mayBeUnreachable = world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [
-      place,
-      node.place,
+      nodeIndex,
+      node.nodeIndex,
     ]);
     // A watcher that has never seen the target's node can only report `noSuchProcess`.
     const isUnknown = down.reason.kind === "noSuchProcess" && !node.machine.isUp(owner);
@@ -80,7 +80,7 @@ export class MonitorsFire implements Invariant {
     world.cover("a monitor fires for an unreachable node");
   }
 
-  #checkHoldsNothing(node: SimNode, pid: Pid): void {
+  #checkTargetHoldsNothing(node: SimNode, pid: Pid): void {
     const names = node.machine.names(DEFAULT_SCOPE)?.namesOf(pid) ?? [];
     const groups = node.machine.groups(DEFAULT_SCOPE)?.groupsOf(pid) ?? [];
     if (names.length + groups.length > 0)

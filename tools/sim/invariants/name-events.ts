@@ -33,7 +33,7 @@ export class NameEventsAreConsistent implements Invariant {
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     const owners = new Set<NodeId>();
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onEvent(node, effect.event, owners);

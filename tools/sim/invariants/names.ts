@@ -29,7 +29,7 @@ export class NameGuaranteesHold implements Invariant {
     this.#isNeverHandedOver = (name) => !handedOver.has(name);
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (
       input.kind === "unregister" ||
       input.kind === "transfer" ||

@@ -25,7 +25,7 @@ export class NodeDownWaitsForTimeout implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const { nowMs } = this.#world;
     if (input.kind === "frame") this.#stateOf(node, input.from).heardAtMs = nowMs;
     for (const effect of effects) {

@@ -15,7 +15,7 @@ export class NodeEventsAreValid implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
@@ -37,7 +37,7 @@ export class NodeEventsAreValid implements Invariant {
       );
       return;
     }
-    if (!world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [peer.place, node.place])) {
+    if (!world.wasDisturbed(world.nowMs - FAULT_EFFECT_MS, world.nowMs, [peer.nodeIndex, node.nodeIndex])) {
       world.fail("no healthy node is declared down", `${id} by ${node.id}: ${JSON.stringify(event.reason)}`);
     }
     world.cover("a live node is declared down");

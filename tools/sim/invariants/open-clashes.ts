@@ -29,7 +29,7 @@ export class OpenClashesShowSameHolder implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") this.#decidedAtMs = this.#world.nowMs;
     if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastNodeEventMs = this.#world.nowMs;
     if (input.kind !== "frame") return;
@@ -56,7 +56,7 @@ export class OpenClashesShowSameHolder implements Invariant {
       this.#world.fail(RULE, `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`);
   }
 
-  settled(): void {
+  afterEffects(): void {
     const { clock, resolverCalls } = this.#world;
     for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1) {
       const resolverCall = resolverCalls[this.#checkedCalls] as ResolverCall;

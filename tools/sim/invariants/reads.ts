@@ -24,7 +24,7 @@ export class ReadMethodsAgree implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;

@@ -6,7 +6,7 @@ import type { SimNode } from "../machine/node.ts";
 import type { World } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
-type Unregistered = Extract<NameEvent, { kind: "unregistered" }>;
+type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
 
 /**
  * A name is released only while a request for that is pending. Unregistering a name for one process never takes it from
@@ -21,7 +21,7 @@ export class ReleasesWereRequested implements Invariant {
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     if (!this.#isLossless) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
@@ -29,7 +29,7 @@ export class ReleasesWereRequested implements Invariant {
     }
   }
 
-  #onUnregistered(node: SimNode, { registration: { name, pid }, reason }: Unregistered): void {
+  #onUnregistered(node: SimNode, { registration: { name, pid }, reason }: UnregisteredEvent): void {
     if (reason.kind !== "released" || nodeOfPid(pid) !== node.id) return;
     // Do not use `world.requests`: a request may be executed before it is recorded there.
     const requests = this.#world.allNodes

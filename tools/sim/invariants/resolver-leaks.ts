@@ -13,7 +13,7 @@ export class ResolversDoNotLeak implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "forgetResolver") continue;
       const forgotten = this.#forgotten.get(node) ?? new Set();

@@ -16,7 +16,7 @@ export class FormerHoldersAreNotified implements Invariant {
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "nameEvent" || effect.event.kind !== "unregistered") continue;
       const { registration, reason } = effect.event;

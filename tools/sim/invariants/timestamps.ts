@@ -15,13 +15,13 @@ export class TimestampsAreCausal implements Invariant {
     this.#world = world;
   }
 
-  stepped(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
     const wallMs = Number.parseInt(input.stamp.slice(0, WALL_DIGITS), 36);
     if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordStamp(node, input.stamp);
   }
 
-  sent(node: SimNode, stamp: Stamp): void {
+  afterSend(node: SimNode, stamp: Stamp): void {
     const latest = this.#latest.get(node);
     if (latest !== undefined && stamp <= latest)
       this.#world.fail("timestamps respect causality", `${stamp} after ${latest} on ${node.id}`);

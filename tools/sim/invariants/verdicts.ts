@@ -17,7 +17,7 @@ export class VerdictsAreApplied implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects)
       if (effect.kind === "nameEvent" && effect.event.kind === "clash")
         this.#checkVerdict(node, effect.event);

@@ -25,7 +25,7 @@ export class WatchEventsMatchTables implements Invariant {
     this.#world = world;
   }
 
-  steppedVisibly(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#begin(node);
     const view = this.#views.get(node);
     if (view === undefined) return;

@@ -4,8 +4,8 @@
  */
 
 /** Coverage points reached in at least 10% of runs. */
-const FREQUENT_COVERAGE_POINTS = [
-  "a floor is given",
+const COMMON_COVERAGE_POINTS = [
+  "a server is given a token floor",
   "answer: noSession",
   "ask",
   "attach",
@@ -18,10 +18,10 @@ const FREQUENT_COVERAGE_POINTS = [
   "refused: taken",
   "refused: timeout",
   "released",
-  "servers forget: kept",
-  "servers forget: lost",
-  "servers forget: older",
-  "servers forget: wiped",
+  "server data after a fault: kept",
+  "server data after a fault: lost",
+  "server data after a fault: older",
+  "server data after a fault: wiped",
   "warning",
 ] as const;
 
@@ -30,10 +30,10 @@ const RARE_COVERAGE_POINTS = [
   "answer: stale",
   "confirm",
   "refused: indeterminate",
-  "two hold a name",
+  "two nodes hold one name",
 ] as const;
 
 export const EXPECTED_LEASE_COVERAGE: readonly string[] = [
-  ...FREQUENT_COVERAGE_POINTS,
+  ...COMMON_COVERAGE_POINTS,
   ...RARE_COVERAGE_POINTS,
 ];

@@ -10,17 +10,22 @@ const LIFECYCLE_KINDS_AFTER_SETUP = ["connection", "server"];
 
 /** Derives the state of each diagram lane from the trace lines. */
 class TraceLanes implements Lanes {
-  readonly #changes: readonly { readonly place: number; readonly atMs: number; readonly state: LaneState }[];
+  readonly #changes: readonly {
+    readonly laneIndex: number;
+    readonly atMs: number;
+    readonly state: LaneState;
+  }[];
 
   constructor(lines: readonly TraceLine[]) {
-    this.#changes = lines.flatMap(({ place, atMs, lane }) =>
-      lane === undefined ? [] : [{ place, atMs, state: lane }],
+    this.#changes = lines.flatMap(({ laneIndex, atMs, lane }) =>
+      lane === undefined ? [] : [{ laneIndex, atMs, state: lane }],
     );
   }
 
-  stateAt(place: number, atMs: number): LaneState {
+  stateAt(laneIndex: number, atMs: number): LaneState {
     return (
-      this.#changes.findLast((change) => change.place === place && change.atMs <= atMs)?.state ?? "absent"
+      this.#changes.findLast((change) => change.laneIndex === laneIndex && change.atMs <= atMs)?.state ??
+      "absent"
     );
   }
 }

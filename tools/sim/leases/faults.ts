@@ -71,7 +71,7 @@ export class LeaseFaultInjector {
       case "restart":
         if (!this.#mayLoseData()) return;
         world.effective.add(fault.kind);
-        this.#options.cover(`servers forget: ${fault.data}`);
+        this.#options.cover(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
         else world.restart(fault.server, fault.data);
         return;

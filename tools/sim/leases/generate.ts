@@ -19,8 +19,8 @@ export function generateLeasePlan(seed: string): LeasePlan {
   const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pick([3, 3, 3, 5]);
   const nodes = shape.between(2, 4);
-  const isScenario = shape.chance(SCENARIO_PROBABILITY);
-  const areClocksSound = isScenario || shape.chance(0.8);
+  const isScenario = shape.withProbability(SCENARIO_PROBABILITY);
+  const areClocksSound = isScenario || shape.withProbability(0.8);
   const restAtMs = shape.between(4_000, 12_000);
   const common = { servers, nodes, restAtMs };
   const actions = isScenario
@@ -43,11 +43,13 @@ function generateRandomActions(
   areClocksSound: boolean,
 ): PlanActions {
   const picker = new RandomPicker(random.fork("faults"));
-  const kinds = FAULT_KINDS.filter(() => shape.chance(0.45));
+  const kinds = FAULT_KINDS.filter(() => shape.withProbability(0.45));
   const faults = Array.from({ length: shape.between(0, 14) }, () =>
     generateFault(picker, kinds, common, areClocksSound),
   );
-  const losses = shape.chance(0.5) ? generateDataLosses(new RandomPicker(random.fork("losses")), common) : [];
+  const losses = shape.withProbability(0.5)
+    ? generateDataLosses(new RandomPicker(random.fork("losses")), common)
+    : [];
   const names = LEASE_NAMES.slice(0, shape.between(1, LEASE_NAMES.length));
   const race = generateDataLossRace(new RandomPicker(random.fork("race")), losses, names, common);
   const slow = areClocksSound
@@ -89,9 +91,9 @@ function generateOperations(
       name: picker.pick(names),
       timeoutMs: picker.between(50, 3_000),
     };
-    if (picker.chance(0.4)) return { ...common, kind: "lookup" };
-    const holdMs = picker.chance(0.3) ? 100_000 : picker.between(1, 2_000);
-    return { ...common, kind: "acquire", wait: picker.chance(0.5), holdMs };
+    if (picker.withProbability(0.4)) return { ...common, kind: "lookup" };
+    const holdMs = picker.withProbability(0.3) ? 100_000 : picker.between(1, 2_000);
+    return { ...common, kind: "acquire", wait: picker.withProbability(0.5), holdMs };
   });
 }
 
@@ -218,7 +220,7 @@ function generateDataLossRace(
   const operations: LeaseOperation[] = [];
   const faults: LeaseFault[] = [];
   for (const loss of losses) {
-    if (!("server" in loss) || picker.chance(0.4)) continue;
+    if (!("server" in loss) || picker.withProbability(0.4)) continue;
     const { atMs } = loss;
     const node = picker.between(0, nodes - 1);
     const name = picker.pick(names);
@@ -235,7 +237,7 @@ function generateDataLossRace(
     });
     // Cut off the other servers at first, so that only these two servers store the token.
     for (let third = 0; third < servers; third += 1) {
-      if (third === server || third === loss.server || picker.chance(0.3)) continue;
+      if (third === server || third === loss.server || picker.withProbability(0.3)) continue;
       faults.push({
         kind: "cut",
         atMs: Math.max(0, beganMs - 20),

@@ -42,7 +42,7 @@ export class LeaseHistory {
       try {
         const unexplained = findLinearizabilityViolation(this.#completedOperations(name));
         if (unexplained === undefined) continue;
-        const last = unexplained.explained.slice(-4).map(formatOperation);
+        const last = unexplained.linearizedPrefix.slice(-4).map(formatOperation);
         yield [
           name,
           `after ${last.join(", ")}, none of ${unexplained.stuckAt.map(formatOperation).join(", ")} fits`,

@@ -40,7 +40,7 @@ export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
       seed: plan.seed,
       events,
       hash: run.trace.value,
-      marks: [...run.coverage].sort(),
+      coveragePoints: [...run.coverage].sort(),
       injected,
       effective: run.effective,
       violation,
@@ -159,7 +159,7 @@ class LeaseRun {
       if (effect.request.kind === "confirm" || effect.request.kind === "attach")
         this.coverage.add(effect.request.kind);
       if (effect.request.kind === "recover")
-        this.coverage.add(effect.request.first ? "first use" : "a floor is given");
+        this.coverage.add(effect.request.first ? "first use" : "a server is given a token floor");
       return;
     }
     if (this.#traceWriter !== undefined) this.#traceEffect(this.#traceWriter, node, effect);
@@ -260,7 +260,7 @@ class LeaseRun {
         }
       }
       if (holding.length < 2) continue;
-      this.coverage.add("two hold a name");
+      this.coverage.add("two nodes hold one name");
       if (this.#plan.areClocksSound)
         this.#fail(
           AT_MOST_ONE_HOLDER,

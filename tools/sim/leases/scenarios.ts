@@ -71,7 +71,7 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
         ...common,
         atMs: arrivesMs + picker.between(1, 200),
         node: other,
-        wait: picker.chance(0.5),
+        wait: picker.withProbability(0.5),
         holdMs: 500,
       },
     ],
@@ -116,12 +116,12 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
         ...common,
         atMs: backMs + picker.between(50, 350),
         node: other,
-        wait: picker.chance(0.5),
+        wait: picker.withProbability(0.5),
         holdMs: 50,
       },
     ],
     faults: [
-      ...(picker.chance(0.5) ? ahead : []),
+      ...(picker.withProbability(0.5) ? ahead : []),
       // The requester cannot reach these servers, so it cannot be the node that determines the restarted server's
       // minimum token.
       ...minorityServers.map(

@@ -23,12 +23,12 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeasePlan>[] = [
 ];
 
 function withNodeCount(plan: LeasePlan, nodes: number): LeasePlan {
-  const remains = (nodeIndex: number): boolean => nodeIndex < nodes;
+  const isRemainingNode = (nodeIndex: number): boolean => nodeIndex < nodes;
   return {
     ...plan,
     nodes,
-    operations: plan.operations.filter(({ node }) => remains(node)),
-    faults: plan.faults.filter((fault) => nodesOf(fault).every(remains)),
+    operations: plan.operations.filter(({ node }) => isRemainingNode(node)),
+    faults: plan.faults.filter((fault) => nodesOf(fault).every(isRemainingNode)),
   };
 }
 

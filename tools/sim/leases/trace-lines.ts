@@ -11,8 +11,8 @@ export function laneOfServer(server: number): number {
   return FIRST_SERVER_LANE + server;
 }
 
-export function laneTitle(place: number): string {
-  return place < FIRST_SERVER_LANE ? `n${place}` : `s${place - FIRST_SERVER_LANE}`;
+export function laneTitle(laneIndex: number): string {
+  return laneIndex < FIRST_SERVER_LANE ? `n${laneIndex}` : `s${laneIndex - FIRST_SERVER_LANE}`;
 }
 
 /** Turns the events of a lease simulation into readable trace lines. */
@@ -27,8 +27,8 @@ export class LeaseTraceWriter {
   }
 
   /** @param kind see `TraceLine.kind` */
-  line(place: number, kind: string, text: string, about: readonly string[] = [], lane?: LaneState): void {
-    this.#tracer({ atMs: this.#nowMs(), place, kind, text, about, lane });
+  line(laneIndex: number, kind: string, text: string, about: readonly string[] = [], lane?: LaneState): void {
+    this.#tracer({ atMs: this.#nowMs(), laneIndex, kind, text, about, lane });
   }
 
   started(node: SimLeaseNode): void {
@@ -71,8 +71,21 @@ export class LeaseTraceWriter {
     this.#message(from.nodeIndex, to.nodeIndex, text, [about], isDelivered);
   }
 
-  #message(from: number, place: number, text: string, about: readonly string[], isDelivered: boolean): void {
-    this.#tracer({ atMs: this.#nowMs(), place, from, kind: isDelivered ? "receive" : "lost", text, about });
+  #message(
+    from: number,
+    laneIndex: number,
+    text: string,
+    about: readonly string[],
+    isDelivered: boolean,
+  ): void {
+    this.#tracer({
+      atMs: this.#nowMs(),
+      laneIndex,
+      from,
+      kind: isDelivered ? "receive" : "lost",
+      text,
+      about,
+    });
   }
 }
 

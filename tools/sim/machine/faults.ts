@@ -110,7 +110,8 @@ export class FaultInjector {
     if (former === undefined) return;
     const silentFromMs = world.nowMs - DEFAULT_TIMES.deadAfterMs;
     const isSilent = world.disturbances.some(
-      ({ fromMs, kind: by, places }) => by === "pause" && fromMs <= silentFromMs && places?.includes(of),
+      ({ fromMs, kind: by, nodeIndexes }) =>
+        by === "pause" && fromMs <= silentFromMs && nodeIndexes?.includes(of),
     );
     if (former.connected && !(former.isPaused && isSilent)) return;
     this.#recordDisturbance(kind, [node, of], 0);
@@ -121,7 +122,7 @@ export class FaultInjector {
   /** Shuts a node down gracefully. Like `stop()`, it first hands over its arbiter role, with the same time limit. */
   #depart(node: SimNode): void {
     if (!node.isReady || node.isPaused) {
-      this.#recordDisturbance("crash", [node.place], 0);
+      this.#recordDisturbance("crash", [node.nodeIndex], 0);
       node.kill();
       return;
     }
@@ -134,7 +135,7 @@ export class FaultInjector {
         this.#world.clock.after(10, poll);
         return;
       }
-      if (retiring.answer === undefined) this.#recordDisturbance("depart", [node.place], 0);
+      if (retiring.answer === undefined) this.#recordDisturbance("depart", [node.nodeIndex], 0);
       node.depart();
     };
     poll();
@@ -152,11 +153,11 @@ export class FaultInjector {
 
   #applyFor(
     fault: Fault,
-    places: readonly number[] | undefined,
+    nodeIndexes: readonly number[] | undefined,
     forMs: number,
     set: (by: 1 | -1) => void,
   ): void {
-    this.#recordDisturbance(fault.kind, places, forMs);
+    this.#recordDisturbance(fault.kind, nodeIndexes, forMs);
     set(1);
     this.#world.clock.after(forMs, () => {
       set(-1);
@@ -164,10 +165,10 @@ export class FaultInjector {
     });
   }
 
-  #recordDisturbance(kind: Fault["kind"], places: readonly number[] | undefined, forMs: number): void {
+  #recordDisturbance(kind: Fault["kind"], nodeIndexes: readonly number[] | undefined, forMs: number): void {
     this.#world.disturbances.push({
       kind,
-      places,
+      nodeIndexes,
       fromMs: this.#world.nowMs,
       untilMs: this.#world.nowMs + forMs,
     });

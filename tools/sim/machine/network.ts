@@ -5,7 +5,7 @@ import type { Fault } from "../plan.ts";
 /** The part of a node that the simulated network uses. */
 export interface NetworkEndpoint {
   /** The node's index in the plan. Links belong to the index, so they survive a restart. */
-  readonly place: number;
+  readonly nodeIndex: number;
   /** False once the node's OS process has exited. */
   readonly isAlive: boolean;
   /** Whether the node is really connected to the bus, even if it has not noticed a change yet. */
@@ -19,7 +19,7 @@ export interface NetworkEndpoint {
 interface DirectedLink {
   readonly random: Random;
   lastAtMs: number;
-  slowerByMs: number;
+  extraDelayMs: number;
   /** The fraction of frames that each active fault drops. */
   readonly lossRates: number[];
   /** Decides which frames are dropped. */
@@ -54,8 +54,8 @@ export class Network {
     this.#effectiveFaults = effectiveFaults;
   }
 
-  reaches(from: NetworkEndpoint, to: NetworkEndpoint): boolean {
-    return this.#reaches(from.place, to.place);
+  canReach(from: NetworkEndpoint, to: NetworkEndpoint): boolean {
+    return this.#canReach(from.nodeIndex, to.nodeIndex);
   }
 
   cut(sides: readonly (readonly number[])[], by: 1 | -1, blackHole: boolean): void {
@@ -76,12 +76,12 @@ export class Network {
   }
 
   delayFrames(from: number, to: number, byMs: number): void {
-    this.#link(from, to).slowerByMs += byMs;
+    this.#link(from, to).extraDelayMs += byMs;
   }
 
   /** @param lost called instead of `arrive` if a fault drops the frame */
   send(from: NetworkEndpoint, to: NetworkEndpoint, arrive: () => void, lost?: () => void): void {
-    const link = this.#link(from.place, to.place);
+    const link = this.#link(from.nodeIndex, to.nodeIndex);
     const fault = this.#droppingFault(from, to, link);
     if (fault !== undefined) this.#lose(fault, lost);
     if (fault !== undefined || !to.isAlive) return;
@@ -91,7 +91,7 @@ export class Network {
       if (!to.isAlive) return;
       if (to.drops !== toDrops) this.#lose(to.droppedBy, lost);
       else if (from.drops !== fromDrops) this.#lose(from.droppedBy, lost);
-      else if (!this.#reaches(from.place, to.place)) this.#lose("cut", lost);
+      else if (!this.#canReach(from.nodeIndex, to.nodeIndex)) this.#lose("cut", lost);
       else arrive();
     });
   }
@@ -101,7 +101,7 @@ export class Network {
     if (!from.connected) return from.droppedBy;
     if (!to.isAlive) return undefined;
     if (!to.connected) return to.droppedBy;
-    if (!this.#reaches(from.place, to.place)) return "cut";
+    if (!this.#canReach(from.nodeIndex, to.nodeIndex)) return "cut";
     return link.lossRates.some((share) => fraction(link.lossRandom) < share) ? "deaf" : undefined;
   }
 
@@ -111,21 +111,23 @@ export class Network {
   }
 
   /** Probes whether `to` is subscribed. A "no responders" reply arrives only after the last frames that `to` sent. */
-  probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, place: number, absent: () => void): void {
-    if (!this.seesSubscriber(from, to, place))
-      this.reply(from, absent, this.#link(place, from.place).lastAtMs);
+  probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number, absent: () => void): void {
+    if (!this.seesSubscriber(from, to, nodeIndex))
+      this.reply(from, absent, this.#link(nodeIndex, from.nodeIndex).lastAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
-  seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, place: number): boolean {
-    return this.#reaches(from.place, place) ? to?.isAlive === true && to.connected : this.#blackHoles > 0;
+  seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number): boolean {
+    return this.#canReach(from.nodeIndex, nodeIndex)
+      ? to?.isAlive === true && to.connected
+      : this.#blackHoles > 0;
   }
 
   /** Delivers a reply of the node's own server. */
   reply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
     if (!to.connected) return;
     const { drops } = to;
-    this.#deliverLater(this.#link(-1, to.place), notBeforeMs, () => {
+    this.#deliverLater(this.#link(-1, to.nodeIndex), notBeforeMs, () => {
       if (to.isAlive && to.connected && to.drops === drops) arrive();
     });
   }
@@ -133,14 +135,14 @@ export class Network {
   #deliverLater(link: DirectedLink, notBeforeMs: number, run: () => void): void {
     const nowMs = this.#clock.now().monotonicMs;
     const [minMs, maxMs] = this.#delayMs;
-    if (link.slowerByMs > 0) this.#effectiveFaults.add("clog");
-    const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.slowerByMs;
+    if (link.extraDelayMs > 0) this.#effectiveFaults.add("clog");
+    const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.extraDelayMs;
     const atMs = Math.max(nowMs + delayMs, link.lastAtMs, notBeforeMs);
     link.lastAtMs = atMs;
     this.#clock.after(atMs - nowMs, run);
   }
 
-  #reaches(left: number, right: number): boolean {
+  #canReach(left: number, right: number): boolean {
     return (this.#partitionCounts[left]?.[right] ?? 0) === 0;
   }
 
@@ -156,7 +158,7 @@ export class Network {
     const link = row[to] ?? {
       random: this.#random.fork(`${from}→${to}`),
       lastAtMs: 0,
-      slowerByMs: 0,
+      extraDelayMs: 0,
       lossRates: [],
       lossRandom: this.#random.fork(`losses:${from}→${to}`),
     };

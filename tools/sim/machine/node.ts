@@ -38,8 +38,8 @@ export interface NodeWorld {
   readonly events: number;
   /** The kinds of fault that had an observable effect. */
   readonly effective: Set<Fault["kind"]>;
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
-  settled(node: SimNode, input: NodeInput): void;
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
+  afterEffects(node: SimNode, input: NodeInput): void;
   ready(node: SimNode): void;
   ended(node: SimNode): void;
   probe(from: SimNode, to: NodeId): void;
@@ -89,7 +89,7 @@ export class SimNode implements NetworkEndpoint {
   #inputs: NodeInput[] = [];
   #isStepping = false;
   #isInTurn = false;
-  #wrote = false;
+  #wroteInTurn = false;
   #outbox: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
   #cachedCounters:
     | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
@@ -103,7 +103,7 @@ export class SimNode implements NetworkEndpoint {
   constructor(
     world: NodeWorld,
     readonly id: NodeId,
-    readonly place: number,
+    readonly nodeIndex: number,
     failureDetection: FailureDetection,
   ) {
     this.#world = world;
@@ -111,7 +111,7 @@ export class SimNode implements NetworkEndpoint {
     this.#random = world.random.fork(`turns:${id}`);
     this.clock = new SkewedClock(world.clock);
     this.startedAtMs = world.nowMs;
-    this.serverId = `s${place % (world.plan.busServers ?? 1)}`;
+    this.serverId = `s${nodeIndex % (world.plan.busServers ?? 1)}`;
     this.machine = new NodeMachine({
       id,
       failureDetection,
@@ -152,9 +152,9 @@ export class SimNode implements NetworkEndpoint {
 
   #step(input: NodeInput): void {
     const effects = this.machine.step(input, this.clock.now());
-    this.#world.stepped(this, input, effects);
+    this.#world.afterStep(this, input, effects);
     for (const effect of effects) this.#applyEffect(effect);
-    this.#world.settled(this, input);
+    this.#world.afterEffects(this, input);
   }
 
   spawn(): Pid {
@@ -312,7 +312,7 @@ export class SimNode implements NetworkEndpoint {
         this.isSubscribed = true;
         return;
       case "wrote":
-        this.#wrote = true;
+        this.#wroteInTurn = true;
         return;
       case "answer": {
         const tracked = this.requests.get(effect.request);
@@ -373,7 +373,7 @@ export class SimNode implements NetworkEndpoint {
   }
 
   #beginTurn(): void {
-    if (this.#isInTurn || (this.#outbox.length === 0 && !this.#wrote)) return;
+    if (this.#isInTurn || (this.#outbox.length === 0 && !this.#wroteInTurn)) return;
     this.#isInTurn = true;
     const [min, max] = this.#turnMs;
     if (max === 0) this.#endTurn();
@@ -385,8 +385,8 @@ export class SimNode implements NetworkEndpoint {
   }
 
   #endTurn(): void {
-    if (this.#wrote) this.feed({ kind: "flush" });
-    this.#wrote = false;
+    if (this.#wroteInTurn) this.feed({ kind: "flush" });
+    this.#wroteInTurn = false;
     this.#isInTurn = false;
     const frames = this.#outbox;
     if (frames.length === 0) return;

@@ -99,7 +99,7 @@ export class OperationRunner {
   ): void {
     const pid = this.#world.at(owner)?.pids[process];
     // In production, a draining node accepts no new work for its own processes.
-    if (pid === undefined || (node.isLeaving && owner === node.place)) return;
+    if (pid === undefined || (node.isLeaving && owner === node.nodeIndex)) return;
     if (kind === "transfer") {
       this.#ask(node, (request) => ({ kind, request, scope: DEFAULT_SCOPE, name, to: pid }));
       return;
@@ -116,7 +116,7 @@ export class OperationRunner {
       meta,
       takeover,
       // A resolver is a function and cannot be sent to another node, so only local processes get one.
-      resolver: owner === node.place && request % 2 === 0 ? request : 0,
+      resolver: owner === node.nodeIndex && request % 2 === 0 ? request : 0,
     }));
   }
 

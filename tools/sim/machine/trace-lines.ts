@@ -13,7 +13,7 @@ interface TracedWorld {
 export interface TraceLine {
   readonly atMs: number;
   /** The index of the node, or -1 for an event that affects all nodes. */
-  readonly place: number;
+  readonly laneIndex: number;
   /** `receive`, `lost`, `input`, `fault`, `ended`, `seen` (observed by an application), or the kind of an effect. */
   readonly kind: string;
   /** A short description, with full node and process ids. */
@@ -36,9 +36,9 @@ export function traceStep(
   input: NodeInput,
   effects: readonly NodeEffect[],
 ): void {
-  const common = { atMs: world.nowMs, place: node.place };
+  const common = { atMs: world.nowMs, laneIndex: node.nodeIndex };
   if (input.kind === "frame") {
-    const from = world.nodeOf(input.from)?.place;
+    const from = world.nodeOf(input.from)?.nodeIndex;
     traceMessages(input.messages, (text, about) => tracer({ ...common, kind: "receive", text, about, from }));
   } else if (!UNTRACED_INPUTS.has(input.kind)) {
     tracer({ ...common, kind: "input", ...describe(input.kind, input) });

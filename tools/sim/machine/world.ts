@@ -48,7 +48,7 @@ export interface Disturbance {
   readonly fromMs: number;
   untilMs: number;
   /** The indexes of the affected nodes, or undefined for all nodes. */
-  readonly places: readonly number[] | undefined;
+  readonly nodeIndexes: readonly number[] | undefined;
 }
 
 export interface WorldHooks {
@@ -89,10 +89,10 @@ export class World {
   readonly #present = new Map<number, SimNode>();
   readonly #byId = new Map<NodeId, SimNode>();
   readonly #invariants: readonly Invariant[];
-  readonly #onStep: readonly Hook<"stepped">[];
-  readonly #onVisibleStep: readonly Hook<"steppedVisibly">[];
-  readonly #onSettled: readonly Hook<"settled">[];
-  readonly #onSent: readonly Hook<"sent">[];
+  readonly #stepHooks: readonly Hook<"afterStep">[];
+  readonly #visibleStepHooks: readonly Hook<"afterVisibleStep">[];
+  readonly #effectHooks: readonly Hook<"afterEffects">[];
+  readonly #sendHooks: readonly Hook<"afterSend">[];
   readonly #hooks: WorldHooks;
   readonly #tracer: WorldHooks["tracer"];
   readonly #userRandom: Random;
@@ -108,10 +108,10 @@ export class World {
     this.#hooks = hooks;
     this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
-    this.#onStep = hooksOf(this.#invariants, "stepped");
-    this.#onVisibleStep = hooksOf(this.#invariants, "steppedVisibly");
-    this.#onSettled = hooksOf(this.#invariants, "settled");
-    this.#onSent = hooksOf(this.#invariants, "sent");
+    this.#stepHooks = hooksOf(this.#invariants, "afterStep");
+    this.#visibleStepHooks = hooksOf(this.#invariants, "afterVisibleStep");
+    this.#effectHooks = hooksOf(this.#invariants, "afterEffects");
+    this.#sendHooks = hooksOf(this.#invariants, "afterSend");
   }
 
   get nowMs(): number {
@@ -123,8 +123,8 @@ export class World {
     return [...this.#present.values()];
   }
 
-  at(place: number): SimNode | undefined {
-    return this.#present.get(place);
+  at(nodeIndex: number): SimNode | undefined {
+    return this.#present.get(nodeIndex);
   }
 
   nodeOf(id: NodeId): SimNode | undefined {
@@ -145,18 +145,18 @@ export class World {
   }
 
   /** Traces an event that is not a state machine step, such as a fault. */
-  traceEvent(place: number, kind: string, text: string): void {
-    this.#tracer?.({ atMs: this.nowMs, place, kind, text, about: [] });
+  traceEvent(nodeIndex: number, kind: string, text: string): void {
+    this.#tracer?.({ atMs: this.nowMs, laneIndex: nodeIndex, kind, text, about: [] });
   }
 
   /** Called after a state machine step, before its effects are applied. */
-  stepped(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     this.events += 1;
     if (this.events > (this.#hooks.maxEvents ?? LIVELOCK_EVENTS))
       this.fail("no livelock", `${this.events} events`);
     const { trace } = this;
     trace.add(Math.round(this.nowMs * 1_000));
-    trace.add(node.place * 64 + effects.length);
+    trace.add(node.nodeIndex * 64 + effects.length);
     trace.add(input.kind.length * 256 + input.kind.charCodeAt(0));
     let isVisible = !INTERNAL_INPUTS.has(input.kind);
     for (const effect of effects) {
@@ -167,13 +167,13 @@ export class World {
     if (this.#tracer !== undefined) traceStep(this, this.#tracer, node, input, effects);
     // Skip the checks for ticks without effects, which are a third of all steps.
     if (input.kind === "tick" && effects.length === 0) return;
-    for (const hook of this.#onStep) hook(node, input, effects);
-    if (isVisible) for (const hook of this.#onVisibleStep) hook(node, input, effects);
+    for (const hook of this.#stepHooks) hook(node, input, effects);
+    if (isVisible) for (const hook of this.#visibleStepHooks) hook(node, input, effects);
   }
 
   /** Called after the effects of a step have been applied. */
-  settled(node: SimNode, input: NodeInput): void {
-    for (const hook of this.#onSettled) hook(node, input);
+  afterEffects(node: SimNode, input: NodeInput): void {
+    for (const hook of this.#effectHooks) hook(node, input);
   }
 
   transmit(
@@ -183,7 +183,7 @@ export class World {
     messages: readonly ClusterMessage[],
   ): void {
     const stamp = from.machine.stamp(from.clock.now());
-    for (const hook of this.#onSent) hook(from, stamp);
+    for (const hook of this.#sendHooks) hook(from, stamp);
     if (to !== undefined) {
       const receiver = this.#byId.get(to);
       if (receiver !== undefined) this.#send(from, receiver, stamp, messages);
@@ -201,7 +201,14 @@ export class World {
       tracer &&
       (() =>
         traceMessages(messages, (text, about) =>
-          tracer({ atMs: this.nowMs, place: to.place, kind: "lost", text, about, from: from.place }),
+          tracer({
+            atMs: this.nowMs,
+            laneIndex: to.nodeIndex,
+            kind: "lost",
+            text,
+            about,
+            from: from.nodeIndex,
+          }),
         ));
     this.network.send(from, to, () => to.receive(from, stamp, messages), lost);
   }
@@ -209,7 +216,7 @@ export class World {
   probe(from: SimNode, to: NodeId): void {
     const node = this.#byId.get(to);
     if (node === undefined) return;
-    this.network.probe(from, node, node.place, () => from.feed({ kind: "noResponders", node: to }));
+    this.network.probe(from, node, node.nodeIndex, () => from.feed({ kind: "noResponders", node: to }));
   }
 
   probeSubscribers(from: SimNode): void {
@@ -220,7 +227,7 @@ export class World {
   #hasSubscribers(from: SimNode): boolean {
     return [...this.#present.values()].some(
       (other) =>
-        other !== from && other.isSubscribed && this.network.seesSubscriber(from, other, other.place),
+        other !== from && other.isSubscribed && this.network.seesSubscriber(from, other, other.nodeIndex),
     );
   }
 
@@ -230,8 +237,8 @@ export class World {
   }
 
   ended(node: SimNode): void {
-    this.traceEvent(node.place, "ended", `${node.id} ends`);
-    if (this.#present.get(node.place) === node) this.#present.delete(node.place);
+    this.traceEvent(node.nodeIndex, "ended", `${node.id} ends`);
+    if (this.#present.get(node.nodeIndex) === node) this.#present.delete(node.nodeIndex);
     for (const pid of node.pids) {
       if (node.processes.get(pid) === undefined)
         node.processes.set(pid, { kind: "nodeDown", node: node.id, cause: "disconnected" });
@@ -254,23 +261,23 @@ export class World {
   }
 
   /** True if a fault affected any of these nodes during this time span. */
-  wasDisturbed(fromMs: number, untilMs: number, places?: readonly number[]): boolean {
+  wasDisturbed(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
     return this.disturbances.some(
       (each) =>
         each.fromMs <= untilMs &&
         each.untilMs >= fromMs &&
-        (each.places === undefined ||
-          places === undefined ||
-          each.places.some((place) => places.includes(place))),
+        (each.nodeIndexes === undefined ||
+          nodeIndexes === undefined ||
+          each.nodeIndexes.some((nodeIndex) => nodeIndexes.includes(nodeIndex))),
     );
   }
 
   /** Starts a node at this index, killing the one that runs there, if any. */
-  start(place: number, name = `n${place}`): SimNode {
-    const former = this.#present.get(place);
+  start(nodeIndex: number, name = `n${nodeIndex}`): SimNode {
+    const former = this.#present.get(nodeIndex);
     former?.kill();
     this.#incarnations += 1;
-    const roll = this.random.fork(`incarnation:${place}:${this.#incarnations}`);
+    const roll = this.random.fork(`incarnation:${nodeIndex}:${this.#incarnations}`);
     const wallMs = this.clock.now().wallMs + this.#incarnations;
     const id = makeNodeId(name, makeIncarnation(wallMs, [roll.u32(), roll.u32()]));
     const times: FailureDetection = {
@@ -279,8 +286,8 @@ export class World {
       probeEveryMs: this.plan.probeEveryMs,
       ...this.#hooks.times,
     };
-    const node = new SimNode(this, id, place, times);
-    this.#present.set(place, node);
+    const node = new SimNode(this, id, nodeIndex, times);
+    this.#present.set(nodeIndex, node);
     this.#byId.set(id, node);
     this.allNodes.push(node);
     node.feed({

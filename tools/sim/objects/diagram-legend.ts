@@ -3,8 +3,8 @@ import type { DiagramLegend } from "../diagram.ts";
 
 /** The diagram of an object simulation has one lane per node. */
 export const OBJECT_DIAGRAM_LEGEND: DiagramLegend<AnyPlan> = {
-  laneTitle: (place) => `n${place}`,
+  laneTitle: (laneIndex) => `n${laneIndex}`,
   lanesOf: () => ({ stateAt: () => "up" }),
-  isLifecycleEvent: ({ kind, place }) => kind !== "seen" || place === -1,
+  isLifecycleEvent: ({ kind, laneIndex }) => kind !== "seen" || laneIndex === -1,
   isNoise: ({ about }) => about.length === 0,
 };

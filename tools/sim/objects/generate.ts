@@ -50,12 +50,12 @@ export function generateObjectPlan(seed: string): ObjectPlan {
     generateFault(faultPicker, nodes, variant, restAtMs),
   );
   const scenarioPicker = new RandomPicker(random.fork("scenes"));
-  const hasScenario = variant !== "memory" && scenarioPicker.chance(SCENARIO_PROBABILITY);
+  const hasScenario = variant !== "memory" && scenarioPicker.withProbability(SCENARIO_PROBABILITY);
   const key = OBJECT_KEYS[keys.length] ?? scenarioPicker.pick(keys);
   const isStrict = variant === "strict";
   const scenarios = hasScenario ? [generateScenario(scenarioPicker, { nodes, key, isStrict, restAtMs })] : [];
   const rarePicker = new RandomPicker(random.fork("rare scenes"));
-  if (isStrict && rarePicker.chance(RARE_SCENARIO_PROBABILITY))
+  if (isStrict && rarePicker.withProbability(RARE_SCENARIO_PROBABILITY))
     scenarios.push(generateRareScenario(rarePicker, { nodes, key, restAtMs }));
   return withOptionalFeatures(random.fork("extras"), {
     format: 1,
@@ -90,7 +90,7 @@ function generateOperation(
   if (roll < 0.15) return [{ kind: "read", ...asked }];
   if (roll < 0.22) {
     // Some alarms are due much later, so that the next owner has to find the alarm of a deactivated object.
-    const longest = picker.chance(0.8) ? 8_000 : restAtMs - asked.atMs + MAX_ALARM_AFTER_FAULTS_MS;
+    const longest = picker.withProbability(0.8) ? 8_000 : restAtMs - asked.atMs + MAX_ALARM_AFTER_FAULTS_MS;
     return [{ kind: "alarm", ...asked, afterMs: picker.between(0, longest) }];
   }
   if (roll < 0.32) {
@@ -99,9 +99,9 @@ function generateOperation(
     const [last = asked.key, ...before] = others.toReversed();
     // The same call chain in reverse at the same time, so that the objects wait for each other.
     const back = { ...ask, key: last, others: [...before, asked.key], node: picker.between(0, nodes - 1) };
-    return picker.chance(0.5) ? [ask] : [ask, back];
+    return picker.withProbability(0.5) ? [ask] : [ask, back];
   }
-  const named = picker.chance(0.4);
+  const named = picker.withProbability(0.4);
   const again = {
     afterMs: picker.between(0, picker.pick([10, 1_000, 10_000])),
     node: picker.between(0, nodes - 1),
@@ -111,9 +111,9 @@ function generateOperation(
       kind: "add",
       ...asked,
       named,
-      again: named && picker.chance(0.3) ? again : undefined,
-      workMs: picker.chance(0.7) ? 0 : picker.between(1, picker.pick([300, 300, 3_000])),
-      last: picker.chance(0.8) ? "return" : picker.pick(["throw", "save", "end"]),
+      again: named && picker.withProbability(0.3) ? again : undefined,
+      workMs: picker.withProbability(0.7) ? 0 : picker.between(1, picker.pick([300, 300, 3_000])),
+      last: picker.withProbability(0.8) ? "return" : picker.pick(["throw", "save", "end"]),
     },
   ];
 }
@@ -139,7 +139,7 @@ function generateFault(
         byMs: picker.between(5, variant === "memory" ? MAX_HARMLESS_DELAY_MS : 500),
       };
     case "cut":
-      return { kind, ...timing, node, leases: picker.chance(0.7) };
+      return { kind, ...timing, node, leases: picker.withProbability(0.7) };
     case "store":
       return {
         kind,

@@ -116,7 +116,7 @@ export class ObjectHistory {
       if (isAlarm || isNested || named || position === undefined || !outcomes.has("done")) continue;
       const before = last.get(caller);
       if (before !== undefined && before.position > position)
-        this.#fail(CALLS_KEEP_ORDER, `${text} stands before ${before.text} in ${list}`);
+        this.#fail(CALLS_KEEP_ORDER, `${text} precedes ${before.text} in ${list}`);
       last.set(caller, { text, position });
     }
     const gone = [...(this.#read.get(key) ?? [])].find((text) => !positions.has(text));

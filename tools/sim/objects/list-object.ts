@@ -9,7 +9,7 @@ export const LIST_TYPE_NAME = "list";
 /** The key of the object that other objects call from their `onStop`. */
 const ON_STOP_TARGET_KEY = "z";
 
-type HowCallEnds = Extract<ObjectOperation, { kind: "add" }>["last"];
+type CallEnding = Extract<ObjectOperation, { kind: "add" }>["last"];
 type FailureAfterSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
 
 interface ListState {
@@ -63,7 +63,7 @@ export function defineListObject(name: string, settings: ListSettings) {
     strict,
     idleMs,
     calls: {
-      async add(self, text: string, workMs: number, last: HowCallEnds): Promise<void> {
+      async add(self, text: string, workMs: number, last: CallEnding): Promise<void> {
         onBegin(text, self.token);
         const hanging = maybeHang("call", self.key);
         if (hanging !== undefined) await hanging;

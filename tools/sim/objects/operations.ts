@@ -132,11 +132,8 @@ export class ObjectOperationRunner {
           `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
         );
       if (isCycle)
-        this.#world.fail(
-          CALL_CYCLES_ARE_REJECTED,
-          `${text} came back to an object that waited for it, and was answered`,
-        );
-      if (entry.outcomes.has("done")) coverage.add("a named call was answered before");
+        this.#world.fail(CALL_CYCLES_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
+      if (entry.outcomes.has("done")) coverage.add("a call with an id is answered again");
       history.recordOutcome(entry, "done");
       this.#world.recordEvent(node.name, `is told that ${text} is done`);
     } catch (error) {
@@ -155,13 +152,13 @@ export class ObjectOperationRunner {
         !isBusClosedError(error)
       )
         this.#world.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackOf(error)}`);
-      if (isCycle && isCallCycleError(error)) coverage.add("a circle");
+      if (isCycle && isCallCycleError(error)) coverage.add("a call cycle is rejected");
     }
   }
 
   async #postpone(node: ClusterNode, key: string, afterMs: number): Promise<void> {
     try {
-      if (await listProxy(node, key).postpone(afterMs)) this.#world.coverage.add("an alarm is put off");
+      if (await listProxy(node, key).postpone(afterMs)) this.#world.coverage.add("an alarm is postponed");
     } catch (error) {
       if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
     }
@@ -188,7 +185,7 @@ export class ObjectOperationRunner {
       const entries = await listProxy(node, key).entries();
       this.#world.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
       history.checkRead(key, entries, known);
-      this.#world.coverage.add("a read");
+      this.#world.coverage.add("a read succeeds");
     } catch (error) {
       if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
     }

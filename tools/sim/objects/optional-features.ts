@@ -33,7 +33,7 @@ export function withOptionalFeatures(random: Random, basePlan: ObjectPlan): Obje
   let plan = basePlan;
   for (const [name, [probability, add]] of Object.entries(OPTIONAL_FEATURES)) {
     const picker = new RandomPicker(random.fork(name));
-    if (picker.chance(probability)) plan = add(picker, plan);
+    if (picker.withProbability(probability)) plan = add(picker, plan);
   }
   return plan;
 }
@@ -63,12 +63,12 @@ function pickTimeAndNode(
 
 function addSingleton(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const operations = Array.from({ length: picker.between(5, 40) }, () => ({
-    kind: picker.chance(0.3) ? ("resign" as const) : ("note" as const),
+    kind: picker.withProbability(0.3) ? ("resign" as const) : ("note" as const),
     ...pickTimeAndNode(picker, plan),
   }));
   return {
     ...withActions(plan, operations),
-    singleton: { strict: picker.chance(0.5), workMs: picker.pick([0, 20, 700]) },
+    singleton: { strict: picker.withProbability(0.5), workMs: picker.pick([0, 20, 700]) },
   };
 }
 
@@ -77,7 +77,7 @@ function addStrictNames(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
     kind: "lock" as const,
     ...pickTimeAndNode(picker, plan),
     name: picker.pick(["x", "x", "y"]),
-    wait: picker.chance(0.7),
+    wait: picker.withProbability(0.7),
     holdMs: picker.between(0, picker.pick([100, 3_000, 20_000])),
     by: picker.pick(["release", "exit"] as const),
   }));
@@ -89,7 +89,7 @@ function addLongAbsence(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const hasNames = plan.singleton !== undefined || plan.operations.some(({ kind }) => kind === "lock");
   if (!hasNames || plan.variant === "memory") return plan;
   const away = { ...pickTimeAndNode(picker, plan), forMs: picker.between(12_000, 16_000) };
-  const fault: ObjectFault = picker.chance(0.6)
+  const fault: ObjectFault = picker.withProbability(0.6)
     ? { kind: "pause", ...away, ofSingleton: true }
     : { kind: "cut", ...away, leases: true };
   return withActions(plan, [], [fault]);
@@ -99,7 +99,8 @@ function addLongAbsence(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
 function addFailingCallbacks(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
   const ways = plan.variant === "memory" ? (["throw"] as const) : (["throw", "throw", "crash"] as const);
   const operations = plan.operations.map((each): ObjectOperation => {
-    if (each.kind === "alarm" && picker.chance(0.5)) return { ...each, afterSave: picker.pick(ways) };
+    if (each.kind === "alarm" && picker.withProbability(0.5))
+      return { ...each, afterSave: picker.pick(ways) };
     return each.kind === "add" && each.last === "throw" ? { ...each, last: "forgetAndThrow" } : each;
   });
   return { ...plan, operations };
@@ -128,7 +129,7 @@ function addLongCallDuringDrain(picker: RandomPicker, plan: ObjectPlan): ObjectP
 
 /** Removes all other faults from half of the plans, because some invariants are checked only without them. */
 function maybeWithoutFaults(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
-  return picker.chance(0.5) ? { ...plan, faults: [] } : plan;
+  return picker.withProbability(0.5) ? { ...plan, faults: [] } : plan;
 }
 
 function addHangingCallback(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
@@ -169,7 +170,7 @@ function addStopBeforeAlarm(picker: RandomPicker, plan: ObjectPlan): ObjectPlan 
 function addSlowStore(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = pickTimeAndNode(picker, plan);
-  if (picker.chance(0.5))
+  if (picker.withProbability(0.5))
     return withActions(plan, [], [{ kind: "store", atMs, forMs: picker.between(1, 4_000), what: "hang" }]);
   const call = { kind: "patient", atMs: atMs + 1, node, key: "h" } as const;
   return withActions(

@@ -157,12 +157,12 @@ export function hasOnlyGracefulFaults({
   faults,
   operations,
 }: Pick<ObjectPlan, "faults" | "operations">): boolean {
-  const isOrderly = (each: ObjectFault): boolean =>
+  const isGraceful = (each: ObjectFault): boolean =>
     each.kind === "clog"
       ? each.byMs <= MAX_HARMLESS_DELAY_MS
       : each.kind === "drain" || each.kind === "deploy";
   return (
-    faults.every(isOrderly) && !operations.some((each) => "afterSave" in each && each.afterSave === "crash")
+    faults.every(isGraceful) && !operations.some((each) => "afterSave" in each && each.afterSave === "crash")
   );
 }
 

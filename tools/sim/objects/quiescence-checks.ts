@@ -42,7 +42,7 @@ export async function checkAtQuiescence(world: ObjectWorld): Promise<void> {
   for (const node of nodesOf(world)) {
     const { failedSaves, sentOn } = node.stats().objects;
     if (failedSaves > 0) world.coverage.add("a save fails");
-    if (sentOn > 0) world.coverage.add("a call is sent on");
+    if (sentOn > 0) world.coverage.add("a call is forwarded");
   }
   const { idleMs, variant } = world.plan;
   if (variant !== "memory" && idleMs <= MAX_AWAITED_IDLE_MS) {
@@ -64,7 +64,7 @@ function nodesOf({ nodes }: ObjectWorld): readonly ClusterNode[] {
 async function awaitWithin(world: ObjectWorld, promise: Promise<void>, withinMs: number): Promise<void> {
   promise.catch(() => undefined);
   if (!(await world.nodes.runUntilSettled(promise, withinMs)))
-    throw world.fail(EVERY_OBJECT_IS_CALLABLE, `not over after ${withinMs} ms`);
+    throw world.fail(EVERY_OBJECT_IS_CALLABLE, `still pending after ${withinMs} ms`);
   await promise;
 }
 

@@ -41,7 +41,7 @@ export async function runWorld<W extends ObjectWorld>(
     seed: world.plan.seed,
     events: nodes.events,
     hash: trace.value,
-    marks: [...coverage].sort(),
+    coveragePoints: [...coverage].sort(),
     injected,
     effective: new Set(injected.keys()),
     violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },

@@ -78,7 +78,7 @@ function alarmOfIdleObject(picker: RandomPicker, { key, nodes, restAtMs }: Scena
     addOperation(key, node, atMs),
     { kind: "alarm", atMs: atMs + 50, node, key, afterMs },
   ];
-  if (picker.chance(0.4)) operations.push(addOperation(key, node, atMs + 100, 0, "end"));
+  if (picker.withProbability(0.4)) operations.push(addOperation(key, node, atMs + 100, 0, "end"));
   return { operations, faults: [], endsAtMs: 0 };
 }
 
@@ -174,7 +174,7 @@ function longIsolation(
   const node = picker.between(0, nodes - 1);
   const operations = [addOperation(key, node, atMs + picker.between(...ISOLATED_CALL_DELAY_MS))];
   const alone = { atMs, forMs: OUTAGE_MS, node };
-  const fault = picker.chance(0.5)
+  const fault = picker.withProbability(0.5)
     ? ({ kind: "disconnect", ...alone } as const)
     : ({ kind: "cut", ...alone, leases: true } as const);
   return { operations, faults: [fault], endsAtMs: atMs + OUTAGE_MS };

@@ -48,13 +48,13 @@ export class SingletonChecker {
   /** Describes the singleton's `start` or `stop` callback that is currently running. */
   #runningCallback: string | undefined;
   /** Whether hanging callbacks are the plan's only faults. */
-  readonly #onlyHangs: boolean;
+  readonly #hasOnlyHangFaults: boolean;
 
   constructor(world: SingletonContext, settings: NonNullable<ObjectPlan["singleton"]>) {
     this.#world = world;
     this.#settings = settings;
     const { faults, operations } = world.plan;
-    this.#onlyHangs =
+    this.#hasOnlyHangFaults =
       faults.every(({ kind }) => kind === "hang") && hasOnlyGracefulFaults({ faults: [], operations });
   }
 
@@ -104,7 +104,7 @@ export class SingletonChecker {
     if (running.length !== 1 || claimingToRun.length !== 1)
       this.#world.fail(
         EXACTLY_ONE_SINGLETON_RUNS,
-        `${running.length} run, and ${claimingToRun.length} say so`,
+        `${running.length} are running, ${claimingToRun.length} report running`,
       );
     for (const { member } of candidates)
       if (!(await this.call(member, "last")))
@@ -121,7 +121,7 @@ export class SingletonChecker {
     world.coverage.add(`a singleton starts: ${strict ? "strict" : "available"}`);
     if (strict ? world.isDriftWithinBound : world.hasOnlyGracefulFaults)
       world.holders.begin(member, SINGLETON_NAME, role);
-    if (strict && this.#onlyHangs && this.#runningCallback !== undefined)
+    if (strict && this.#hasOnlyHangFaults && this.#runningCallback !== undefined)
       world.fail(
         AT_MOST_ONE_HOLDER,
         `${member.name} starts ${SINGLETON_NAME} during ${this.#runningCallback}`,
@@ -154,7 +154,7 @@ export class SingletonChecker {
     const lastHandover = this.#lastHandover;
     this.#lastHandover = undefined;
     if (handed === undefined) this.#acknowledged = [];
-    else this.#world.coverage.add("a singleton is handed a state");
+    else this.#world.coverage.add("a singleton's state is handed over");
     const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
     if (this.#world.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
       this.#world.fail(
@@ -168,11 +168,11 @@ export class SingletonChecker {
     const hanging = hangs.maybeHang(member, callback, SINGLETON_NAME);
     let isOver = false;
     this.#runningCallback = `${callback} on ${member.name}`;
-    if (hanging !== undefined && this.#onlyHangs && !this.#settings.strict) {
+    if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#settings.strict) {
       const started = this.#instances.length;
       nodes.clock.after(SINGLETON_FAILOVER_MS, () => {
         if (isOver || nodes.present.length === 1) return;
-        this.#world.coverage.add("a singleton moves on from a hang");
+        this.#world.coverage.add("a singleton fails over after a hang");
         if (this.#instances.length === started)
           this.#world.fail(
             HANGING_SINGLETON_FAILS_OVER,

@@ -64,9 +64,9 @@ export class ObjectWorld implements RunContext {
     const onLogLine =
       tracer &&
       ((source: string, what: string, kind: string) => {
-        const place = /^n\d+$/.test(source) ? Number(source.slice(1)) : -1;
+        const laneIndex = /^n\d+$/.test(source) ? Number(source.slice(1)) : -1;
         const about = what.match(/\b(?:[a-fh-j]|g\d+)(?::\d+)?\b/g) ?? [];
-        tracer({ atMs: this.nodes.nowMs, place, kind, text: what, about });
+        tracer({ atMs: this.nodes.nowMs, laneIndex, kind, text: what, about });
       });
     this.nodes = new SimulatedCluster({
       seed: plan.seed,
@@ -85,7 +85,7 @@ export class ObjectWorld implements RunContext {
     );
     const { clock, random } = this.nodes;
     this.store = new UnreliableObjectStore(clock, random.fork("store"), (what) =>
-      this.coverage.add(`a ${what} comes too late`),
+      this.coverage.add(`a ${what} is superseded`),
     );
     if (plan.listsShards === true) this.store.enableDueShards();
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
@@ -172,7 +172,7 @@ export class ObjectWorld implements RunContext {
 
   #abortIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
-    if (this.nodes.events > MAX_EVENTS_PER_RUN) throw this.fail(NO_THROW_RULE, "it never comes to rest");
+    if (this.nodes.events > MAX_EVENTS_PER_RUN) throw this.fail(NO_THROW_RULE, "the run never becomes idle");
   }
 
   /** Crashes the node and restarts it immediately. */
@@ -208,13 +208,13 @@ export class ObjectWorld implements RunContext {
       onBegin: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
-        if (this.history.recordStart(text, token) > 1) this.coverage.add("a named call begins again");
+        if (this.history.recordStart(text, token) > 1) this.coverage.add("a call with an id restarts");
       },
       onNestedCall: (caller, callee) => {
         const { end, wait } = this.#waits.begin(caller, callee, this.nodes.nowMs);
         // A cycle within a single call chain has been rejected by then, so this one is formed by two chains.
         this.nodes.clock.after(CYCLE_DETECTION_MS / 5, () => {
-          if (this.#waits.cycleOf(wait) !== undefined) this.coverage.add("a circle with two beginnings");
+          if (this.#waits.cycleOf(wait) !== undefined) this.coverage.add("two call chains form a cycle");
         });
         this.nodes.clock.after(CYCLE_DETECTION_MS, () => {
           const cycle = this.#waits.cycleOf(wait) ?? [];
@@ -222,19 +222,19 @@ export class ObjectWorld implements RunContext {
           if (cycle.length > 0 && isOld && this.#isFaultFreeSince(wait.sinceMs))
             this.fail(
               CALL_CYCLES_ARE_REJECTED,
-              `after ${CYCLE_DETECTION_MS} ms there still wait ${cycle.map(({ caller }) => caller).join(", ")}`,
+              `after ${CYCLE_DETECTION_MS} ms these still wait: ${cycle.map(({ caller }) => caller).join(", ")}`,
             );
         });
         return end;
       },
       onAlarm: (text, lateMs, isRetry) => {
-        if (text === undefined) this.fail(NO_DUPLICATE_EXECUTION, "an alarm rings that was not set");
-        this.coverage.add("an alarm rings");
+        if (text === undefined) this.fail(NO_DUPLICATE_EXECUTION, "an alarm fired that was never set");
+        this.coverage.add("an alarm fires");
         this.recordEvent(member.name, `is woken for ${text}, ${lateMs} ms late`);
         const isLate =
           !isRetry && lateMs > this.#allowedLateMs(text) && this.#isFaultFreeSince(this.nodes.nowMs - lateMs);
         if (this.#hasExactClocks && (lateMs < 0 || isLate))
-          this.fail(ALARMS_FIRE_ON_TIME, `${text} rings ${lateMs} ms late`);
+          this.fail(ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
       },
       onStop: onStopCalls === true ? (other) => this.#callFromOnStop(member, other.postpone(0)) : undefined,
       cover: (point) => this.coverage.add(point),

@@ -122,7 +122,7 @@ export class ResolverChecker {
           `${forScope} decides about ${clash.name} in ${clash.scope}`,
         );
       if (hasScopeResolver) this.#record.cover("a scope's own resolver decides");
-      this.#checkRightResolver(member(), clash, resolverId);
+      this.#checkExpectedResolver(member(), clash, resolverId);
       const outcome = simulateResolver(resolver, clash, fraction(this.#random));
       this.#recordCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
       const [least, most] = resolverMs;
@@ -171,14 +171,14 @@ export class ResolverChecker {
       this.#record.cover("a verdict comes with metadata");
       if (found.meta !== meta)
         this.#record.fail(
-          "a winner shows what the verdict said",
+          "a clash winner has the verdict's metadata",
           `${name} of ${winner}: ${JSON.stringify(found.meta)}, not ${JSON.stringify(meta)}`,
         );
     }
   }
 
   /** Checks that the resolver runs on the oldest contender's node, and is the one that this contender registered with. */
-  #checkRightResolver(
+  #checkExpectedResolver(
     { name: at, node }: NodeInstance,
     { contenders, name, scope }: Clash,
     resolverId: number | undefined,

@@ -17,13 +17,13 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
   world.startNamesake(member.name).then(
     (duplicate) => {
       if (!mayBeUnreachable())
-        record.fail("node names are unique", `${duplicate.id} has started beside ${node.id}`);
+        record.fail("node names are unique", `${duplicate.id} started while ${node.id} runs`);
       void duplicate.stop().then(end);
     },
     (error: unknown) => {
       end();
       record.observe(member.name, `its namesake: ${String(error)}`);
-      record.cover("a namesake is refused");
+      record.cover("a duplicate node name is refused");
       if (mayBeUnreachable()) return;
       const isExpectedError = error instanceof DuplicateNodeError && error.other === node.id;
       if (!isExpectedError || world.nowMs - atMs > REJECTION_MS)

@@ -41,11 +41,11 @@ export class ExitReasonChecker {
     if (!EXPLICIT_REASONS.has(reason.kind) && !mustBeExact) return;
     const reported = formatReason(reason);
     const expected = this.#expected.get(pid);
-    if (reported === expected) this.#record.cover(`the reason of an end is told: ${reason.kind}`);
+    if (reported === expected) this.#record.cover(`an exit reason is reported: ${reason.kind}`);
     else if (expected !== undefined || EXPLICIT_REASONS.has(reason.kind))
       this.#record.fail(
-        "who is told of an end is told its reason",
-        `${reported} of ${pid} on ${observer}, in truth ${expected}, from ${nodeOfPid(pid)}`,
+        "exit reasons are reported accurately",
+        `${reported} of ${pid} on ${observer}, expected ${expected}, from ${nodeOfPid(pid)}`,
       );
   }
 }

@@ -37,7 +37,7 @@ export class ExtraWatcherChecker {
       if (by === "signal") views.end(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
       else this.#closeAndCheckListeners(program, views, cancellation);
-      this.#record.cover(`looks on for a while, until ${by}`);
+      this.#record.cover(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
     member.clock.after(forMs, () => member.clock.endOfTurn(end));
@@ -52,7 +52,7 @@ export class ExtraWatcherChecker {
     views.end();
     member.clock.after(1, () => {
       if (member.state === "running" && cancellation.listeners > 0)
-        this.#record.fail("who has ended lets go of its signal", `a watch on ${member.name}`);
+        this.#record.fail("abort listeners are removed after use", `a watch on ${member.name}`);
     });
   }
 

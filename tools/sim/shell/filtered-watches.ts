@@ -58,8 +58,8 @@ export class FilteredWatchChecker {
         const [all, one] = [unfiltered.entries[index], filtered.entries[index]];
         if (all !== one)
           this.#record.fail(
-            "who watches one thing is told all that is told of it",
-            `${of} on ${this.#member.name}: ${one}, and to others ${all}`,
+            "a filtered watch gets every matching event",
+            `${of} on ${this.#member.name}: ${one}, but unfiltered ${all}`,
           );
       }
     }
@@ -96,7 +96,7 @@ export class FilteredWatchChecker {
         for (const { key, log } of logs) {
           const about = filterEvent(event, key);
           if (about === undefined) continue;
-          if (event.kind === "clash") this.#record.cover("who watches one name is told of a clash");
+          if (event.kind === "clash") this.#record.cover("a filtered watch reports a clash");
           log.entries.push(JSON.stringify(about));
         }
       }

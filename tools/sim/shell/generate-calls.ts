@@ -7,7 +7,7 @@ export const TIMEOUTS_MS = [30, 200, 1_000, 3_000];
 /** Generates calls with short timeouts, half of them around a fault. Some replies exceed the maximum frame size. */
 export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[] {
   const { nodes, processes, restAtMs, faults } = plan;
-  if (picker.chance(0.4)) return [];
+  if (picker.withProbability(0.4)) return [];
   const callsToFailingNodes = faults.flatMap((fault) => {
     if (fault.kind === "depart") return generateCallsBeforeExit(picker, nodes, processes, fault, 500);
     if (fault.kind === "crash") return generateCallsBeforeExit(picker, nodes, processes, fault, 4_000);
@@ -21,19 +21,19 @@ export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[
       0,
     );
     // Half of the time the callers abort instead, which the callee cannot infer from a deadline.
-    return picker.chance(0.5)
+    return picker.withProbability(0.5)
       ? calls
       : calls.map((call) => ({ ...call, withinMs: 300, by: "signal" as const }));
   });
   const exit = { atMs: picker.between(600, restAtMs), node: picker.between(0, nodes - 1) };
-  const callsToExitingProcess = picker.chance(0.5)
+  const callsToExitingProcess = picker.withProbability(0.5)
     ? generateCallsBeforeExit(picker, nodes, processes, exit, 4_000)
     : [];
   const exits = callsToExitingProcess
     .slice(0, 1)
     .map(({ to }) => ({ kind: "exit" as const, ...exit, process: to.process }));
   const timedCalls = Array.from({ length: picker.between(1, 12) }, (): Operation => {
-    const near = faults.length > 0 && picker.chance(0.5) ? picker.pick(faults).atMs : undefined;
+    const near = faults.length > 0 && picker.withProbability(0.5) ? picker.pick(faults).atMs : undefined;
     return {
       kind: "ask",
       atMs:
@@ -59,7 +59,7 @@ export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[
 
 /** One node makes several concurrent calls that time out in a different order than they were made. */
 function generateStaggeredTimeouts(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.6)) return [];
+  if (picker.withProbability(0.6)) return [];
   const common = {
     kind: "ask",
     atMs: picker.between(400, restAtMs),
@@ -85,7 +85,7 @@ export function generateMixedDeadlines(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Operation[] {
-  if (nodes < 3 || picker.chance(0.3)) return [];
+  if (nodes < 3 || picker.withProbability(0.3)) return [];
   const fromMs = picker.between(400, restAtMs - 100);
   const node = picker.between(0, nodes - 1);
   const quick = { to: { owner: (node + 1) % nodes, process: 0 }, holdMs: 0 };
@@ -97,7 +97,7 @@ export function generateMixedDeadlines(
       node,
       process: picker.between(0, processes - 1),
     },
-    ...(picker.chance(0.45) ? quick : slow),
+    ...(picker.withProbability(0.45) ? quick : slow),
     ...{ withinMs: picker.pick([60, 120, 250, 500, 1_000, 1_900]), by: "time", answerBytes: 10, times: 1 },
   }));
 }
@@ -107,7 +107,7 @@ export function generateMixedDeadlines(
  * next message.
  */
 export function generateCallCycle(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.3)) return [];
+  if (picker.withProbability(0.3)) return [];
   const here = { owner: picker.between(0, nodes - 1), process: 0 };
   const there = { owner: (here.owner + picker.between(1, nodes - 1)) % nodes, process: 0 };
   const atMs = picker.between(400, Math.max(400, restAtMs - 500));
@@ -135,7 +135,7 @@ function generateCallsBeforeExit(
   return Array.from({ length: picker.between(1, 2) }, () => ({
     kind: "ask",
     atMs: Math.max(400, end.atMs - picker.between(10, 1_000)),
-    node: picker.chance(0.3) ? end.node : picker.between(0, nodes - 1),
+    node: picker.withProbability(0.3) ? end.node : picker.between(0, nodes - 1),
     process: picker.between(0, processes - 1),
     to,
     withinMs: 20_000,

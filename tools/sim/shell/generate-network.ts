@@ -33,7 +33,9 @@ export function generateNetworkPlan(seed: string): Plan {
     restAtMs: WARM_UP_MS + base.restAtMs + LINK_FAULT_PHASE_MS,
   };
   // Most plans have no other faults, because those switch off many of the checks.
-  const others = picker("others").chance(0.3) ? base.faults.filter(({ kind }) => kind !== "narrow") : [];
+  const others = picker("others").withProbability(0.3)
+    ? base.faults.filter(({ kind }) => kind !== "narrow")
+    : [];
   const starts = generateLateStarts(picker("starts"), plan);
   return {
     ...plan,
@@ -59,13 +61,14 @@ function generateNetwork(picker: RandomPicker): Network {
       links.push({ between: [left, right], delayMs, ...(bytesPerSecond && { bytesPerSecond }) });
     }
   }
-  const nodeBytesPerSecond = servers === 1 || picker.chance(0.3) ? picker.pick(BANDWIDTHS) : undefined;
+  const nodeBytesPerSecond =
+    servers === 1 || picker.withProbability(0.3) ? picker.pick(BANDWIDTHS) : undefined;
   return { servers, links, ...(nodeBytesPerSecond && { nodeBytesPerSecond }) };
 }
 
 /** In half of the plans, the first node runs before the others start. */
 function generateLateStarts(picker: RandomPicker, { nodes }: Plan): Fault[] {
-  if (picker.chance(0.5)) return [];
+  if (picker.withProbability(0.5)) return [];
   return Array.from({ length: nodes - 1 }, (_, index) => ({
     kind: "restart",
     atMs: picker.between(1_000, 2_000),

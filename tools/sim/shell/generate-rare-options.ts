@@ -7,7 +7,7 @@ import { RandomPicker } from "../random-picker.ts";
 export const UNWATCHED_TOPIC = "yard";
 
 /** A node that has run for this long is known to all other nodes. */
-export const KNOWN_TO_ALL_MS = 2_100;
+export const PROPAGATION_MS = 2_100;
 
 /** Generates operations that exercise rarely used options. Each workload has its own random stream. */
 export function generateRareOptions(random: Random, plan: Plan): Operation[] {
@@ -23,7 +23,7 @@ export function generateRareOptions(random: Random, plan: Plan): Operation[] {
 
 /** Tracks and untracks presences in a topic that has no watchers. Some processes untrack all their topics at once. */
 function generateUnwatchedPresences(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.5)) return [];
+  if (picker.withProbability(0.5)) return [];
   const fromMs = picker.between(400, restAtMs - 300);
   return Array.from({ length: picker.between(4, 20) }, (): Operation => {
     const how = picker.pick([
@@ -49,20 +49,20 @@ function generateUnwatchedPresences(picker: RandomPicker, { nodes, processes, re
 
 /** Generates an operation that exhausts a node's resource limits. */
 function generateLimitExhaustion(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.8)) return [];
+  if (picker.withProbability(0.8)) return [];
   return [{ kind: "useUp", atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) }];
 }
 
 /** Starts a node with a duplicate name. Only in fault-free plans, because it could validly replace an unreachable node. */
 function generateDuplicateNodes(picker: RandomPicker, plan: Plan): Operation[] {
-  if (!isLosslessPlan(plan) || picker.chance(0.4)) return [];
+  if (!isLosslessPlan(plan) || picker.withProbability(0.4)) return [];
   const { nodes, restAtMs } = plan;
   return [{ kind: "namesake", atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) }];
 }
 
 /** Processes compete for names as locks. Most wait for the name, and some of those time out. */
 function generateNameClaims(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.4)) return [];
+  if (picker.withProbability(0.4)) return [];
   const fromMs = picker.between(400, Math.max(400, restAtMs - 1_500));
   return Array.from({ length: picker.between(2, 8) }, (): Operation => {
     const node = picker.between(0, nodes - 1);
@@ -71,9 +71,9 @@ function generateNameClaims(picker: RandomPicker, { nodes, processes, restAtMs }
       atMs: Math.min(restAtMs, fromMs + picker.between(0, 1_500)),
       node,
       name: picker.pick(["lock", "lock", "latch"]),
-      owner: picker.chance(0.7) ? node : picker.between(0, nodes - 1),
+      owner: picker.withProbability(0.7) ? node : picker.between(0, nodes - 1),
       process: picker.between(0, processes - 1),
-      waits: picker.chance(0.8),
+      waits: picker.withProbability(0.8),
       withinMs: picker.pick([20, 200, 2_000, 8_000]),
       by: picker.pick(["time", "signal"] as const),
       keepsMs: picker.pick([1, 100, 400]),
@@ -88,11 +88,11 @@ function generateMulticalls(picker: RandomPicker, { nodes, processes, restAtMs }
     process: picker.between(0, processes - 1),
   });
   return Array.from({ length: picker.between(0, 3) }, (): Operation[] => {
-    const atMs = picker.between(Math.min(KNOWN_TO_ALL_MS, restAtMs), restAtMs);
+    const atMs = picker.between(Math.min(PROPAGATION_MS, restAtMs), restAtMs);
     const { owner: node, process } = pickProcess();
     const to = Array.from({ length: picker.between(2, 5) }, () => ({
       ...pickProcess(),
-      former: picker.chance(0.4),
+      former: picker.withProbability(0.4),
     }));
     return [{ kind: "askThese", atMs, node, process, to }];
   }).flat();
@@ -100,7 +100,7 @@ function generateMulticalls(picker: RandomPicker, { nodes, processes, restAtMs }
 
 /** Generates worker processes that get more tasks than their mailboxes hold. Some tasks make them exit. */
 function generateWorkers(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.4)) return [];
+  if (picker.withProbability(0.4)) return [];
   return Array.from({ length: picker.between(1, 2) }, (): Operation => {
     const tasks = Array.from({ length: picker.between(4, 14) }, () => ({
       afterMs: picker.between(10, 150),
@@ -111,15 +111,15 @@ function generateWorkers(picker: RandomPicker, { nodes, processes, restAtMs }: P
     const node = picker.between(0, nodes - 1);
     return {
       kind: "work",
-      atMs: picker.between(Math.min(KNOWN_TO_ALL_MS, restAtMs - 500), restAtMs - 500),
+      atMs: picker.between(Math.min(PROPAGATION_MS, restAtMs - 500), restAtMs - 500),
       node,
       process: picker.between(0, processes - 1),
-      owner: picker.chance(0.3) ? node : picker.between(0, nodes - 1),
+      owner: picker.withProbability(0.3) ? node : picker.between(0, nodes - 1),
       mailbox: picker.between(1, 5),
       onError: picker.pick(["continue", "exit"] as const),
       concurrency: picker.pick([1, 1, 2, 3]),
       // Most workers get no task that makes them exit.
-      tasks: picker.chance(0.3) ? tasks : tasks.filter(({ does }) => does !== "exit"),
+      tasks: picker.withProbability(0.3) ? tasks : tasks.filter(({ does }) => does !== "exit"),
     };
   });
 }

@@ -60,7 +60,9 @@ export function generateShellPlan(seed: string): Plan {
   const scenario = generateScenario(pickerFor("stories"), plan);
   const busy = pickerFor("busy");
   // Only one of these two workloads per plan, so that other calls are not blocked for too long.
-  const busyCalls = busy.chance(0.5) ? generateCallCycle(busy, plan) : generateMixedDeadlines(busy, plan);
+  const busyCalls = busy.withProbability(0.5)
+    ? generateCallCycle(busy, plan)
+    : generateMixedDeadlines(busy, plan);
   const added = [
     ...[...(split?.operations ?? []), ...reregistrations, ...holderChanges, ...presences, ...pubSub],
     ...[
@@ -88,14 +90,16 @@ export function generateShellPlan(seed: string): Plan {
   const frameBytes = fragmentLoss.frameBytes ?? bulk.frameBytes;
   return {
     ...plan,
-    watchingOne: nodeIndexes.filter(() => watchPicker.chance(0.4)),
+    watchingOne: nodeIndexes.filter(() => watchPicker.withProbability(0.4)),
     ...(frameBytes === undefined ? {} : { frameBytes }),
     operations: [...plan.operations, ...added].sort(byTime),
     faults: [
       ...[...plan.faults, ...(split?.faults ?? []), ...bulk.faults],
       ...[...fragmentLoss.faults, ...outage.faults, ...scenario.faults],
     ]
-      .map((fault) => (fault.kind === "depart" && drains.chance(0.5) ? { ...fault, drains: true } : fault))
+      .map((fault) =>
+        fault.kind === "depart" && drains.withProbability(0.5) ? { ...fault, drains: true } : fault,
+      )
       .sort(byTime),
   };
 }
@@ -111,7 +115,7 @@ function generateJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs
     const to = { owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) };
     return [
       { ...common, kind: "join", group: `news ${index}` },
-      picker.chance(0.5)
+      picker.withProbability(0.5)
         ? { ...common, kind: "say", how: "send", to, times: 1 }
         : { ...common, kind: "publish", group: picker.pick(["g", "h"]), times: 1 },
     ];
@@ -123,7 +127,7 @@ function generateLongPause(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Pick<Plan, "operations" | "faults"> | undefined {
-  if (restAtMs < 12_000 || picker.chance(0.8)) return undefined;
+  if (restAtMs < 12_000 || picker.withProbability(0.8)) return undefined;
   const node = picker.between(0, nodes - 1);
   const forMs = picker.between(9_000, 10_500);
   const atMs = picker.between(700, restAtMs - forMs);
@@ -147,7 +151,7 @@ function generateLongPause(
  * lost.
  */
 function generateBusOutage(picker: RandomPicker, plan: Plan): Pick<Plan, "operations" | "faults"> {
-  if (!isLosslessPlan(plan) || picker.chance(0.6)) return { operations: [], faults: [] };
+  if (!isLosslessPlan(plan) || picker.withProbability(0.6)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const node = picker.between(0, nodes - 1);
   const atMs = picker.between(700, restAtMs - 300);
@@ -157,28 +161,28 @@ function generateBusOutage(picker: RandomPicker, plan: Plan): Pick<Plan, "operat
       // Send half of the messages just before the outage, so that some are in flight when the connection drops.
       atMs: Math.min(
         restAtMs,
-        atMs + (picker.chance(0.5) ? picker.between(-40, 5) : picker.between(0, forMs + 60)),
+        atMs + (picker.withProbability(0.5) ? picker.between(-40, 5) : picker.between(0, forMs + 60)),
       ),
       node,
       process: picker.between(0, processes - 1),
       times: picker.between(1, 3),
     };
     const to = { owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) };
-    if (picker.chance(0.6)) return { ...common, kind: "say", how: "send", to };
+    if (picker.withProbability(0.6)) return { ...common, kind: "say", how: "send", to };
     return { ...common, kind: "publish", group: picker.pick(["g", "h"]) };
   });
   // Call `flushed()` several times during the outage. Some of these calls have a short timeout.
   for (let count = 0; count < 4; count += 1)
     operations.push({ kind: "await", atMs: atMs + picker.between(0, forMs / 2), what: "flushed", node });
-  if (picker.chance(0.3))
+  if (picker.withProbability(0.3))
     return { operations, faults: [{ kind: "busRestart", atMs, forMs, spreadMs: picker.between(0, 500) }] };
-  const noticeMs = picker.chance(0.4) ? 0 : picker.between(1, forMs);
+  const noticeMs = picker.withProbability(0.4) ? 0 : picker.between(1, forMs);
   return { operations, faults: [{ kind: "disconnect", atMs, forMs, node, noticeMs }] };
 }
 
 /** Several nodes update the metadata of one name concurrently, so most of the updates conflict. */
 function generateConcurrentUpdates(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.6)) return [];
+  if (picker.withProbability(0.6)) return [];
   const node = picker.between(0, nodes - 1);
   const process = picker.between(0, processes - 1);
   const atMs = picker.between(900, restAtMs);
@@ -195,7 +199,7 @@ function generateConcurrentUpdates(picker: RandomPicker, { nodes, processes, res
 /** While a link drops frames, the sending node joins groups and calls `settled()`. */
 function generateWritesOnLossyLink(picker: RandomPicker, { faults, processes, restAtMs }: Plan): Operation[] {
   return faults.flatMap((fault) => {
-    if (fault.kind !== "deaf" || picker.chance(0.3)) return [];
+    if (fault.kind !== "deaf" || picker.withProbability(0.3)) return [];
     const atMs = Math.min(restAtMs, fault.atMs + picker.between(0, fault.forMs));
     const common = { atMs, node: fault.from, process: picker.between(0, processes - 1) };
     return [
@@ -211,7 +215,7 @@ function generateSecondScopeOperations(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Operation[] {
-  if (picker.chance(0.5)) return [];
+  if (picker.withProbability(0.5)) return [];
   const fromMs = picker.between(600, Math.max(600, restAtMs - 800));
   const common = (atMs: number) => ({
     kind: "aside" as const,
@@ -239,8 +243,8 @@ function generateExtraWatchers(picker: RandomPicker, { nodes, restAtMs }: Plan):
     kind: "look",
     atMs: picker.between(400, restAtMs),
     node: picker.between(0, nodes - 1),
-    one: picker.chance(0.6),
-    forMs: picker.chance(0.3) ? 0 : picker.between(50, 4_000),
+    one: picker.withProbability(0.6),
+    forMs: picker.withProbability(0.3) ? 0 : picker.between(50, 4_000),
     paceMs: picker.pick([0, 0, 20]),
     by: picker.pick(["hand", "signal"] as const),
   }));
@@ -281,7 +285,7 @@ function generateLargeEntries(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
 ): Pick<Plan, "frameBytes" | "operations" | "faults"> {
-  if (picker.chance(0.5)) return { operations: [], faults: [] };
+  if (picker.withProbability(0.5)) return { operations: [], faults: [] };
   const operations = Array.from({ length: picker.between(1, 12) }, (): Operation => {
     const as = picker.pick(["name", "member"] as const);
     return {
@@ -296,7 +300,7 @@ function generateLargeEntries(
   });
   const atMs = picker.between(400, restAtMs);
   const bytes = picker.pick(SMALL_FRAME_LIMITS);
-  if (picker.chance(0.5)) return { frameBytes: bytes, operations, faults: [] };
+  if (picker.withProbability(0.5)) return { frameBytes: bytes, operations, faults: [] };
   return { operations, faults: [{ kind: "narrow", atMs, bytes }] };
 }
 
@@ -305,7 +309,7 @@ function generateFragmentLoss(
   picker: RandomPicker,
   plan: Plan,
 ): Pick<Plan, "frameBytes" | "operations" | "faults"> {
-  if (isPartitionFreePlan(plan) || picker.chance(0.8)) return { operations: [], faults: [] };
+  if (isPartitionFreePlan(plan) || picker.withProbability(0.8)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const from = picker.between(0, nodes - 1);
   const to = (from + picker.between(1, nodes - 1)) % nodes;
@@ -320,7 +324,7 @@ function generateFragmentLoss(
 
 /** Tracks, updates and untracks presences under a few keys, so that processes share keys and have several each. */
 function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.4)) return [];
+  if (picker.withProbability(0.4)) return [];
   return Array.from(
     { length: picker.between(5, 40) },
     (): Operation => ({
@@ -341,7 +345,7 @@ function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }:
  * mailbox.
  */
 function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
-  if (picker.chance(0.4)) return [];
+  if (picker.withProbability(0.4)) return [];
   const common = (fromMs = 400) => ({
     atMs: picker.between(fromMs, restAtMs),
     node: picker.between(0, nodes + 1),
@@ -354,7 +358,7 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
     as: picker.pick(SUBSCRIBER_KINDS),
   }));
   const unsubscribes = subscribes
-    .filter(() => picker.chance(0.4))
+    .filter(() => picker.withProbability(0.4))
     .map((subscribe) => ({
       ...subscribe,
       kind: "unsubscribe" as const,
@@ -363,9 +367,9 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
     }));
   const broadcasts = Array.from({ length: picker.between(5, 40) }, () => {
     const how = picker.pick(["all", "all", "others", "local", "direct"] as const);
-    const times = picker.chance(0.2) ? picker.between(5, 12) : picker.between(1, 3);
+    const times = picker.withProbability(0.2) ? picker.between(5, 12) : picker.between(1, 3);
     const to = how === "direct" ? { to: picker.between(0, nodes + 1) } : {};
-    const exclusion = how === "others" && picker.chance(0.5) ? { spares: "listener" as const } : {};
+    const exclusion = how === "others" && picker.withProbability(0.5) ? { spares: "listener" as const } : {};
     return { kind: "broadcast" as const, ...common(), how, times, ...to, ...exclusion };
   });
   return [...subscribes, ...unsubscribes, ...broadcasts];
@@ -373,10 +377,10 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
 
 /** Passes a name from process to process by takeover and transfer. Half of the time, this overlaps with a fault. */
 function generateHolderChanges(picker: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
-  if (picker.chance(0.3)) return [];
+  if (picker.withProbability(0.3)) return [];
   return Array.from({ length: picker.between(1, 3) }, (_, index) => {
     const at =
-      faults.length > 0 && picker.chance(0.5)
+      faults.length > 0 && picker.withProbability(0.5)
         ? picker.pick(faults).atMs - MAX_HOLDER_CHANGE_GAP_MS
         : undefined;
     const fromMs = at ?? picker.between(400, plan.restAtMs - 1_200);
@@ -393,7 +397,8 @@ function generateHolderChain(
   const operations: Operation[] = [];
   let atMs = fromMs;
   const holder = () => ({ owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) });
-  const requester = (owner: number): number => (picker.chance(0.6) ? owner : picker.between(0, nodes - 1));
+  const requester = (owner: number): number =>
+    picker.withProbability(0.6) ? owner : picker.between(0, nodes - 1);
   for (let step = 0, steps = picker.between(3, 6); step < steps; step += 1) {
     const { owner, process } = holder();
     const kind = step === 0 ? "register" : picker.pick(["takeover", "transfer"] as const);

@@ -48,8 +48,8 @@ export class ConcurrencyChecker {
         "no more handlers at once than `concurrency`",
         `${activeCount} of ${pid}, not ${limit}`,
       );
-    if (activeCount > 1) this.#record.cover("a process takes two messages at once");
-    if (activeCount > 2) this.#record.cover("a process takes three messages at once");
+    if (activeCount > 1) this.#record.cover("a process runs two handlers at once");
+    if (activeCount > 2) this.#record.cover("a process runs three handlers at once");
   }
 
   end(pid: Pid): void {
@@ -73,7 +73,7 @@ export class ConcurrencyChecker {
     const sinceMs = from === to ? sentAtMs : sentAtMs - RECOVERY_MS;
     if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;
     record.fail(
-      "where there is room for a message it does not wait",
+      "a message does not wait while a handler slot is free",
       `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${slots.freeSinceMs.toFixed(1)} ms on`,
     );
   }

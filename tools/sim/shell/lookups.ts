@@ -25,17 +25,16 @@ export class LookupChecker {
     const waiting = node.names.waitFor(name, { timeoutMs: withinMs }).then(
       (registration) => {
         if (registration.name !== name || (held !== undefined && registration.pid !== held))
-          record.fail("who waits for a name is told its holder", `${registration.pid}, not ${held}`);
+          record.fail("waitFor returns the name's holder", `${registration.pid}, not ${held}`);
         if (held !== undefined && record.world.nowMs !== nowMs)
-          record.fail("nobody waits for a holder that is known", name);
-        record.cover(held === undefined ? "a holder is waited for" : "a holder is known");
+          record.fail("waitFor returns a known holder at once", name);
+        record.cover(held === undefined ? "waitFor waits for a holder" : "waitFor finds a holder at once");
       },
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
         const missed = node.names.whereis(name)?.pid;
-        if (missed !== undefined)
-          record.fail("who waits for a name is told its holder", `${missed} holds ${name}`);
-        record.cover("nobody comes to hold a name");
+        if (missed !== undefined) record.fail("waitFor returns the name's holder", `${missed} holds ${name}`);
+        record.cover("waitFor ends without a holder");
       },
     );
     this.#programs.promises.watch(member, `waitFor ${name}`, waiting);
@@ -57,7 +56,7 @@ export class LookupChecker {
     this.#checkPick(program, group, "random", pids);
     const roundRobinPicks = pids.map(() => this.#checkPick(program, group, "roundRobin", pids));
     if (new Set(roundRobinPicks).size !== pids.length)
-      this.#record.fail("all members have their turn", `${roundRobinPicks.join()} of ${pids.join()}`);
+      this.#record.fail("round robin picks every member", `${roundRobinPicks.join()} of ${pids.join()}`);
     const strategy = { hash: program.member.name };
     const picked = this.#checkPick(program, group, strategy, pids);
     for (const other of this.#programs.all) {
@@ -65,7 +64,7 @@ export class LookupChecker {
       const known = other.node.groups.members(group).map(({ pid }) => pid);
       if (known.toSorted().join() !== pids.toSorted().join()) continue;
       if (other.node.groups.pick(group, strategy)?.pid !== picked)
-        this.#record.fail("who knows the same members picks the same for a key", group);
+        this.#record.fail("nodes with equal members pick the same one for a key", group);
       if (other !== program && pids.length > 1) this.#record.cover("two nodes pick a member for one key");
     }
   }
@@ -78,7 +77,10 @@ export class LookupChecker {
   ): Pid | undefined {
     const picked = node.groups.pick(group, strategy)?.pid;
     if (picked === undefined ? among.length > 0 : !among.includes(picked))
-      this.#record.fail("a pick is a member", `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`);
+      this.#record.fail(
+        "pick returns a group member",
+        `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`,
+      );
     return picked;
   }
 }

@@ -66,7 +66,7 @@ export class DeliveryChecker {
       if (this.#leftAtMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
         this.#record.fail(
-          "who hears a message knows what its sender wrote before",
+          "a receiver sees the sender's earlier writes",
           `that ${from} is in ${group}, on ${node.id}`,
         );
     }
@@ -96,16 +96,17 @@ export class DeliveryChecker {
   delivered(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
     const record = this.#record;
     if (!isNumberedMessage(message)) {
-      record.fail("messages come as they were sent", `${JSON.stringify(message)} to ${to}`);
+      record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${to}`);
       return undefined;
     }
     const { from, number } = message;
     record.observe(to, `hears ${number} of ${from}`);
-    if (sender !== from) record.fail("messages tell who sent them", `${from} as ${sender}, to ${to}`);
+    if (sender !== from) record.fail("messages carry the right sender", `${from} as ${sender}, to ${to}`);
     this.checkOrder(message, to, false);
     const key = `${from} ${to} ${number}`;
     this.#delivered.add(key);
-    if (this.#excluded.has(key)) record.fail("who is spared hears nothing", `${number} of ${from}, to ${to}`);
+    if (this.#excluded.has(key))
+      record.fail("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
     return message;
   }
 
@@ -119,7 +120,7 @@ export class DeliveryChecker {
     const lastReceived = this.#lastReceived.get(pair) ?? 0;
     if (number < lastReceived || (number === lastReceived && !mayRepeat))
       this.#record.fail(
-        "messages of a pair keep their order and come once",
+        "messages from one sender arrive in order, once",
         `${number} after ${lastReceived}, ${pair}`,
       );
     this.#lastReceived.set(pair, number);
@@ -192,7 +193,7 @@ export class DeliveryChecker {
     const record = this.#record;
     if (!record.wasDisturbed(diedAtMs, diedAtMs + MARGIN_MS, [nameOfNode(nodeOfPid(to))]))
       record.fail(
-        "what was flushed outlives its node",
+        "a flushed message survives its node's crash",
         `${number} of ${from} to ${to}, sent at ${atMs.toFixed(1)} ms`,
       );
   }
@@ -204,10 +205,10 @@ export class DeliveryChecker {
       !this.#isRunning(to) ||
       (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MARGIN_MS ||
       this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(to), atMs);
-    if (mayBeLost) record.cover("a message was lost, with cause");
+    if (mayBeLost) record.cover("a fault loses a message");
     else
       record.fail(
-        "no message is lost when nothing goes wrong",
+        "no message is lost without faults",
         `${number} of ${from} to ${to}, sent at ${atMs.toFixed(1)} ms by ${nameOfNode(nodeOfPid(from))}`,
       );
   }

@@ -39,15 +39,12 @@ export class MessagingOperations {
     promises.watch(member, `call ${numbered.number} of ${from}`, node.call(address, numbered, { from }), {
       result: (value) => {
         if (value !== numbered.number || handlerThrowsOn(numbered.number))
-          this.#record.fail(
-            "a call is answered by what its handler returned",
-            `${numbered.number}: ${value}`,
-          );
+          this.#record.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
         this.#record.cover("a call is answered");
       },
       error: ({ code, message }) => {
         if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
-          this.#record.fail("a call fails only where its handler does", `${numbered.number}: ${message}`);
+          this.#record.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
       },
     });
   }
@@ -69,9 +66,9 @@ export class MessagingOperations {
     if (!this.#trySend(() => (count = node.groups.publish(group, numbered, { from, except, only })))) return;
     for (const pid of all) if (!isRecipient(pid)) this.#programs.delivery.expectNotDelivered(numbered, pid);
     if (count !== members.length)
-      this.#record.fail("a publish is for every member", `${count} of ${members.length} in ${group}`);
+      this.#record.fail("a publish targets every member", `${count} of ${members.length} in ${group}`);
     for (const pid of members) this.#expect(program, numbered, pid, group);
-    if (count > 1) this.#record.cover("a publish to several");
+    if (count > 1) this.#record.cover("a publish has several recipients");
   }
 
   /** Calls all members of a group, and checks that each has its own reply or failure. */
@@ -91,15 +88,12 @@ export class MessagingOperations {
           const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
           if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
             this.#record.fail(
-              "everybody who is called has an outcome",
+              "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
           if (replies.some(({ value }) => value !== numbered.number || handlerThrowsOn(numbered.number)))
-            this.#record.fail(
-              "a call is answered by what its handler returned",
-              `${numbered.number} in ${group}`,
-            );
-          if (replies.length > 1) this.#record.cover("several answer one call");
+            this.#record.fail("a call returns its handler's result", `${numbered.number} in ${group}`);
+          if (replies.length > 1) this.#record.cover("a multicall gets several replies");
         },
       },
     );
@@ -129,10 +123,10 @@ export class MessagingOperations {
           const outcomes = [...replies.map(({ pid }) => pid), ...failed];
           if (outcomes.toSorted().join() !== addresses.toSorted().join())
             this.#record.fail(
-              "everybody who is called has an outcome",
+              "a multicall has an outcome per target",
               `${outcomes.join()} of ${addresses.join()}`,
             );
-          if (replies.length > 0 && failures.length > 0) this.#record.cover("some answer and some cannot");
+          if (replies.length > 0 && failures.length > 0) this.#record.cover("a multicall partly fails");
           for (const pid of addresses) {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
@@ -145,7 +139,7 @@ export class MessagingOperations {
               this.#record.wasDisturbed(nowMs, this.#record.world.nowMs, [member.name]);
             if (failed.includes(pid) ? !mayFail : !wasRunning.has(pid))
               this.#record.fail(
-                "who runs answers, and nobody else",
+                "exactly the running targets reply",
                 `${pid} to ${numbered.number} of ${from}`,
               );
           }
@@ -165,7 +159,7 @@ export class MessagingOperations {
       run();
       return true;
     } catch (error) {
-      this.#record.fail("a send is taken", String(error));
+      this.#record.fail("a send does not throw", String(error));
       return false;
     }
   }

@@ -27,7 +27,7 @@ export class MetadataUpdateChecker {
       if (name !== UPDATED_NAME) return;
       this.#acknowledged.push({ number, holder: pid });
       if (!listOf(meta).includes(number))
-        this.#record.fail("an update is made before it is answered", `${number} of ${JSON.stringify(meta)}`);
+        this.#record.fail("an update is applied before it resolves", `${number} of ${JSON.stringify(meta)}`);
     };
     return [names.update(name, (meta) => [...listOf(meta), number]), { result }];
   }
@@ -35,7 +35,7 @@ export class MetadataUpdateChecker {
   atQuiescence(programs: readonly NodeProgram[]): void {
     const found = programs[0]?.node.names.whereis(UPDATED_NAME);
     const acknowledged = this.#acknowledged.filter(({ holder }) => holder === found?.pid);
-    if (acknowledged.length > 1) this.#record.cover("several update one name");
+    if (acknowledged.length > 1) this.#record.cover("concurrent updates of one name");
     const lost = acknowledged.filter(({ number }) => !listOf(found?.meta).includes(number));
     if (lost.length > 0)
       this.#record.fail(

@@ -84,7 +84,7 @@ export class MonitorChecker {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
-        this.#record.fail("a monitor that has fired is not cancelled", formatTarget(target));
+        this.#record.fail("a fired monitor cannot be cancelled", formatTarget(target));
       if (isCancelled) watch.state = "cancelled";
     });
   }
@@ -92,9 +92,9 @@ export class MonitorChecker {
   /** Monitors a name that has no holder. The monitor must fire at once. */
   #monitorUnheldName({ node, member }: NodeProgram, name: string): void {
     const monitor = node.monitor({ name });
-    if (monitor.cancel()) this.#record.fail("a monitor that has fired is not cancelled", `of ${name}`);
+    if (monitor.cancel()) this.#record.fail("a fired monitor cannot be cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
-      this.#record.cover("a name that nobody holds is monitored");
+      this.#record.cover("an unregistered name is monitored");
       if (reason.kind !== "noSuchProcess")
         this.#record.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
     });
@@ -123,7 +123,7 @@ export class MonitorChecker {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     // A stopping node must not fire monitors for its own processes. Return early, because its tables are closed.
     if ("pid" in target && down.reason.kind === "shutdown" && node === program.node.id) {
-      record.fail("a node is not told of its own stop", formatTarget(target));
+      record.fail("a node's own stop fires none of its monitors", formatTarget(target));
       return;
     }
     if ("pid" in target) {

@@ -64,19 +64,19 @@ export class NameClaimChecker {
         if (!(error instanceof TimeoutError)) throw error;
         claim.state = "cancelled";
         if (by === "signal" && error !== reason)
-          this.#record.fail("who gives up is told its own reason", `${meta}: ${error.message}`);
+          this.#record.fail("a cancelled caller gets its abort reason", `${meta}: ${error.message}`);
         this.#checkTimeoutIsJustified(claim);
       },
     );
     const settled = registered.finally(() => {
       if (!cancellation.signal.aborted && cancellation.listeners > 0)
-        this.#record.fail("who has ended lets go of its signal", meta);
+        this.#record.fail("abort listeners are removed after use", meta);
     });
     this.#programs.promises.watch(member, meta, settled, {
       error: (error) => {
         claim.state = "refused";
         if (waits && error instanceof NameTakenError)
-          this.#record.fail("who waits for a name is not refused it", `${name}: ${error.message}`);
+          this.#record.fail("a waiting registration is not refused", `${name}: ${error.message}`);
       },
     });
   }
@@ -102,17 +102,17 @@ export class NameClaimChecker {
     const hasExpectedMeta =
       meta === claim.meta || this.#programs.resolverChecker.matchesLastVerdict(name, pid, meta);
     if (name !== operation.name || pid !== claim.pid || !hasExpectedMeta)
-      this.#record.fail("a registration is what was asked for", `${name}, ${pid}, ${JSON.stringify(meta)}`);
+      this.#record.fail("a registration matches its request", `${name}, ${pid}, ${JSON.stringify(meta)}`);
     const others = this.#claims.filter(
       (other) => other !== claim && other.pid !== pid && this.#holds(other, name) && !other.mayBeReleased,
     );
     if (others.length > 0 && isPartitionFreePlan(this.#record.plan))
-      this.#record.fail("one at a time holds a name", `${name}: ${pid}, and ${others[0]?.pid}`);
+      this.#record.fail("a name has one holder at a time", `${name}: ${pid}, and ${others[0]?.pid}`);
     claim.state = "held";
     claim.mayBeReleased = this.#releases.some(
       (release) => release.name === name && release.pid === pid && release.untilMs >= claim.atMs,
     );
-    this.#record.cover(operation.waits ? "a name is had by who waits" : "a name is had at once");
+    this.#record.cover(operation.waits ? "a name is acquired after waiting" : "a name is acquired at once");
     program.member.clock.after(operation.keepsMs, () => {
       if (program.member.state !== "running" || claim.state !== "held") return;
       for (const each of this.#claims)
@@ -137,12 +137,12 @@ export class NameClaimChecker {
   #checkTimeoutIsJustified({ atMs, operation, meta, pid }: Claim): void {
     const { isLossless, world } = this.#record;
     const { name, withinMs } = operation;
-    this.#record.cover("a name is waited for in vain");
+    this.#record.cover("waiting for a name times out");
     if (!isLossless || withinMs < NAME_HANDOVER_MS || !this.#programs.isRunning(pid)) return;
     if (this.#claims.some((other) => this.#holds(other, name))) return;
     const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));
     if (world.nowMs - freeSinceMs > NAME_HANDOVER_MS)
-      this.#record.fail("who waits for a name has its turn", `${meta}: ${name} is free`);
+      this.#record.fail("a waiting registration gets a free name", `${meta}: ${name} is free`);
   }
 
   /** When the last holder of this name exited. */

@@ -14,7 +14,7 @@ import { FilteredWatchChecker } from "./filtered-watches.ts";
 import { ConcurrencyChecker } from "./handler-concurrency.ts";
 import { DeliveryChecker } from "./message-delivery.ts";
 import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
-import { checkNotAlone } from "./node-start.ts";
+import { checkStartFoundPeer } from "./node-start.ts";
 import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
 import { checkRejectsAfterStop, LOW_LIMITS } from "./rejected-operations.ts";
@@ -136,7 +136,7 @@ export class NodePrograms {
       isAborted = true;
     });
     void process.exited.then((reason) => {
-      if (!isAborted) this.#record.fail("the signal of who has ended is aborted", process.pid);
+      if (!isAborted) this.#record.fail("an exited process's signal is aborted", process.pid);
       this.#onExited(program, process, reason);
     });
   }
@@ -164,7 +164,7 @@ export class NodePrograms {
     this.#cleaningUp.add(process.pid);
     try {
       node.groups.join("too late", process);
-      this.#record.fail("who drains takes no new work", process.pid);
+      this.#record.fail("a draining node accepts no new work", process.pid);
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
@@ -183,9 +183,9 @@ export class NodePrograms {
     this.#lastExited.set(`${program.member.name} ${index}`, process.pid);
     process.exit(reason);
     if (program.node.names.namesOf(process.pid).length > 0)
-      this.#record.fail("the dead hold no names on their own node", process.pid);
+      this.#record.fail("an exited process holds no local names", process.pid);
     if (program.node.groups.groupsOf(process.pid).length > 0)
-      this.#record.fail("the dead are in no group on their own node", process.pid);
+      this.#record.fail("an exited process is in no local group", process.pid);
     this.spawn(program, index);
   }
 
@@ -203,7 +203,7 @@ export class NodePrograms {
       this.#drains.set(member, { begunMs, endedMs });
       for (const pid of this.#cleaningUp)
         if (record.members.get(nodeOfPid(pid)) === member)
-          record.fail("who drains waits for its processes", pid);
+          record.fail("a draining node waits for its processes", pid);
     }
     record.observe(member.name, "has stopped");
     // A stop this slow means that the handover timed out, which counts as a fault.
@@ -214,7 +214,7 @@ export class NodePrograms {
     const record = this.#record;
     record.members.set(node.id, member);
     record.observe(member.name, "has joined");
-    checkNotAlone(record, member, node);
+    checkStartFoundPeer(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
     const views = new WatchViews(
@@ -329,7 +329,7 @@ export class NodePrograms {
     else
       record.fail(
         worst === "survivable"
-          ? "a short fault of a link between servers downs no node"
+          ? "a brief server link fault marks no node down"
           : "no healthy node is declared down",
         `${event.node.id} by ${member.name}: ${JSON.stringify(event.reason)}`,
       );

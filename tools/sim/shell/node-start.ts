@@ -6,7 +6,7 @@ import type { RunRecord } from "./run-record.ts";
 const RECOVERY_MS = 1_000;
 
 /** A node that has just joined must know another node, if one is running that it could reach. */
-export function checkNotAlone(record: RunRecord, member: NodeInstance, node: ClusterNode): void {
+export function checkStartFoundPeer(record: RunRecord, member: NodeInstance, node: ClusterNode): void {
   const { plan, world } = record;
   if (plan.network === undefined) return;
   const reachable = world.present.find(
@@ -18,5 +18,5 @@ export function checkNotAlone(record: RunRecord, member: NodeInstance, node: Clu
   if (reachable === undefined) return;
   record.cover("a node starts while a peer is reachable");
   if (node.nodes().every(({ id }) => id === node.id))
-    record.fail("a start never ends alone while a peer is reachable", `${node.id} missed ${reachable.name}`);
+    record.fail("a starting node finds a reachable peer", `${node.id} missed ${reachable.name}`);
 }

@@ -216,7 +216,7 @@ export class OperationRunner {
     const result = (registration: Registration): void => {
       onGranted();
       if (registration.name !== name || registration.pid !== pid)
-        this.#record.fail("a registration is what was asked for", `${label}: ${registration.pid}`);
+        this.#record.fail("a registration matches its request", `${label}: ${registration.pid}`);
       this.#record.cover(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
         this.#record.cover(`${kind} for a process of another node`);
@@ -257,7 +257,7 @@ export class OperationRunner {
     this.#record.observe(member.name, `${operation.kind} ${group}: ${expected}`);
     if (expected > 1) this.#record.cover("a process joined a group more than once");
     if (joins() !== expected)
-      this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, in truth ${expected}`);
+      this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, expected ${expected}`);
   }
 
   /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */

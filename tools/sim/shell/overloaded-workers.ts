@@ -87,7 +87,10 @@ export class OverloadedWorkerChecker {
     for (const { id, isExiting, process } of this.#workers) {
       const { state } = this.#record.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
       if (state === "running" && process.signal.aborted !== isExiting)
-        this.#record.fail("a process ends when it should", `${id} ${isExiting ? "runs" : "has ended"}`);
+        this.#record.fail(
+          "a process exits exactly when expected",
+          `${id} ${isExiting ? "runs" : "has ended"}`,
+        );
     }
   }
 
@@ -143,11 +146,11 @@ export class OverloadedWorkerChecker {
     this.#record.observe(id, `begins ${number}, having missed ${missed}`);
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
     if (signal.aborted || (worker.isExiting && this.#programs.handlers.limitOf(process.pid) === 1))
-      this.#record.fail("who has ended begins nothing", `${id}: ${number}`);
-    if (missed > 0) this.#record.cover("a process is told what it missed");
+      this.#record.fail("an exited process starts no handler", `${id}: ${number}`);
+    if (missed > 0) this.#record.cover("a process gets a missed count");
     if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
       this.#record.fail(
-        "a process is told how many messages are missing, and where",
+        "dropped messages are reported at the position of the gap",
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
@@ -215,7 +218,7 @@ export class OverloadedWorkerChecker {
 
   #failOutcome({ tasks, id }: Worker, number: number, what: string): void {
     this.#record.fail(
-      "a call has the outcome of what its handler did",
+      "a call's outcome matches its handler's result",
       `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
     );
   }

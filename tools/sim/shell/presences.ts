@@ -80,7 +80,7 @@ export class PresenceChecker {
         this.#failPresence(
           operation,
           process,
-          `${result.phx_ref} after ${result.phx_ref_prev}, in truth ${before?.ref}`,
+          `${result.phx_ref} after ${result.phx_ref_prev}, expected ${before?.ref}`,
         );
       keys.set(key, { meta, ref: result.phx_ref });
     } catch (error) {
@@ -112,8 +112,8 @@ export class PresenceChecker {
     const differing = firstDifference(new Map(expected), new Map(found));
     if (differing !== undefined)
       this.#record.fail(
-        "a presence is what was said last",
-        `${topic}, ${pid}: ${differing.right}, in truth ${differing.left}`,
+        "a presence shows its latest update",
+        `${topic}, ${pid}: ${differing.right}, expected ${differing.left}`,
       );
   }
 
@@ -123,15 +123,15 @@ export class PresenceChecker {
     const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
     const listed = new Map(presenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
-    if (truth.size > 1) this.#record.cover("a topic that nobody watches is listed");
+    if (truth.size > 1) this.#record.cover("an unwatched topic is listed");
     if (differing !== undefined)
       this.#record.fail(
-        "a list of presences is what members say",
-        `${differing.key} on ${member.name}: ${differing.right}, in truth ${differing.left}`,
+        "the presence list matches the group's members",
+        `${differing.key} on ${member.name}: ${differing.right}, expected ${differing.left}`,
       );
   }
 
   #failPresence({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
-    this.#record.fail("a presence is what was said last", `${how} ${topic} ${key} of ${pid}: ${what}`);
+    this.#record.fail("a presence shows its latest update", `${how} ${topic} ${key} of ${pid}: ${what}`);
   }
 }

@@ -42,15 +42,15 @@ export class PromiseTracker {
       (error: unknown) => {
         tracked.isSettled = true;
         if (!(error instanceof RollcallError)) {
-          record.fail("every error has a class", `${what} on ${member.name}: ${String(error)}`);
+          record.fail("every error is a RollcallError", `${what} on ${member.name}: ${String(error)}`);
           return;
         }
         record.observe(member.name, `${what}: ${error.code}`);
         record.cover(`${what.split(" ")[0]} fails: ${error.code}`);
         if (error.code === "INVARIANT")
-          record.fail("no rule of the library is broken", `${what} on ${member.name}: ${error.message}`);
+          record.fail("no internal invariant is violated", `${what} on ${member.name}: ${error.message}`);
         if (error.code === "TIMEOUT" && record.isLossless)
-          record.fail("nobody waits long when all is well", `${what} on ${member.name}: ${error.message}`);
+          record.fail("no request times out without faults", `${what} on ${member.name}: ${error.message}`);
         check.error?.(error);
       },
     );

@@ -98,9 +98,9 @@ export class PubSubChecker {
             topic,
             (message, context) => {
               if (context.topic !== topic)
-                this.#record.fail("a listener is told the topic", `${context.topic}, not ${topic}`);
+                this.#record.fail("a listener receives the right topic", `${context.topic}, not ${topic}`);
               if (period.untilMs !== undefined)
-                this.#record.fail("who has unsubscribed is not called any more", subscriber.id);
+                this.#record.fail("an unsubscribed listener is not called", subscriber.id);
               return this.#runListener(subscriber, as === "slow", message, context);
             },
             { signal, mailbox: as === "slow" ? SLOW_MAILBOX : undefined },
@@ -156,7 +156,7 @@ export class PubSubChecker {
       only,
       spared: spared?.subscriber.id,
     };
-    if (spared !== undefined) this.#record.cover("a listener does not hear what is said in its place");
+    if (spared !== undefined) this.#record.cover("a broadcast excludes a listener");
     this.#broadcasts.set(keyOf(sent), { sent, atMs: this.#record.world.nowMs });
     this.#record.observe(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
     this.#expect(program, sent);
@@ -166,7 +166,7 @@ export class PubSubChecker {
       else if (how === "local") topics.localBroadcast(topic, sent);
       else if (to !== undefined) topics.directBroadcast(to, topic, sent);
     } catch (error) {
-      this.#record.fail("a broadcast is taken", String(error));
+      this.#record.fail("a broadcast does not throw", String(error));
     }
     this.#record.cover(`broadcasts: ${how}`);
   }
@@ -195,7 +195,7 @@ export class PubSubChecker {
   ): void {
     const subscriber = this.#processes.get(pid);
     if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
-    else this.#record.fail(ONLY_SUBSCRIBERS, `${pid}: ${keyOf(message)} of ${message.topic}`);
+    else this.#record.fail(ONLY_SUBSCRIBERS_RULE, `${pid}: ${keyOf(message)} of ${message.topic}`);
   }
 
   atQuiescence(programs: readonly NodeProgram[]): void {
@@ -206,8 +206,11 @@ export class PubSubChecker {
         .reduce((sum, { missed }) => sum + missed, 0);
       const { mailboxFull } = node.stats().messages;
       if (reported > mailboxFull || (reported < mailboxFull && !this.#mayHaveUnreportedMisses.has(member)))
-        this.#record.fail("what is missed adds up", `${reported} told on ${node.id}, of ${mailboxFull}`);
-      if (reported > 0) this.#record.cover("a slow listener is told what it missed");
+        this.#record.fail(
+          "missed counts match dropped messages",
+          `${reported} reported on ${node.id}, of ${mailboxFull}`,
+        );
+      if (reported > 0) this.#record.cover("a slow listener gets a missed count");
     }
     this.#checkSubscriptionCounts(programs);
   }
@@ -219,7 +222,7 @@ export class PubSubChecker {
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): Promise<void> {
     if (!isTopicMessage(message)) {
-      this.#record.fail("messages come as they were sent", `${JSON.stringify(message)} to ${subscriber.id}`);
+      this.#record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${subscriber.id}`);
       return;
     }
     this.#checkReceived(subscriber, message, context);
@@ -239,29 +242,29 @@ export class PubSubChecker {
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.observe(subscriber.id, `hears ${key} in ${sent.topic}`);
     subscriber.missed += missed;
-    if (missed > 0) this.#checkMissedAreEarlier(subscriber, sent);
+    if (missed > 0) this.#checkMissedReportedFirst(subscriber, sent);
     const times = (subscriber.received.get(key) ?? 0) + 1;
     subscriber.received.set(key, times);
     const sentAtMs = this.#broadcasts.get(key)?.atMs ?? nowMs;
     const allowed = subscriber.periods.filter(
       ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
     ).length;
-    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS, what);
-    else if (times > allowed) record.fail("what is broadcast comes once for each subscription", what);
-    if (times > 1) record.cover("who subscribes twice hears twice");
+    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS_RULE, what);
+    else if (times > allowed) record.fail("a broadcast arrives once per subscription", what);
+    if (times > 1) record.cover("two subscriptions each get a message");
     this.#delivery.checkOrder(sent, subscriber.id, times > 1);
     if (from !== (sent.how === "others" && sent.spared === undefined ? sent.from : undefined))
-      record.fail("messages tell who sent them", `${what}, as of ${from}`);
-    if (isExcluded(subscriber, sent)) record.fail("who says it does not hear it", what);
+      record.fail("messages carry the right sender", `${what}, as of ${from}`);
+    if (isExcluded(subscriber, sent)) record.fail("a broadcast skips its excluded sender", what);
     if (sent.only !== undefined && sent.only !== subscriber.node)
-      record.fail("only the node that is meant hears it", `${what}, not ${sent.only}`);
+      record.fail("a broadcast reaches only its target node", `${what}, not ${sent.only}`);
   }
 
   /**
    * Checks that only earlier messages are reported as missed. This works only for local senders, because remote
    * messages can be delayed.
    */
-  #checkMissedAreEarlier(subscriber: Subscriber, current: TopicMessage): void {
+  #checkMissedReportedFirst(subscriber: Subscriber, current: TopicMessage): void {
     if (nodeOfPid(current.from) !== subscriber.node) return;
     let notReceived = 0;
     for (const [key, { sent }] of this.#broadcasts) {
@@ -271,8 +274,8 @@ export class PubSubChecker {
     }
     if (subscriber.missed > notReceived)
       this.#record.fail(
-        "what is missed comes before what is heard",
-        `${subscriber.missed} told to ${subscriber.id} before ${keyOf(current)}, of ${notReceived}`,
+        "missed messages are reported before later ones arrive",
+        `${subscriber.missed} reported to ${subscriber.id} before ${keyOf(current)}, of ${notReceived}`,
       );
   }
 
@@ -308,13 +311,13 @@ export class PubSubChecker {
         !this.#isAlive(subscriber) ||
         this.#delivery.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
       )
-        record.cover("a broadcast was lost, with cause");
+        record.cover("a fault loses a broadcast");
       else lost.push(`${keyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
     if (lost.length > subscriber.missed)
       record.fail(
-        "no broadcast is lost when nothing goes wrong",
-        `${lost.join("; ")}: to ${subscriber.id}, which was told of ${subscriber.missed}`,
+        "no broadcast is lost without faults",
+        `${lost.join("; ")}: to ${subscriber.id}, whose missed count is ${subscriber.missed}`,
       );
   }
 
@@ -333,7 +336,7 @@ export class PubSubChecker {
       const others = extraProcesses.filter(({ signal }) => !signal.aborted).length;
       const allowed = this.#record.plan.processes + others + listeners + (isLive(live) ? 1 : 0);
       if (processes !== allowed)
-        this.#record.fail("no process is left behind", `${processes} on ${node.id}, of ${allowed}`);
+        this.#record.fail("subscriptions leak no process", `${processes} on ${node.id}, of ${allowed}`);
       for (const topic of TOPICS) {
         const expected = live.some((each) => each.topic === topic) ? 1 : 0;
         for (const other of programs) {
@@ -341,7 +344,7 @@ export class PubSubChecker {
           const found = members.filter((each) => each.node === node.id).length;
           if (found !== expected)
             this.#record.fail(
-              "who has subscribers is known everywhere",
+              "all nodes know which nodes have subscribers",
               `${topic} of ${node.id} on ${other.node.id}: ${found}, not ${expected}`,
             );
         }
@@ -369,7 +372,7 @@ export class PubSubChecker {
   }
 }
 
-const ONLY_SUBSCRIBERS = "only who subscribes to a topic hears it";
+const ONLY_SUBSCRIBERS_RULE = "only a topic's subscribers receive its messages";
 
 function isExcluded({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
   return spared === undefined ? how === "others" && pid === from : id === spared;

@@ -16,7 +16,7 @@ const COVERAGE_BY_COUNTER = [
   ["tables.gaps", "repaired: tables.gaps"],
   ["tables.repairs", "repaired: tables.repairs"],
   ["monitors.repairs", "repaired: monitors.repairs"],
-  ["membership.rejoins", "a node was met again"],
+  ["membership.rejoins", "a node rejoins"],
   ["membership.refutations", "a suspicion was refuted"],
 ] as const;
 
@@ -62,7 +62,7 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
   for (const { program, scope } of others)
     checkEqual(
       record,
-      "all who have a scope open agree on it",
+      "all nodes that opened a scope agree on it",
       first.program,
       expected,
       program,
@@ -75,13 +75,13 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
 }
 
 /** Checks that no node, timer or subscription remains after all nodes have been stopped. */
-export function checkNothingLeft(record: RunRecord): void {
+export function checkNoLeaksAfterStop(record: RunRecord): void {
   const { clock, network, present } = record.world;
   if (present.length > 0)
     record.fail("every node stops", present.map(({ name, state }) => `${name} is ${state}`).join());
-  if (clock.pending > 0) record.fail("a stop leaves no timer", `${clock.pending} are set`);
+  if (clock.pending > 0) record.fail("a stopped node leaks no timer", `${clock.pending} timers are set`);
   if (network.subscriptions > 0)
-    record.fail("a stop leaves no subscription", `${network.subscriptions} are left`);
+    record.fail("a stopped node leaks no subscription", `${network.subscriptions} are left`);
 }
 
 function checkMembership(record: RunRecord, { node }: NodeProgram, all: readonly NodeProgram[]): void {
@@ -114,7 +114,7 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
     record.fail("no work is left unfinished", `${what} on ${node.id}`);
   for (const [counter, point] of COVERAGE_BY_COUNTER)
     if ((stats.cluster[counter] ?? 0) > 0) record.cover(point);
-  if (stats.frames.dropped.replayed > 0) record.cover("a copy of a frame was dropped");
+  if (stats.frames.dropped.replayed > 0) record.cover("a duplicate frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
   if (stats.frames.dropped.stale > 0) record.cover("a frame of an earlier connection was dropped");
   if (stats.resolverErrors > 0) record.cover("a resolver failed");
@@ -149,14 +149,14 @@ function checkGroupsMatchLocalMembers(
       for (const member of node.groups.localMembers(group)) {
         localEntries.set(...groupEntry(group, member));
         if (!isTopic && !programs.isRunning(member.pid as Pid))
-          record.fail("no member is dead", `${member.pid} in ${group}`);
+          record.fail("no group contains a dead process", `${member.pid} in ${group}`);
       }
     }
   }
   const differing = firstDifference(seen, localEntries);
   if (differing === undefined) return;
   const { key, left, right } = differing;
-  record.fail("groups are the union of each node's local members", `${key}: ${left}, in truth ${right}`);
+  record.fail("groups are the union of each node's local members", `${key}: ${left}, expected ${right}`);
 }
 
 function namesOf({ node }: NodeProgram): ReadonlyMap<string, string> {

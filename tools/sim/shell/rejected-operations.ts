@@ -41,16 +41,19 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
       refusal instanceof LimitExceededError && refusal.limit === kind && refusal.allowed === LOW_LIMITS[kind];
     if (!isExpectedError || before + undo.length !== LOW_LIMITS[kind])
       record.fail(
-        "a limit is reached at its number",
+        "a limit applies at its configured value",
         `${kind} on ${member.name}: ${undo.length} more than ${before}, then ${String(refusal)}`,
       );
     for (const each of undo) each();
     const after = node.stats()[kind];
     if (after !== before)
-      record.fail("what is given back is free again", `${kind} on ${member.name}: ${after}, not ${before}`);
+      record.fail(
+        "released capacity is available again",
+        `${kind} on ${member.name}: ${after}, not ${before}`,
+      );
   }
   filler.exit();
-  record.cover("limits are used up");
+  record.cover("limits are exhausted");
 }
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */
@@ -93,7 +96,7 @@ export function checkRejectsAfterStop(
   for (const [what, invoke] of all) {
     const expectBusClosed = (error: unknown): void => {
       if (!(error instanceof BusClosedError))
-        record.fail("who has stopped refuses everything", `${what} on ${member.name}: ${String(error)}`);
+        record.fail("a stopped node rejects every operation", `${what} on ${member.name}: ${String(error)}`);
     };
     try {
       const answer: unknown = invoke();

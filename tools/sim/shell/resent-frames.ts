@@ -5,7 +5,7 @@ import type { RunRecord } from "./run-record.ts";
 /** On a healthy connection, the bus confirms a frame within this time. */
 const BUS_CONFIRM_MS = 1_500;
 
-interface FirstSighting {
+interface FirstTransmission {
   readonly epoch: number;
   readonly atMs: number;
 }
@@ -14,7 +14,7 @@ interface FirstSighting {
 export class ResentFrameChecker {
   readonly #record: RunRecord;
   /** When each frame was first seen, by sender and sequence number. */
-  readonly #first = new Map<string, FirstSighting>();
+  readonly #first = new Map<string, FirstTransmission>();
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -35,7 +35,7 @@ export class ResentFrameChecker {
     this.#record.cover("a frame is sent again");
     if (!this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_MS, first.atMs + BUS_CONFIRM_MS, [from]))
       this.#record.fail(
-        "what the bus has taken is not sent again",
+        "a frame that the bus accepted is not resent",
         `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,
       );
   }

@@ -2,7 +2,7 @@ import type { NodeId } from "../../../src/kernel/ids.ts";
 import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { networkDelayMs, serverOfPlace } from "../network-bounds.ts";
+import { networkDelayMs, serverOfNode } from "../network-bounds.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";
@@ -45,7 +45,7 @@ export class RunRecord {
   /** The traffic checks. They run only for plans that define a network. */
   readonly traffic: TrafficChecker | undefined;
   readonly trace = new TraceHash();
-  readonly marks = new Set<string>();
+  readonly coveragePoints = new Set<string>();
   readonly injected = new Map<Fault["kind"], number>();
   /** Every node that has joined, by node ID. */
   readonly members = new Map<NodeId, NodeInstance>();
@@ -71,7 +71,7 @@ export class RunRecord {
       turnMs: plan.turnMs,
       frameBytes: plan.frameBytes,
       bytesPerSecond: network?.nodeBytesPerSecond,
-      serverOf: network && ((name) => nameOfServer(serverOfPlace(plan, nodeIndexOf(name)))),
+      serverOf: network && ((name) => nameOfServer(serverOfNode(plan, nodeIndexOf(name)))),
       onLog: tracer && ((source, what, kind) => tracer.line(source, what, kind)),
       onFrame: (frame) => {
         tracer?.frame(frame);
@@ -106,7 +106,7 @@ export class RunRecord {
   }
 
   cover(name: string): void {
-    this.marks.add(name);
+    this.coveragePoints.add(name);
   }
 
   /**

@@ -5,7 +5,7 @@ import { Violation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";
 import { NodePrograms } from "./node-programs.ts";
 import { OperationRunner } from "./operations.ts";
-import { checkNothingLeft, checkQuiescentState } from "./quiescence.ts";
+import { checkNoLeaksAfterStop, checkQuiescentState } from "./quiescence.ts";
 import { RunRecord } from "./run-record.ts";
 
 /**
@@ -19,13 +19,13 @@ const REPAIR_HOPS = 8;
 const FINAL_DELIVERY_MS = 500;
 const OUTBOUND_POLLS = 20;
 /** Time for `stop()` to finish and for the frames in flight to arrive. */
-const STOP_MS = 5_000;
+const STOP_DEADLINE_MS = 5_000;
 
 export interface ShellResult {
   readonly events: number;
   /** A fingerprint of everything that the programs observed, and of the final random state. */
   readonly hash: string;
-  readonly marks: ReadonlySet<string>;
+  readonly coveragePoints: ReadonlySet<string>;
   readonly injected: ReadonlyMap<Fault["kind"], number>;
   /** How often each kind of fault had an effect. */
   readonly effects: Readonly<Record<string, number>>;
@@ -38,9 +38,9 @@ export interface ShellResult {
  */
 export async function runShellSeed(
   plan: Plan,
-  options: { readonly tell?: Tracer | undefined } = {},
+  options: { readonly tracer?: Tracer | undefined } = {},
 ): Promise<ShellResult> {
-  const record = new RunRecord(plan, options.tell);
+  const record = new RunRecord(plan, options.tracer);
   const programs = new NodePrograms(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackOf(cause)));
   const restoreStacks = useFixedStacks();
@@ -49,7 +49,7 @@ export async function runShellSeed(
     await runPlan(record, programs);
   } catch (error) {
     // Expected API errors are caught where the call is made, so any other error here is a bug.
-    if (!(error instanceof Violation)) record.fail("no method throws by surprise", stackOf(error));
+    if (!(error instanceof Violation)) record.fail("no method throws unexpectedly", stackOf(error));
     else record.violation ??= error;
   } finally {
     guard.remove();
@@ -60,7 +60,7 @@ export async function runShellSeed(
   return {
     events,
     hash: record.trace.value,
-    marks: record.marks,
+    coveragePoints: record.coveragePoints,
     injected: record.injected,
     effects: { ...network.effects },
     ...(record.violation === undefined ? {} : { violation: record.violation }),
@@ -88,8 +88,8 @@ async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void>
   operations.atQuiescence();
   record.throwIfFailed();
   for (const member of world.present) void programs.stop(member);
-  await world.runFor(STOP_MS + record.networkMs);
-  checkNothingLeft(record);
+  await world.runFor(STOP_DEADLINE_MS + record.networkMs);
+  checkNoLeaksAfterStop(record);
   programs.promises.atQuiescence();
   record.throwIfFailed();
 }
@@ -104,7 +104,7 @@ async function checkOutbound(record: RunRecord, programs: NodePrograms): Promise
   }
   for (const { node } of waiting) {
     const { queuedBytes } = node.stats().outbound;
-    record.fail("nothing waits for a bus that has taken it", `${queuedBytes} bytes on ${node.id}`);
+    record.fail("the outbound queue empties", `${queuedBytes} bytes on ${node.id}`);
   }
 }
 

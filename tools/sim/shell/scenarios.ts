@@ -1,7 +1,7 @@
 import type { Fault, Operation, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
-import { KNOWN_TO_ALL_MS } from "./generate-rare-options.ts";
+import { PROPAGATION_MS } from "./generate-rare-options.ts";
 
 /** A scripted sequence of operations and faults that random generation would produce too rarely. */
 interface Scenario {
@@ -84,7 +84,7 @@ function generateFlushThenCrash(
   const node = picker.between(0, nodes - 1);
   const forMs = picker.between(50, 300);
   const latestMs = restAtMs - forMs - 200;
-  const atMs = picker.between(Math.min(KNOWN_TO_ALL_MS, latestMs), latestMs);
+  const atMs = picker.between(Math.min(PROPAGATION_MS, latestMs), latestMs);
   const sends = Array.from({ length: picker.between(2, 6) }, (): Operation => {
     const to = {
       owner: (node + picker.between(1, nodes - 1)) % nodes,
@@ -96,7 +96,8 @@ function generateFlushThenCrash(
   const backAtMs = atMs + forMs + picker.fraction() * delayMs[1];
   const outage: Fault = { kind: "disconnect", atMs, forMs, node, noticeMs: 0 };
   const flushed = { kind: "await", what: "flushed", node, thenDies: true } as const;
-  if (picker.chance(0.4)) return { operations: [...sends, { ...flushed, atMs: backAtMs }], faults: [outage] };
+  if (picker.withProbability(0.4))
+    return { operations: [...sends, { ...flushed, atMs: backAtMs }], faults: [outage] };
   const secondOutage: Fault = {
     ...{ kind: "disconnect", node, forMs: 150, noticeMs: picker.pick([20, 140]) },
     // Disconnect again during the round trip in which the node rediscovers its peers.
@@ -104,7 +105,7 @@ function generateFlushThenCrash(
   };
   return {
     operations: [...sends, { ...flushed, atMs: atMs + forMs - 1 }],
-    faults: picker.chance(0.5) ? [outage, secondOutage] : [outage],
+    faults: picker.withProbability(0.5) ? [outage, secondOutage] : [outage],
   };
 }
 
@@ -113,8 +114,8 @@ function generateFlushThenCrash(
  * exit before the member's removal arrives.
  */
 function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: Plan): Scenario {
-  const [node, watcher] = picker.chance(0.5) ? [0, 1] : [1, 0];
-  if (picker.chance(0.5)) return EMPTY_SCENARIO;
+  const [node, watcher] = picker.withProbability(0.5) ? [0, 1] : [1, 0];
+  if (picker.withProbability(0.5)) return EMPTY_SCENARIO;
   const atMs = picker.between(900, restAtMs - 1_000);
   const process = picker.between(0, processes - 1);
   return {
@@ -134,16 +135,16 @@ export function generateReregistrations(
   claims: readonly Operation[],
 ): Operation[] {
   return claims.flatMap((claim): Operation[] => {
-    if (claim.kind !== "register" || claim.owner !== claim.node || picker.chance(0.5)) return [];
+    if (claim.kind !== "register" || claim.owner !== claim.node || picker.withProbability(0.5)) return [];
     const atMs = claim.atMs + picker.between(50, 600);
-    if (picker.chance(0.5)) return [{ ...claim, atMs }];
+    if (picker.withProbability(0.5)) return [{ ...claim, atMs }];
     return [{ ...claim, kind: "takeover", atMs, process: (claim.process + 1) % processes }];
   });
 }
 
 /** A node transfers a name from a second node to a third, which has many other writes, and then calls `settled()`. */
 export function generateThirdPartyTransfer(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
-  if (nodes < 3 || picker.chance(0.5)) return [];
+  if (nodes < 3 || picker.withProbability(0.5)) return [];
   const node = picker.between(0, nodes - 1);
   const [from, to] = [(node + 1) % nodes, (node + 2) % nodes];
   const name = "third hand";

@@ -47,7 +47,7 @@ export class SecondScopeOperations {
           {
             result: () => {
               if (!delivery.wasDelivered(numbered, holder))
-                this.#record.fail("a call is answered by whom it was for", `${numbered.number} to ${holder}`);
+                this.#record.fail("a call is answered by its target", `${numbered.number} to ${holder}`);
             },
           },
         );
@@ -63,14 +63,11 @@ export class SecondScopeOperations {
             const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
             if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
               this.#record.fail(
-                "everybody who is called has an outcome",
+                "a multicall has an outcome per target",
                 `${outcomes.join()} of ${members.join()}, in a scope`,
               );
             if (handlerThrowsOn(numbered.number) && replies.length > 0)
-              this.#record.fail(
-                "a call is answered by what its handler returned",
-                `${numbered.number} in a scope`,
-              );
+              this.#record.fail("a call returns its handler's result", `${numbered.number} in a scope`);
           },
         });
         break;
@@ -80,6 +77,6 @@ export class SecondScopeOperations {
         this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SCOPE }));
         break;
     }
-    this.#record.cover(`aside: ${as}`);
+    this.#record.cover(`second scope: ${as}`);
   }
 }

@@ -83,7 +83,7 @@ export class SettledAndFlushedChecker {
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
-        record.cover("who waits for the others gives up");
+        record.cover("settled() or flushed() times out");
         return false;
       },
     );
@@ -95,7 +95,7 @@ export class SettledAndFlushedChecker {
           tookMs > SHORT_TIMEOUT_MS * 1.25 + 1 &&
           !record.wasDisturbed(atMs, record.world.nowMs, [member.name], member.name)
         )
-          record.fail("a caller waits no longer than it said", `${what} on ${member.name}: ${tookMs} ms`);
+          record.fail("a caller waits no longer than its timeout", `${what} on ${member.name}: ${tookMs} ms`);
         if (isDone) result();
       },
     });
@@ -106,9 +106,9 @@ export class SettledAndFlushedChecker {
     const record = this.#record;
     const expectDeliveryAfterCrash = this.#programs.delivery.expectDeliveryAfterCrash(node.id);
     return () => {
-      record.cover("the bus has it all");
+      record.cover("flushed() resolves");
       if (!thenDies || member.state !== "running") return;
-      record.cover("a node dies that has said it all");
+      record.cover("a node crashes after flushed()");
       expectDeliveryAfterCrash();
       record.recordFault([member.name], 0);
       // Drop the connection too, so that frames which have not reached the bus are lost.
@@ -135,12 +135,12 @@ export class SettledAndFlushedChecker {
     return () => {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
-      record.cover("a node has settled");
+      record.cover("settled() resolves");
       // Wait one tick, so that requests that were answered together with `settled()` have resolved too.
       record.world.clock.after(0, () => {
         const open = before.find(({ isSettled }) => !isSettled);
         if (open !== undefined && member.state === "running")
-          record.fail("who settles waits for what was asked before", `${open.what} on ${member.name}`);
+          record.fail("settled() waits for earlier requests", `${open.what} on ${member.name}`);
       });
       for (const other of this.#programs.all) {
         if (
@@ -171,12 +171,12 @@ export class SettledAndFlushedChecker {
         const left = releases.find(({ seen, isDone }) => isDone && isCurrent(other.node, seen));
         if (left !== undefined)
           record.fail(
-            "what was released is gone everywhere for who has settled",
+            "after settled(), released names are gone on all nodes",
             `${left.seen.name} of ${left.seen.pid}, on ${other.node.id}`,
           );
         if (missing.length > 0)
           record.fail(
-            "who has settled is known everywhere",
+            "after settled(), all nodes have the node's writes",
             `${missing.join()} of ${node.id}, on ${other.node.id}`,
           );
       }

@@ -106,7 +106,7 @@ export class TimedCallChecker {
     const outcome = reply.catch((error: unknown) => {
       if (!(error instanceof TimeoutError)) throw error;
       call.isCancelled = true;
-      this.#record.cover(`a caller gives up, by ${by}`);
+      this.#record.cover(`a call is abandoned, by ${by}`);
     });
     this.#programs.promises.watch(
       member,
@@ -118,7 +118,7 @@ export class TimedCallChecker {
       {
         result: (value) => {
           if (!call.isCancelled && (typeof value !== "string" || value.length !== answerBytes))
-            this.#record.fail("a call is answered by what its handler returned", `ask ${index}`);
+            this.#record.fail("a call returns its handler's result", `ask ${index}`);
         },
         error: (error) => {
           call.failure = error.code;
@@ -133,12 +133,11 @@ export class TimedCallChecker {
     const record = this.#record;
     const call = this.#calls[index];
     if (call === undefined || call.callee !== callee) {
-      record.fail("messages come as they were sent", `ask ${index} to ${callee}`);
+      record.fail("messages arrive unchanged", `ask ${index} to ${callee}`);
       return "";
     }
     record.observe(callee, `begins ask ${index}`);
-    if (call.hasStarted)
-      record.fail("messages of a pair keep their order and come once", `ask ${index} again`);
+    if (call.hasStarted) record.fail("messages from one sender arrive in order, once", `ask ${index} again`);
     call.hasStarted = true;
     const { nowMs } = record.world;
     this.#startedAtMs.set(callee, [...(this.#startedAtMs.get(callee) ?? []), nowMs]);
@@ -148,7 +147,7 @@ export class TimedCallChecker {
       !this.#mayHaveLostCancellation(call, call.settledAtMs)
     )
       record.fail(
-        "a call that is over is not begun",
+        "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
     this.#programs.handlers.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
@@ -163,12 +162,12 @@ export class TimedCallChecker {
     const waiting = this.#calls.filter(
       (call) => call.caller === caller && nodeOfPid(call.callee) === node && call.settledAtMs === undefined,
     );
-    if (waiting.length > 1) this.#record.cover("several calls end with their callee's node");
+    if (waiting.length > 1) this.#record.cover("several calls fail when a node goes down");
     caller.clock.after(1, () => {
       const stillPending = waiting.find(({ settledAtMs }) => settledAtMs === undefined);
       if (stillPending !== undefined)
         this.#record.fail(
-          "calls end when their callee's node is given up",
+          "calls fail when the callee's node goes down",
           `one to ${stillPending.callee}, of ${caller.name}`,
         );
     });
@@ -186,8 +185,8 @@ export class TimedCallChecker {
       const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
       if (record.wasDisturbed(atMs - FAULT_EFFECT_MS, atMs + operation.withinMs, names)) continue;
       const rule = hasStarted
-        ? "a caller is told why there is no answer"
-        : "a call begins while its caller waits";
+        ? "an unanswered call fails with its cause"
+        : "a call starts before its timeout";
       record.fail(rule, `ask ${index} to ${callee}`);
     }
   }
@@ -213,7 +212,7 @@ export class TimedCallChecker {
     )
       return;
     this.#record.fail(
-      "a caller waits no longer than it said",
+      "a caller waits no longer than its timeout",
       `ask ${index}: ${tookMs.toFixed(1)} ms, not ${operation.withinMs}`,
     );
   }
@@ -229,8 +228,8 @@ export class TimedCallChecker {
     )
       return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, endedAtMs + HANDLER_START_MS)) return;
-    record.cover("a callee ends while it is waited for");
-    if (isCancelled) record.fail("calls end when their callee does", `ask ${index} to ${callee}`);
+    record.cover("a callee exits during a call");
+    if (isCancelled) record.fail("calls fail when the callee exits", `ask ${index} to ${callee}`);
   }
 
   /** Checks that a draining node answers the calls it has already received before it stops. */
@@ -243,9 +242,9 @@ export class TimedCallChecker {
     if (atMs + (caller === member ? 0 : this.#record.maxDeliveryMs) >= drain.endedMs) return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, drain.endedMs)) return;
     // This coverage point is too rare to require in 1,000 runs.
-    record.cover("a node that drains was index before");
+    record.cover("a node drains with a call pending");
     if (failure === "NO_SUCH_PROCESS" || failure === "NODE_DOWN")
-      record.fail("who drains answers first", `ask ${index} to ${callee}: ${failure}`);
+      record.fail("a draining node answers pending calls", `ask ${index} to ${callee}: ${failure}`);
   }
 
   /** True if a fault could have separated caller and callee in this period. On the same node, they can only be paused. */
@@ -264,15 +263,15 @@ export class TimedCallChecker {
     const { network } = this.#record.world;
     if (hasStarted && operation.answerBytes >= network.maxPayload / 2)
       this.#record.cover("an answer is too large for the bus");
-    else this.#record.fail("a call fails only where its handler does", `ask ${index}: ${error.message}`);
+    else this.#record.fail("a call fails only if its handler throws", `ask ${index}: ${error.message}`);
   }
 
   /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
   #checkCallCycle(index: number, { atMs, callee, caller, callerRanConcurrently }: TimedCall): void {
     const record = this.#record;
-    record.cover("a call is refused as a circle");
+    record.cover("a call is rejected as a cycle");
     if (callerRanConcurrently)
-      record.fail("who does two things at once closes no circle", `ask ${index} to ${callee}`);
+      record.fail("concurrent calls are not mistaken for a cycle", `ask ${index} to ${callee}`);
     // A bus outage may have delayed the error.
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, record.world.nowMs)) return;
     const rejectedAtMs = record.world.nowMs - this.#record.maxDeliveryMs;
@@ -281,7 +280,7 @@ export class TimedCallChecker {
       ?.find((startedAtMs) => startedAtMs > atMs && startedAtMs < rejectedAtMs);
     if (movedOnAtMs !== undefined)
       record.fail(
-        "a call is a circle only while its callee is busy with what led to it",
+        "a call cycle is reported only while the callee is blocked in it",
         `ask ${index} to ${callee}, which went on at ${movedOnAtMs.toFixed(1)} ms`,
       );
   }

@@ -48,7 +48,7 @@ export class ShellTracer {
       .filter((word) => this.#knownSubjects.has(word) || PID.test(word));
     this.#onTraceLine({
       atMs: this.#nowMs(),
-      place: nodeIndexOf(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),
+      laneIndex: nodeIndexOf(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),
       kind,
       text: isProcess ? `${source} ${what}` : what,
       about: isProcess ? [source, ...about] : about,
@@ -58,7 +58,7 @@ export class ShellTracer {
   frame({ from, to, isLost, data }: ObservedFrame): void {
     const common = {
       atMs: this.#nowMs(),
-      place: nodeIndexOf(to),
+      laneIndex: nodeIndexOf(to),
       from: nodeIndexOf(from),
       kind: isLost ? "lost" : "receive",
     } as const;
@@ -115,6 +115,6 @@ function tryDecodePayload(payload: Uint8Array): unknown {
 
 /** The index in a node's name, or -1 if this is not a node's name. */
 function nodeIndexOf(name: string): number {
-  const place = /^n(\d+)$/.exec(name)?.[1];
-  return place === undefined ? -1 : Number(place);
+  const digits = /^n(\d+)$/.exec(name)?.[1];
+  return digits === undefined ? -1 : Number(digits);
 }

@@ -11,10 +11,10 @@ export const IDLE_MS = 5_000;
  * The most that an idle node may send to one peer in `IDLE_MS`: heartbeats, and a few checksums and round-trip
  * measurements.
  */
-const MAX_IDLE = { frames: 14, bytes: 4_000 } as const;
+const MAX_IDLE_TRAFFIC = { frames: 14, bytes: 4_000 } as const;
 
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
-const MAX_COPIES = 2;
+const MAX_COPIES_PER_ENTRY = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
 const SMALL_TABLE_ENTRIES = 10;
 
@@ -57,7 +57,7 @@ export class TrafficChecker {
     this.#idle = new Map();
     await this.#record.world.runFor(IDLE_MS);
     for (const [pair, { frames, bytes }] of this.#idle) {
-      if (frames > MAX_IDLE.frames || bytes > MAX_IDLE.bytes)
+      if (frames > MAX_IDLE_TRAFFIC.frames || bytes > MAX_IDLE_TRAFFIC.bytes)
         this.#record.fail(
           "an idle cluster goes quiet",
           `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_MS} ms`,
@@ -86,8 +86,11 @@ export class TrafficChecker {
         for (const { sequence } of message.entries) fetched.distinct.add(sequence);
         const { distinct, entries } = fetched;
         if (distinct.size > SMALL_TABLE_ENTRIES) record.cover("a large table is fetched");
-        if (entries > MAX_COPIES * distinct.size + SMALL_TABLE_ENTRIES)
-          record.fail("a table crosses a link about once", `${key}: ${entries} entries for ${distinct.size}`);
+        if (entries > MAX_COPIES_PER_ENTRY * distinct.size + SMALL_TABLE_ENTRIES)
+          record.fail(
+            "a table is sent over a link about once",
+            `${key}: ${entries} entries for ${distinct.size}`,
+          );
       }
     }
   }

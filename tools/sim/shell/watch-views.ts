@@ -135,7 +135,7 @@ export class WatchViews {
     if (differing === undefined) return;
     const { key, left, right } = differing;
     this.#record.fail(
-      "who watches knows what the tables hold",
+      "watch events add up to the node's tables",
       `${what} on ${this.#member.name}: ${key} is ${left}, watched as ${right}`,
     );
   }
@@ -152,15 +152,15 @@ export class WatchViews {
       let resyncs = { atMs: 0, count: 0 };
       for await (const event of events) {
         if (isFirst !== (event.kind === "state"))
-          record.fail("a watch starts with the state", `${what} on ${this.#member.name}: ${event.kind}`);
+          record.fail("a watch starts with a snapshot", `${what} on ${this.#member.name}: ${event.kind}`);
         isFirst = false;
         if (event.kind === "resync") {
-          record.cover("a reader falls behind");
+          record.cover("a watcher falls behind");
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
           // Stop reading, because an endless series of resyncs would block the simulation.
           if (resyncs.count > MAX_RESYNCS) {
-            record.fail("who falls behind is told the state once", `${what} on ${this.#member.name}`);
+            record.fail("a slow watcher gets a single resync", `${what} on ${this.#member.name}`);
             return;
           }
         }
@@ -234,7 +234,7 @@ export class WatchViews {
       case "left":
         this.#exitReasons.checkReported(this.#member.name, event.member.pid, event.reason);
         if (!this.groups.delete(groupEntry(event.group, event.member)[0]))
-          this.#record.fail("only who joined leaves", `${event.group} on ${this.#member.name}`);
+          this.#record.fail("only a member leaves a group", `${event.group} on ${this.#member.name}`);
         return;
     }
   }
@@ -252,12 +252,12 @@ export class WatchViews {
     if (leaves.length > 1) this.#record.cover("a diff of several leaves");
     for (const [key, entry] of joins) {
       if (this.presences.has(key))
-        this.#record.fail("who is there does not join", `${entry} on ${this.#member.name}`);
+        this.#record.fail("an existing presence does not join again", `${entry} on ${this.#member.name}`);
       this.presences.set(key, entry);
     }
     for (const [key, entry] of leaves) {
       if (!this.presences.delete(key))
-        this.#record.fail("only who is there leaves", `${entry} on ${this.#member.name}`);
+        this.#record.fail("only an existing presence leaves", `${entry} on ${this.#member.name}`);
     }
   }
 

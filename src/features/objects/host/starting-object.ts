@@ -228,8 +228,9 @@ export class StartingObject implements WaitGraphNode {
         request.refuse(this.noRoom ?? [NOT_STARTED, cause]);
       else this.#enqueue(request);
     }
-    // A hook that never returns must not keep memory from others. If it does return, `obtainState` looks for room.
-    if (this.turns.length > 0 || this.#reservedForHookBytes === 0) return;
+    // A hook that outlasts a caller may never return, and must not keep memory from others while new callers keep coming. If it
+    // does return, `obtainState` looks for room. A repeated hook has returned before, so it keeps its memory while it is awaited.
+    if (this.#reservedForHookBytes === 0 || (this.#knownBytes > 0 && this.turns.length > 0)) return;
     this.#knownBytes = 0;
     this.reserve(OBJECT_BYTES);
     this.awaitHook();

@@ -144,6 +144,26 @@ test("a hanging state() releases its reserved memory once no caller is waiting",
   await shells.run(8_000);
 });
 
+test("a hanging state() releases its reserved memory although callers keep retrying", async () => {
+  const { node, shells, sleep, store } = await start(0);
+  const Doc = defineObject("doc", {
+    state: (key) => (`${key}`.startsWith("hung") ? sleep(8_000).then(() => PAGE) : PAGE),
+    calls: { look: () => sleep(100) },
+  });
+  node.host(Doc, { store });
+  await shells.until(node.object(Doc, "first").look());
+  const lookAt = (prefix: string, count: number) =>
+    upTo(count).map((key) => node.object(Doc, `${prefix} ${key}`, { timeoutMs: 500 }).look());
+  // The calls overlap, so each hanging object always has a waiting caller.
+  const retrying = Promise.all(
+    upTo(20).map((round) => sleep(Number(round) * 200).then(() => Promise.allSettled(lookAt("hung", 60)))),
+  );
+  await shells.run(3_000);
+  expect(await shells.until(Promise.all(lookAt("quick", 10)))).toHaveLength(10);
+  await shells.until(retrying);
+  await shells.run(8_000);
+});
+
 test("slow calls from onStop hooks are all served, within twice the memory limit", async () => {
   const { measure, node, seen, shells, sleep, store } = await start(0);
   const Archive = defineObject("archive", {

@@ -13,7 +13,34 @@ import type {
   Result,
 } from "../features/objects/types.ts";
 import type { Role, Singleton, SingletonOptions, Started } from "../features/singleton/types.ts";
-import type { CoreNode } from "../node/types.ts";
+import type { NodeId } from "../kernel/ids.ts";
+import type { NodeEvent, NodeView } from "../monitor/types.ts";
+import type { StrictNames } from "../node/strict/types.ts";
+import type {
+  Address,
+  CallOptions,
+  DrainOptions,
+  GroupAddress,
+  Groups,
+  Monitor,
+  MonitorTarget,
+  MulticallResult,
+  Names,
+  NodeClosed,
+  ObjectAddress,
+  Scope,
+  ScopeOptions,
+  SendOptions,
+} from "../node/types.ts";
+import type {
+  AnyHandler,
+  Handler,
+  Process,
+  SpawnOptions,
+  WaitingOptions,
+  WatchIterator,
+  WatchOptions,
+} from "../runtime/types.ts";
 import type { NodeStats } from "./stats.ts";
 
 /**
@@ -22,7 +49,44 @@ import type { NodeStats } from "./stats.ts";
  * After `stop()`, every method throws or rejects with `BusClosedError`; only `stop()` itself can be called again. A malformed
  * argument or an unknown option throws `InvalidArgumentError` before anything happens.
  */
-export interface ClusterNode extends CoreNode {
+export interface ClusterNode extends AsyncDisposable {
+  /** The node's id, `name@incarnation`. The incarnation is new at each start. */
+  readonly id: NodeId;
+  readonly name: string;
+  readonly cluster: string;
+  /** The names of scope `default`. */
+  readonly names: Names;
+  /** The strict names of scope `default`. */
+  readonly strictNames: StrictNames;
+  /** The groups of scope `default`. */
+  readonly groups: Groups;
+
+  /**
+   * Opens a scope: a sub-cluster with its own tables, replicated only to the nodes that opened it. Opening a scope again returns
+   * the same scope, and a `resolve` option then replaces the earlier resolver.
+   *
+   * @throws TimeoutError after `limits.startMs`, unless `timeoutMs` is set
+   * @throws LimitExceededError over `limits.scopes`
+   */
+  scope(scope: string, options?: ScopeOptions): Promise<Scope>;
+
+  /** Returns the live nodes as seen by this node, including itself. */
+  nodes(): readonly NodeView[];
+
+  /** Yields the live nodes as a `state` event, then each change. A reader that falls behind gets a `resync` event. */
+  watchNodes(options?: WatchOptions): WatchIterator<NodeEvent>;
+
+  /**
+   * Starts a process. A process without a handler can only hold names and group memberships; calls to it fail.
+   *
+   * If the handler's message parameter is typed, `call` to the process infers the type of the reply. These types are not checked
+   * at run time.
+   *
+   * @throws LimitExceededError over `limits.processes`
+   */
+  spawn(handler?: AnyHandler, options?: SpawnOptions): Process;
+  spawn<Message, Answer>(handler: Handler<Message, Answer>, options?: SpawnOptions): Process<Message, Answer>;
+
   /**
    * Makes this node a candidate for a singleton: a job that runs on one node of the cluster. Every node calls this; one of them
    * gets the name and runs `start`. If that node leaves or crashes, or its `start` throws, another node takes over. Address the
@@ -63,6 +127,88 @@ export interface ClusterNode extends CoreNode {
   /** Lists, shows, deletes, exports and imports the saved states of an object type, through the nodes that host it. */
   states(type: AnyObjectType | string): States;
 
+  /**
+   * Reports once when the target dies. It reports immediately if the target is already dead, the name has no holder, or the
+   * object is not running. Like `erlang:monitor/2`, except that an unreachable process is reported as `nodeDown`, and may still
+   * be alive.
+   *
+   * @throws LimitExceededError over `limits.monitors`
+   */
+  monitor(target: MonitorTarget): Monitor;
+
+  /**
+   * Sends a message without waiting for a reply. Delivery is at most once, and in order between one sender and one receiver. A
+   * dead or unknown recipient is counted in the stats, and is not an error.
+   *
+   * @throws LimitExceededError if the message exceeds `limits.messageBytes`, or the outbound queue is full (`outboundBytes`).
+   *   `flushed()` waits until the queue has room
+   */
+  send(to: Address | ObjectAddress, message: unknown, options?: SendOptions): void;
+
+  /**
+   * Sends a message and resolves with a mutable copy of the handler's return value. Like `GenServer.call`.
+   *
+   * @throws CallFailedError if the handler threw: `cause` has the name, message, code, stack and causes of the thrown error.
+   *   Also if the reply cannot be sent: `cause` says why
+   * @throws CallCircleError if the callee would wait for itself. Such cycles are detected only through the `from` option
+   * @throws NoSuchNameError, NoSuchProcessError, NodeDownError immediately if the recipient is known to be gone
+   * @throws LimitExceededError if the callee's mailbox, the outbound queue or the table of calls (`pendingCalls`) is full
+   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` is set
+   */
+  call<Message, Answer, T = Awaited<Answer>>(
+    to: Process<Message, Answer>,
+    message: Message,
+    options?: CallOptions,
+  ): Promise<T>;
+  call<T = unknown>(to: Address | ObjectAddress, message: unknown, options?: CallOptions): Promise<T>;
+
+  /**
+   * Calls several processes in parallel, and waits for all of them. Like `GenServer.multi_call`.
+   *
+   * @returns the replies, and an error for each recipient that did not reply
+   */
+  multicall<T = unknown>(
+    to: GroupAddress | readonly Address[],
+    message: unknown,
+    options?: CallOptions,
+  ): Promise<MulticallResult<T>>;
+
+  /**
+   * Resolves when every live node has applied all changes that this node has written so far.
+   *
+   * @throws TimeoutError after `limits.registerMs`; its `lagging` lists the nodes that are behind
+   */
+  settled(options?: WaitingOptions): Promise<void>;
+
+  /**
+   * Resolves when the bus has accepted everything sent so far. Use it to wait when the outbound queue is full. It does not wait
+   * for messages to a node that has read nothing for `suspectAfterMs`.
+   *
+   * @throws TimeoutError after `limits.callMs`, unless `timeoutMs` is set
+   */
+  flushed(options?: WaitingOptions): Promise<void>;
+
   /** Returns this node's counters (since its start) and current sizes, as plain data. */
   stats(): NodeStats;
+
+  /**
+   * Shuts the node down gracefully. It refuses joins and registrations of its processes, even if other nodes request them, sends
+   * the processes a `draining` notice, and hands its work as an arbiter of names to the other nodes. It stops once they have
+   * acknowledged that, the mailboxes are empty, and no handler or `onNotice` is running. Everything else works until then:
+   * messages and calls, `spawn`, `scope`, and registering processes of other nodes.
+   *
+   * Names do not move automatically. To keep a name held, call `names.transfer` in the promise that `onNotice` returns for
+   * `draining`. Otherwise the name is released when the node stops. A handler that awaits `drain()` waits for itself until the
+   * deadline.
+   */
+  drain(options?: DrainOptions): Promise<void>;
+
+  /**
+   * Stops the node. It ends all processes with reason `shutdown` (other nodes learn of this in one hop), hands over its work as
+   * an arbiter (for at most 1 s), sends a goodbye, and closes the bus connection. Idempotent.
+   */
+  stop(): Promise<void>;
+
+  /** Resolves when the node has stopped, for whatever reason. Never rejects. */
+  readonly closed: Promise<NodeClosed>;
 }

@@ -262,6 +262,23 @@ export async function typed(node: ClusterNode): Promise<string> {
     },
   );
 
+  test("a program can add an overload to ClusterNode by module augmentation", async () => {
+    const source = `import type { ClusterNode, createPubSub } from "rollcall";
+declare module "rollcall" {
+  interface ClusterNode {
+    call(to: { name: "billing" }, message: { cents: number }): Promise<string>;
+  }
+}
+export const added = async (node: ClusterNode) => (await node.call({ name: "billing" }, { cents: 1 })).length;
+export const original = (node: ClusterNode) => node.call({ name: "other" }, 1);
+export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => node;
+`;
+    await writeFile(join(program, "augments.mts"), source);
+    const words = "--noEmit --strict --skipLibCheck --types node --module nodenext augments.mts".split(" ");
+    const { stdout } = await run(join(BIN, "tsc"), words, { cwd: program }).catch((error) => error);
+    expect(stdout).toBe("");
+  });
+
   test("the package manifest passes publint and Are the Types Wrong", async () => {
     const own = join(program, "node_modules", "rollcall");
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);

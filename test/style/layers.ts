@@ -52,6 +52,12 @@ export const SIDEWAYS: readonly { readonly from: string; readonly to: string; re
   },
 ];
 
+/**
+ * Features may import this file, which holds only the type of a node. The type cannot be split by layer: an overload that a user
+ * adds by module augmentation would hide an inherited method.
+ */
+export const NODE_TYPE = "src/api/cluster-node.ts";
+
 /** The file that lists the internals that add-ons may use beyond the public API. */
 export const INSIDE = "src/api/inside.ts";
 

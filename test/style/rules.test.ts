@@ -176,6 +176,7 @@ describe("style checker", () => {
     ["import upward, lease -> drivers/redis", "src/lease/a.ts", 'import { a } from "../drivers/redis/a.ts";'],
     ["import upward, runtime -> addons/web", "src/runtime/a.ts", 'import { a } from "../addons/web/a.ts";'],
     ["import upward, node -> api", "src/node/a.ts", 'import type { A } from "../api/a.ts";'],
+    ["import upward, runtime -> api", "src/runtime/a.ts", 'import type { A } from "../api/cluster-node.ts";'],
     ["import sideways, groups -> global", "src/groups/a.ts", 'import { a } from "../global/a.ts";'],
     ["import from outside src", "src/cli/a.ts", 'import { a } from "../../tools/sim/a.ts";'],
     ["import of an add-on, (top) -> cli", "src/index.ts", 'export { a } from "./cli/a.ts";'],
@@ -222,6 +223,7 @@ describe("style checker", () => {
     ["src/bus/nats/a.ts", "../port.ts"],
     ["src/index.ts", "./node/a.ts"],
     ["src/cli/a.ts", "../index.ts"],
+    ["src/features/pubsub/a.ts", "../../api/cluster-node.ts"],
     ["tools/sim/a.ts", "../../src/node/a.ts"],
   ])("layer check allows %s to import %s", (file, imported) => {
     expect(findViolations(file, `import { a } from "${imported}";`, "library")).toEqual([]);

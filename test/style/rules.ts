@@ -1,6 +1,6 @@
 import { dirname, join } from "node:path/posix";
 import { parseSync } from "vite";
-import { ADDON_IMPORTS, ADDONS, GROUPING_FOLDERS, LAYERS, SIDEWAYS, TOP } from "./layers.ts";
+import { ADDON_IMPORTS, ADDONS, GROUPING_FOLDERS, LAYERS, NODE_TYPE, SIDEWAYS, TOP } from "./layers.ts";
 
 /** One violation of a style rule, with its location. */
 export interface Violation {
@@ -163,6 +163,7 @@ function layerViolations(file: string, imported: string): readonly string[] {
   const unknown = [from, to].find((folder) => !LAYERS.has(folder));
   if (unknown !== undefined) return [`${unknown} is in no layer`];
   if (SIDEWAYS.some((allowed) => allowed.from === from && allowed.to === to)) return [];
+  if (from.startsWith("features/") && imported === NODE_TYPE) return [];
   const fromLayer = LAYERS.get(from) ?? 0;
   const toLayer = LAYERS.get(to) ?? 0;
   if (fromLayer === ADDONS || from === "addons/web") {

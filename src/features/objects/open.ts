@@ -1,3 +1,4 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { MemberList } from "../../groups/member-lists.ts";
 import { BusClosedError } from "../../kernel/errors.ts";
 import { exposeGauges, sumOf } from "../../kernel/gauges.ts";
@@ -8,7 +9,6 @@ import { checkSpawnOptions } from "../../node/arguments.ts";
 import { spawnProcess } from "../../node/core.ts";
 import type { Limits } from "../../node/options.ts";
 import type { NodeParts } from "../../node/parts.ts";
-import type { CoreNode } from "../../node/types.ts";
 import type { Cluster, HostView } from "./cluster.ts";
 import { ObjectCounts } from "./counts.ts";
 import { hostMetaOf } from "./host-meta.ts";
@@ -22,7 +22,7 @@ const SETTLE_TIMEOUT = { minMs: 2_000, roundTrips: 2 } as const;
 const LOAD_SHED_WARNING =
   "Objects get more calls than they or their store can answer in time. Some are refused before they begin.";
 
-export function openObjects(node: CoreNode, parts: NodeParts, metrics: ObjectMetrics): Objects {
+export function openObjects(node: ClusterNode, parts: NodeParts, metrics: ObjectMetrics): Objects {
   const { core, leases, log, messaging } = parts;
   const { clock, limits, machine, message, outbox, random } = core;
   const counts = new ObjectCounts();

@@ -1,9 +1,9 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
 import { InvariantError } from "../../kernel/errors.ts";
 import { incarnationOf } from "../../kernel/ids.ts";
 import { createValidator, type StandardSchema } from "../../kernel/schema.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { NodeParts } from "../../node/parts.ts";
-import type { CoreNode } from "../../node/types.ts";
 import { checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import { attachFactory, getFactory, PRESENCE_FACTORY, PUBSUB_FACTORY } from "./factories.ts";
 import { checkPubSubName } from "./names.ts";
@@ -34,15 +34,15 @@ const refGenerators = new WeakMap<NodeParts, () => string>();
  * @throws InvalidArgumentError, BusClosedError
  */
 export function createPubSub<Input, Output>(
-  node: CoreNode,
+  node: ClusterNode,
   options: TypedPubSubOptions<Input, Output>,
 ): PubSub<Input, Output>;
 export function createPubSub<Schemas extends Readonly<Record<string, StandardSchema>>>(
-  node: CoreNode,
+  node: ClusterNode,
   options: PubSubOptionsByTopic<Schemas>,
 ): PubSubByTopic<Schemas>;
-export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub;
-export function createPubSub(node: CoreNode, options?: PubSubOptions): PubSub {
+export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub;
+export function createPubSub(node: ClusterNode, options?: PubSubOptions): PubSub {
   return getFactory(node, PUBSUB_FACTORY, "node", "startNode")(options) as PubSub;
 }
 

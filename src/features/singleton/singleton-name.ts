@@ -1,8 +1,8 @@
+import type { ClusterNode } from "../../api/cluster-node.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../kernel/ids.ts";
 import { DEFAULT_SCOPE } from "../../machine/scope-set.ts";
 import type { NodeCore } from "../../node/core.ts";
 import { SAME_OUTAGE_MS } from "../../node/lost-nodes.ts";
-import type { CoreNode } from "../../node/types.ts";
 import { isKeepOldest } from "../../resolve/resolvers.ts";
 import type { Contender, Resolver } from "../../resolve/types.ts";
 
@@ -59,7 +59,7 @@ interface Run {
 }
 
 /** Aborts `lost` when a run no longer has its name. A watch is needed because `unregister` does not notify the holder. */
-export function watchName(node: CoreNode, core: NodeCore, run: Run, lost: AbortController): void {
+export function watchName(node: ClusterNode, core: NodeCore, run: Run, lost: AbortController): void {
   const { name, pid, stopping } = run;
   const names = core.machine.names(DEFAULT_SCOPE);
   // A clash shows the oldest contender as the holder, but the resolver may still choose this one.

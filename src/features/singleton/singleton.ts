@@ -1,4 +1,5 @@
 import { createHash } from "node:crypto";
+import type { ClusterNode } from "../../api/cluster-node.ts";
 import type { Notice } from "../../global/types.ts";
 import { MAX_TIMER_MS, monotonicNow, pause, untilAborted, waitAtMost } from "../../kernel/clock.ts";
 import {
@@ -21,7 +22,6 @@ import { Envelope, Value } from "../../kernel/value.ts";
 import { checkSpawnOptions } from "../../node/arguments.ts";
 import { type NodeCore, spawnProcess } from "../../node/core.ts";
 import type { Lease } from "../../node/strict/types.ts";
-import type { CoreNode } from "../../node/types.ts";
 import { SLOW_LINK_BYTES_PER_MS } from "../../replication/limits.ts";
 import { checkFunction, checkMethodOptions, keysOf } from "../../runtime/option-checks.ts";
 import type { Process } from "../../runtime/types.ts";
@@ -109,7 +109,7 @@ export function singletonOfGroup(group: string): string | undefined {
 
 /** @throws InvalidArgumentError, also if another node uses a different `strict` option; BusClosedError */
 export function openSingleton<T>(
-  node: CoreNode,
+  node: ClusterNode,
   core: NodeCore,
   name: string,
   start: (role: Role<T>) => Started<T>,
@@ -127,7 +127,7 @@ export function openSingleton<T>(
 }
 
 /** Throws if another candidate uses a different `strict` option. There would be two names, and one instance would run for each. */
-function checkSameStrictness(node: CoreNode, name: string, strict: boolean): void {
+function checkSameStrictness(node: ClusterNode, name: string, strict: boolean): void {
   for (const other of node.groups.members(groupOf(name))) {
     if (!isCandidateStatus(other.meta) || other.meta.strict === strict) continue;
     const theirs = other.meta.strict;
@@ -145,7 +145,7 @@ class Candidate<T> implements Singleton {
     printAs(Candidate, "Singleton", (singleton) => ({ name: singleton.#name, runsHere: singleton.runsHere }));
   }
 
-  readonly #node: CoreNode;
+  readonly #node: ClusterNode;
   readonly #core: NodeCore;
   readonly #name: string;
   readonly #start: (role: Role<T>) => Started<T>;
@@ -161,7 +161,7 @@ class Candidate<T> implements Singleton {
   #runsHere = false;
 
   constructor(
-    node: CoreNode,
+    node: ClusterNode,
     core: NodeCore,
     name: string,
     start: (role: Role<T>) => Started<T>,

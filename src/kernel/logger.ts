@@ -1,3 +1,5 @@
+import { inspect, types } from "node:util";
+import { messageOf } from "./errors.ts";
 import { inTraceOnly, type TracePosition } from "./span-context.ts";
 import { runCaught } from "./user-code.ts";
 
@@ -10,6 +12,10 @@ export interface Logger {
 }
 
 type LogLevel = keyof Logger;
+
+const MAX_CAUSES = 4;
+/** Under Jest, the errors of Node.js itself belong to another realm, where `instanceof` fails. */
+const isError = (value: unknown): value is Error => value instanceof Error || types.isNativeError(value);
 
 /** A logger that writes a line about a call or message within its trace, so that the user's logger can add the trace id. */
 export type TracingLogger = Record<
@@ -26,22 +32,33 @@ export const warningsToStderr: Logger = {
 };
 
 function writeLine(level: LogLevel, details: object, message: string): void {
-  process.stderr.write(`${lineOf({ level, library: "rollcall", message, ...details })}\n`);
+  const fields = Object.entries({ level, library: "rollcall", message, ...details });
+  const printable = Object.fromEntries(fields.map(([key, value]) => [key, toPrintable(value)]));
+  process.stderr.write(`${JSON.stringify(printable)}\n`);
 }
 
-function lineOf(record: Readonly<Record<string, unknown>>): string {
+/** Users' code can throw anything, such as a cycle. A value that JSON cannot hold must not cost the line its other fields. */
+function toPrintable(value: unknown): unknown {
   try {
-    return JSON.stringify(record, jsonReplacer);
+    return JSON.parse(JSON.stringify({ value }, jsonReplacer)).value;
   } catch {
-    // The details have a circular reference, which a user's error may contain.
-    return JSON.stringify({ level: record["level"], library: record["library"], message: record["message"] });
+    try {
+      return inspect(value, { depth: 1 });
+    } catch {
+      return messageOf(value);
+    }
   }
 }
 
 function jsonReplacer(_key: string, value: unknown): unknown {
-  if (value instanceof Error) return value.stack ?? value.message;
-  if (typeof value === "bigint") return value.toString();
-  return value instanceof Map ? [...value] : value;
+  if (isError(value)) return stackOf(value, MAX_CAUSES);
+  if (typeof value === "bigint" || typeof value === "symbol") return value.toString();
+  return value instanceof Map || value instanceof Set ? [...value] : value;
+}
+
+function stackOf({ cause, message, stack }: Error, causes: number): string {
+  const own = typeof stack === "string" ? stack : message;
+  return causes > 0 && isError(cause) ? `${own}\nCaused by: ${stackOf(cause, causes - 1)}` : own;
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */

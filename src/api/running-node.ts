@@ -293,9 +293,12 @@ export class RunningNode implements ClusterNode {
     options?: CallOptions,
   ): Promise<MulticallResult<T>> {
     const { core, messaging } = this.#parts;
-    return runWaiting(core, { method: "multicall", options, defaultMs: core.limits.callMs }, (wait) =>
-      messaging.multicall(to, message, options, wait),
-    ) as Promise<MulticallResult<T>>;
+    const call = { method: "multicall", options, defaultMs: core.limits.callMs } as const;
+    const begin = (wait: WaitOptions) => messaging.multicall(to, message, options, wait);
+    return runWaiting(core, call, begin, (result, site) => {
+      for (const { error } of result.failures) core.failures.explain(error, site);
+      return result as MulticallResult<T>;
+    });
   }
 
   settled(options?: WaitingOptions): Promise<void> {

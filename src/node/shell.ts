@@ -65,7 +65,7 @@ export class Shell {
   #subscriberCheck: SubscriberCheck | undefined;
   #phase: Phase = "claiming";
   #closing: Promise<void> | undefined;
-  #closedError = new BusClosedError();
+  #closedError = () => new BusClosedError();
 
   constructor(deps: NodeDependencies) {
     this.#deps = deps;
@@ -100,7 +100,7 @@ export class Shell {
 
   /** @throws BusClosedError if the node has stopped */
   readonly checkOpen = (): void => {
-    if (this.#phase === "stopping" || this.#phase === "stopped") throw this.#closedError;
+    if (this.#phase === "stopping" || this.#phase === "stopped") throw this.#closedError();
   };
 
   /**
@@ -126,7 +126,7 @@ export class Shell {
   /** Makes the node refuse new registrations and joins. */
   beginDrain(): void {
     this.#phase = "draining";
-    this.parts.leases?.refuseAll(new BusClosedError(DRAINING));
+    this.parts.leases?.refuseAll(() => new BusClosedError(DRAINING));
   }
 
   /** Calls `run` once, when the bus has reconnected and sending resumes. Returns a function that cancels the callback. */
@@ -371,14 +371,13 @@ export class Shell {
     announce({ kind: "stopping", owner: core });
     const isKnown = this.#isJoined;
     if (error !== undefined) {
-      this.#closedError = new BusClosedError(`This node was stopped by an error: ${error.message}`, {
-        cause: error,
-      });
+      this.#closedError = () =>
+        new BusClosedError(`This node was stopped by an error: ${error.message}`, { cause: error });
     }
     const handsOver = this.#phase === "running" && error === undefined && this.connection.connected;
     this.#phase = "stopping";
     // Close watches and monitors first, so that they do not report the exits of this node's own processes.
-    const abrupt = error === undefined ? undefined : this.#closedError;
+    const abrupt = error === undefined ? undefined : this.#closedError();
     scopes.close(abrupt);
     nodes.close(abrupt);
     monitors.close();
@@ -393,7 +392,7 @@ export class Shell {
     if (isKnown) core.pump.feed({ kind: "goodbye" });
     core.pump.close();
     core.outbox.flush();
-    this.#claim?.abandon(this.#closedError);
+    this.#claim?.abandon(this.#closedError());
     core.waits.close(this.#closedError);
     turn.close();
     core.outbox.close();

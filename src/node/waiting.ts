@@ -1,3 +1,4 @@
+import type { CallSite } from "../runtime/failures.ts";
 import { toWaitOptions } from "../runtime/option-checks.ts";
 import type { WaitingOptions } from "../runtime/types.ts";
 import type { WaitOptions } from "../runtime/waits.ts";
@@ -17,7 +18,7 @@ export function runWaiting<A, T = A>(
   core: NodeCore,
   { defaultMs = core.limits.registerMs, method, options, subject }: WaitingCall,
   begin: (wait: WaitOptions) => A | Promise<A>,
-  finish?: (answer: A) => T,
+  finish?: (answer: A, site?: CallSite) => T,
 ): Promise<T> {
   return core.failures.follow(() => {
     core.checkOpen();

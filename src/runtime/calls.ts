@@ -1,6 +1,6 @@
 import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
-import { NodeDownError, type RollcallError } from "../kernel/errors.ts";
+import { type BusClosedError, NodeDownError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import { isPidOnNode, type NodeId, type Pid } from "../kernel/ids.ts";
 import { AbortHistory } from "./abort-history.ts";
@@ -116,9 +116,9 @@ export class Calls {
   }
 
   /** Rejects all calls, and tells remote callees not to start the ones that are still queued. */
-  close(error: RollcallError): void {
+  close(newError: () => BusClosedError): void {
     for (const call of this.#byId.values()) call.remote?.cancel();
-    this.#waits.close(error);
+    this.#waits.close(newError);
   }
 
   /** For `PendingCall` only. */

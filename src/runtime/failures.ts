@@ -57,7 +57,7 @@ export class Failures {
       this.#explained.add(error);
       if (call !== undefined && !UNNAMED_CODES.has(error.code)) error.message = withName(error, call);
       if (site === undefined) Error.captureStackTrace(error, this.explain);
-      else error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^.*/, "")}`;
+      else setStack(error, site);
     }
     if (call !== undefined)
       this.#logger.debug({ call, code: error.code, error: error.message }, "A call failed.", trace);
@@ -69,16 +69,23 @@ export class Failures {
    *
    * @param finish turns the answer into the method's result, which saves a promise on a hot path
    */
-  async follow<A, T = A>(begin: () => A | Promise<A>, finish?: (answer: A) => T): Promise<T> {
+  async follow<A, T = A>(
+    begin: () => A | Promise<A>,
+    finish?: (answer: A, site?: CallSite) => T,
+  ): Promise<T> {
     const site = this.capture();
     try {
       const begun = begin();
       const answer = (isThenable(begun) ? await begun : begun) as A;
-      return finish === undefined ? (answer as unknown as T) : finish(answer);
+      return finish === undefined ? (answer as unknown as T) : finish(answer, site);
     } catch (error) {
       throw this.explain(error, site);
     }
   }
+}
+
+export function setStack(error: Error, site: CallSite): void {
+  error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^.*/, "")}`;
 }
 
 function captureAbove(top: () => unknown): CallSite {

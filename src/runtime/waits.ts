@@ -1,7 +1,7 @@
 import type { AbortListeners } from "../kernel/abort-listeners.ts";
 import type { ByteBudget } from "../kernel/byte-budget.ts";
 import { type Clock, countdown } from "../kernel/clock.ts";
-import { BusClosedError, LimitExceededError, type RollcallError, TimeoutError } from "../kernel/errors.ts";
+import { BusClosedError, LimitExceededError, TimeoutError } from "../kernel/errors.ts";
 import { HashTable } from "../kernel/hash-table.ts";
 import type { NodeId } from "../kernel/ids.ts";
 import type { DeadlineEntry, Deadlines } from "./deadlines.ts";
@@ -160,7 +160,7 @@ export class Waits {
   readonly #allowed: number;
   readonly #open = new HashTable<number, AnyWait>();
   #lastId = 0;
-  #closed: RollcallError | undefined;
+  #closed: (() => BusClosedError) | undefined;
 
   /** @param limit the name of the option under `limits` that sets `allowed`, the maximum number of pending waits */
   constructor(
@@ -182,7 +182,7 @@ export class Waits {
   }
 
   checkCapacity(options: WaitOptions, bytes = WAIT_BYTES): void {
-    if (this.#closed !== undefined) throw this.#closed;
+    if (this.#closed !== undefined) throw this.#closed();
     options.signal?.throwIfAborted();
     if (!this.hasRoom(bytes)) throw this.limitError();
   }
@@ -214,10 +214,10 @@ export class Waits {
     this.#deadlines.remove(wait);
   }
 
-  /** Rejects all pending and future waits. */
-  close(error: RollcallError = new BusClosedError()): void {
-    this.#closed ??= error;
-    for (const wait of this.#open.values()) wait.reject(error);
+  /** Rejects all pending and future waits. Each gets an error of its own, which can then show its caller's stack. */
+  close(newError = () => new BusClosedError()): void {
+    this.#closed ??= newError;
+    for (const wait of this.#open.values()) wait.reject(newError());
   }
 }
 

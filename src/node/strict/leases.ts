@@ -178,13 +178,13 @@ export class Leases implements LeaseHost, CommandTable {
   }
 
   /** Rejects all pending registrations. */
-  refuseAll(error: RollcallError): void {
-    this.#abandon(this.#registering.values(), error);
+  refuseAll(newError: () => RollcallError): void {
+    this.#abandon(this.#registering.values(), newError);
   }
 
   /** Releases all leases with as few requests as possible. Resolves when that is done, or after `RELEASE_MS`. */
-  async releaseAll(error: RollcallError): Promise<void> {
-    this.refuseAll(error);
+  async releaseAll(newError: () => RollcallError): Promise<void> {
+    this.refuseAll(newError);
     const leases = this.#held.values();
     if (leases.length === 0) return;
     await waitAtMost(this.#options.core.clock, RELEASE_MS, this.#release(leases, "The node was stopped."));
@@ -283,9 +283,9 @@ export class Leases implements LeaseHost, CommandTable {
     this.#driver.feedBatched({ kind: "acquire", command: id, name: key, value, wait: isWaiting, timeoutMs });
   }
 
-  #abandon(commands: readonly RegisterCommand[], error?: RollcallError): void {
+  #abandon(commands: readonly RegisterCommand[], newError?: () => RollcallError): void {
     this.#isAbandoning = true;
-    for (const command of commands) command.abandon(error);
+    for (const command of commands) command.abandon(newError?.());
     this.#isAbandoning = false;
     this.#beginNext();
   }

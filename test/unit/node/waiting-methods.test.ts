@@ -89,6 +89,28 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
       });
     });
 
+  if (method !== "multicall")
+    test(`${method} gives each caller its own stack when the node stops`, async () => {
+      const { node, resume, shells } = await startStalled();
+      const firstCaller = () => begin(node, {});
+      const secondCaller = () => begin(node, {});
+      const lateCaller = () => begin(node, {});
+      const stackOf = async (caller: () => Promise<unknown>) => {
+        try {
+          return await caller();
+        } catch (error) {
+          return (error as Error).stack;
+        }
+      };
+      const stacks = [firstCaller, secondCaller].map(stackOf);
+      await shells.run(20);
+      await shells.until(node.stop());
+      resume();
+      expect(await shells.until(Promise.all([...stacks, stackOf(lateCaller)]))).toEqual(
+        ["firstCaller", "secondCaller", "lateCaller"].map((name) => expect.stringContaining(name)),
+      );
+    });
+
   test(`${method} shares one abort listener, and rejects with the signal's reason`, async () => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
@@ -136,4 +158,25 @@ test("nodes, watches and subscriptions share one listener on their signal", asyn
   controller.abort();
   await shells.until(Promise.all(nodes.map((node) => node.closed)));
   expect(getEventListeners(signal, "abort")).toEqual([]);
+});
+
+test("every failure in the result of a multicall has the caller's stack", async () => {
+  const { node, resume, shells } = await startStalled();
+  const throwing = node.spawn(() => Promise.reject(new Error("broken")));
+  const usersFunction = () =>
+    node.multicall([{ name: "held" }, { name: "free" }, throwing], 0, { timeoutMs: 50 });
+  const { failures } = await shells.until(usersFunction());
+  resume();
+  const stack = expect.stringContaining("usersFunction");
+  expect(failures).toMatchObject(
+    ["TIMEOUT", "NO_SUCH_NAME", "CALL_FAILED"].map((code) => ({ error: { code, stack } })),
+  );
+});
+
+test("drain on a stopped node rejects with its caller's stack", async () => {
+  const shells = new Shells("stopped");
+  const node = await shells.start("a");
+  await shells.until(node.stop());
+  const usersFunction = () => node.drain();
+  await expect(usersFunction()).rejects.toMatchObject({ stack: expect.stringContaining("usersFunction") });
 });

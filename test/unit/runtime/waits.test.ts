@@ -173,7 +173,7 @@ describe("pending calls", () => {
     await expect(late).rejects.toThrow(TimeoutError);
     await expect(late).rejects.toThrow(`call() to ${makePid(a, 1)} timed out after 100 ms`);
     const left = calls.begin(makePid(b, 1), wait).promise;
-    calls.close(new BusClosedError());
+    calls.close(() => new BusClosedError());
     await expect(left).rejects.toThrow(BusClosedError);
     expect(() => calls.begin(makePid(b, 1), wait)).toThrow(BusClosedError);
     expect(calls.size).toBe(0);

@@ -170,6 +170,20 @@ test("a call fails as unsaved when another node has taken over its object", asyn
   expect(byType["box"]?.methods["run"]).toMatchObject({ calls: 2, failures: { OBJECT_MOVED: 1 } });
 });
 
+test("a failed self.save() rejects with its caller's stack", async () => {
+  const { id, run, shells, store } = await setUp("save stack");
+  await run(set("one"));
+  await shells.until(store.claim(id, undefined));
+  let stack: string | undefined;
+  await run(async function usersCall(self) {
+    self.state = "two";
+    await self.save().catch((error: Error) => {
+      stack = error.stack;
+    });
+  });
+  expect(stack).toContain("usersCall");
+});
+
 test("a save rejected on retry has an unknown outcome, and later changes fail as unsaved", async () => {
   const { a, begin, id, look, run, shells, store } = await setUp("refused retry");
   await run(set("one"));

@@ -383,7 +383,7 @@ export class Activation implements SaverOwner, AlarmOwner, AccountOwner, WaitGra
       return;
     }
     this.#touch();
-    const self = new ObjectSelf(this, this.#host.cluster.clock);
+    const self = new ObjectSelf(this, this.#host.cluster);
     this.#host.runningTurns += 1;
     this.#running = {
       self,

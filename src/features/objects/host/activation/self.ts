@@ -1,13 +1,15 @@
-import type { Clock } from "../../../../kernel/clock.ts";
 import { InvalidArgumentError } from "../../../../kernel/errors.ts";
 import type { Pid } from "../../../../kernel/ids.ts";
 import { printAs } from "../../../../kernel/print.ts";
 import type { CallbackSite } from "../../../../runtime/callbacks.ts";
+import { setStack } from "../../../../runtime/failures.ts";
 import { OnStopContext } from "../../../../runtime/on-stop-context.ts";
+import type { Cluster } from "../../cluster.ts";
 import type { Key } from "../../store.ts";
 import { isForOnStop, type Turn } from "../../turn.ts";
 import type { AnyObjectType, EndOptions, ObjectCallOptions, Remote, Self } from "../../types.ts";
 import type { Activation } from "./activation.ts";
+import { NotSavedError } from "./saver.ts";
 
 /** The call or hook that an activation is currently running. */
 export interface RunningTurn extends CallbackSite {
@@ -24,15 +26,15 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   readonly #activation: Activation;
-  readonly #clock: Clock;
+  readonly #cluster: Cluster;
   /** Callbacks registered with `self.after`. They run once the call's changes are saved. */
   readonly effects: ((state: never) => unknown)[] = [];
   #isClosed = false;
   #context: OnStopContext | undefined;
 
-  constructor(activation: Activation, clock: Clock) {
+  constructor(activation: Activation, cluster: Cluster) {
     this.#activation = activation;
-    this.#clock = clock;
+    this.#cluster = cluster;
   }
 
   get state(): unknown {
@@ -60,7 +62,7 @@ export class ObjectSelf implements Self<unknown> {
   }
 
   get nowMs(): number {
-    return this.#clock.now().wallMs;
+    return this.#cluster.clock.now().wallMs;
   }
 
   get alarmMs(): number | undefined {
@@ -96,9 +98,10 @@ export class ObjectSelf implements Self<unknown> {
 
   get save(): () => Promise<void> {
     return () => {
+      const site = this.#cluster.failures.capture();
       const saved = (async () => this.#requireOpen("save").save())();
       // If the call does not await it, the call's own answer reports the failure.
-      saved.catch(() => undefined);
+      saved.catch((error) => site && error instanceof NotSavedError && setStack(error, site));
       return saved;
     };
   }

@@ -64,7 +64,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect([b.texts, c.texts]).toEqual([["hello"], ["hello"]]);
   });
 
-  test("a wildcard in a bus subject matches exactly one token", async () => {
+  test("a wildcard in a bus subject matches exactly one dot-separated segment", async () => {
     const [a, b] = await pair();
     await b.listen("w.*.z", "end");
     for (const subject of ["w.z", "w.a.z", "w.a.b.z", "w.a.y", "w.b.z", "end"]) a.publish(subject, subject);
@@ -82,7 +82,7 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["x", "x", "y", "end"]);
   });
 
-  test("a bus connection receives its own messages only if the adapter echoes", async () => {
+  test("a bus connection receives its own messages only if its adapter supports echo", async () => {
     const [a, b] = await pair();
     await Promise.all([a.listen("t.own", "t.back"), b.listen("t.own")]);
     a.publish("t.own", "mine");
@@ -146,14 +146,14 @@ function describeDelivery(connect: Connect, pair: Pair, get: Get): void {
 }
 
 function describeProbes(connect: Connect, pair: Pair, get: Get): void {
-  test('probing a subject without subscribers reports "no responders" for that subject', async () => {
+  test('a liveness probe of a bus subject without subscribers reports "no responders"', async () => {
     const a = await connect("a");
     expect(a.connection.probe("p.nobody")).toBe(true);
     await eventually(() => a.noResponders.length === 1);
     expect(a.noResponders).toEqual(["p.nobody"]);
   });
 
-  test("probing a subject with a subscriber gets no reply and delivers no message", async () => {
+  test("a liveness probe of a subscribed bus subject gets no reply and reaches no handler", async () => {
     const [a, b] = await pair();
     await b.listen("p.b", "p.*");
     a.connection.probe("p.b");
@@ -164,7 +164,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     expect(b.texts).toEqual(["after", "after"]);
   });
 
-  test('concurrent probes each report "no responders" for their own subject', async () => {
+  test('concurrent liveness probes on the bus each report "no responders" for their own subject', async () => {
     const [a, b] = await pair();
     await b.listen("p.7");
     for (let index = 0; index < 50; index += 1) a.connection.probe(`p.${index}`);
@@ -176,7 +176,7 @@ function describeProbes(connect: Connect, pair: Pair, get: Get): void {
     );
   });
 
-  test('probing a disconnected peer\'s subject reports "no responders"', async () => {
+  test('a liveness probe of a disconnected peer reports "no responders"', async () => {
     const [a, b] = await pair();
     await b.listen("p.b");
     await get().cut("b");
@@ -219,7 +219,7 @@ function describeReconnects(pair: Pair, get: Get): void {
     expect(outcome).toMatchObject({ code: "BUS_CLOSED" });
   });
 
-  test("a reconnect increments the connection epoch and restores subscriptions, including those added offline", async () => {
+  test("a bus reconnect restores all subscriptions, including those added while disconnected", async () => {
     const [a, b] = await pair();
     await b.listen("t.kept");
     await drop(b);
@@ -323,7 +323,7 @@ function describeEnds(connect: Connect, pair: Pair, get: Get): void {
     await expect(a.connection.flush()).rejects.toMatchObject({ code: "BUS_CLOSED" });
   });
 
-  test('probing a closed peer\'s subject reports "no responders"', async () => {
+  test('a liveness probe of a peer that closed its bus connection reports "no responders"', async () => {
     const [a, b] = await pair();
     await b.listen("p.b");
     await b.connection.close();

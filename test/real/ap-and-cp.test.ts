@@ -32,14 +32,14 @@ class OutputFolder implements Disposable {
 
 // Runs concurrently, because each round waits for twelve seconds.
 describe.concurrent("the example ap-and-cp", () => {
-  test("the npm script of the ap-and-cp example runs the built package", () => {
+  test("the npm script of the availability-versus-consistency example runs the built package", () => {
     const { scripts } = JSON.parse(readFileSync("package.json", "utf8")) as { scripts: object };
     expect(scripts).toMatchObject({
       "example:ap-and-cp": `npm run --silent build && tsx ${COMMAND.join(" ")}`,
     });
   });
 
-  test("the ap-and-cp example with --once prints and saves both timelines of one partition", async () => {
+  test("the availability-versus-consistency example prints and saves a timeline of a partition for each mode", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([...AS_SCRIPT, "--once", "--out", out.path]);
     expect(await example.ended(), example.output).toBe(0);
@@ -64,7 +64,7 @@ describe.concurrent("the example ap-and-cp", () => {
     for (const { token } of cp.holdings) expect(example.output).toContain(`with token ${token}`);
   });
 
-  test("the ap-and-cp example continues with a holder on the majority side, until Ctrl-C", async () => {
+  test("the availability-versus-consistency example keeps a name holder on the majority side until Ctrl-C", async () => {
     using out = new OutputFolder();
     await using example = new OsProcess([programOf(MAIN), "--out", out.path]);
     await example.says("Round 3");
@@ -78,7 +78,7 @@ describe.concurrent("the example ap-and-cp", () => {
     if (cp.stallMs < STALL_MS) expect(cp.holdings).toMatchObject([{ end: "stillRunning" }]);
   });
 
-  test("the ap-and-cp example prints its usage and exits with 2 on an unknown option", async () => {
+  test("the availability-versus-consistency example prints its usage on an unknown option", async () => {
     await using example = new OsProcess([programOf(MAIN), "--twice"]);
     expect([await example.ended(), example.output]).toEqual([
       2,

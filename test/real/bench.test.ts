@@ -7,7 +7,7 @@ import type { BenchReport } from "../../bench/report.ts";
 
 const BENCH = fileURLToPath(new URL("../../bench/run.ts", import.meta.url));
 
-test("`bench --quick --json` reports a value for every row, and a ratio to each baseline", async () => {
+test("`bench --quick --json` reports a value for every benchmark", async () => {
   const bench = spawn(process.execPath, ["--import", "tsx", BENCH, "--quick", "--json"], {
     stdio: ["ignore", "pipe", "pipe"],
   });

@@ -145,7 +145,7 @@ describe.concurrent("three nodes are partitioned into three sides, and healed", 
   });
   afterAll(() => result?.cluster[Symbol.asyncDispose]());
 
-  test("after a three-way partition, every contender reaches a resolver, and no conflict is resolved twice", () => {
+  test("after a three-way partition heals, each name conflict is resolved only once", () => {
     for (const [name, runs] of result.runs) {
       const shown = runs.map(({ contenders }) => contenders.map(({ pid }) => pid));
       expect(new Set(shown.flat())).toEqual(new Set(result.contenders.get(name)));

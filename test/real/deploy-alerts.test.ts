@@ -140,14 +140,14 @@ test("every Prometheus alert has a test scenario in which it fires", () => {
 });
 
 // promtool's samples are exactly a minute apart, so before version 3 it finds two even in a window of one minute.
-test("every alert window covers three one-minute scrapes", () => {
+test("the time window of every Prometheus alert covers three one-minute scrapes", () => {
   const windows = readFileSync(RULES, "utf8").match(/\[\d+[a-z]\]/g) ?? [];
   expect(windows.length).toBeGreaterThan(5);
   expect(windows.filter((window) => /s|\[[12]m/.test(window))).toEqual([]);
 });
 
 describeWith("promtool", "the alerts", (promtool) => {
-  test("alerts fire only in their own scenarios at a one-minute scrape interval", ({ onTestFinished }) => {
+  test("each Prometheus alert fires only in the test scenarios meant to trigger it", ({ onTestFinished }) => {
     const tests = SCENARIOS.map(([name, changes, alerts]) => ({
       name,
       interval: "1m",

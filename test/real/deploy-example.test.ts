@@ -57,7 +57,7 @@ test("the deployment's grace periods exceed the longest possible shutdown", () =
   expect(Number(/^(\d+)s$/.exec(grace)?.[1]) * 1_000).toBeGreaterThanOrEqual(stopMs(environment));
 });
 
-test("all deployment files agree on the probe port", () => {
+test("all deployment files use the same health probe port", () => {
   const port = Number(podVariables["PROBE_PORT"]);
   for (const probe of probes)
     expect(container.ports.find(({ name }) => name === probe.port)?.containerPort).toBe(port);
@@ -69,7 +69,7 @@ test("all deployment files agree on the probe port", () => {
     if (!/^(ROLLCALL|NATS)_/.test(name)) expect(read("app.mjs")).toContain(`env.${name} `);
 });
 
-test("the example pod has a size-limited /tmp for state imports", () => {
+test("the example Kubernetes pod has a size-limited /tmp for importing object states", () => {
   const mount = container.volumeMounts.find(({ mountPath }) => mountPath === "/tmp");
   expect(pod.volumes.find(({ name }) => name === mount?.name)?.emptyDir?.sizeLimit).toBeDefined();
 });
@@ -134,7 +134,7 @@ describe("the example program", () => {
     for (const [, name, label] of selected) expect(metrics).toContain(`\n${name}{${label}} `);
   });
 
-  test("the deployment example is live but not ready with a wrong DATABASE_URL, so a rollout stops", async () => {
+  test("the deployment example fails its readiness check but passes liveness if DATABASE_URL is wrong", async () => {
     const DATABASE_URL = `postgres://nobody@127.0.0.1:${await freePort()}/counters`;
     const { app, probe } = await start({ ROLLCALL_CLUSTER: "broken", DATABASE_URL, LINGER_MS: "0" });
     const readiness = await probe(container.readinessProbe.httpGet.path);

@@ -29,7 +29,7 @@ test("a group is listed from its first join until its last member leaves", async
   expect(await a.node.members("brief")).toStrictEqual([]);
 });
 
-test("a process that joins a group n times is listed once, and must leave n times", async () => {
+test("a process that joins a group n times must leave n times to be removed", async () => {
   const pid = await a.node.spawn();
   const joins = async (worker: Worker) => (await worker.node.members("often")).map((member) => member.joins);
   await a.node.join("often", pid);
@@ -178,7 +178,7 @@ test("multicall collects a group's replies, and each failure with its reason", a
   expect(failures.find(({ to }) => to === hangs)?.error).toMatchObject({ code: "TIMEOUT" });
 });
 
-test("group counts and lists are exact, also per node and per process", async () => {
+test("group member counts and lists are exact for the cluster, per node and per process", async () => {
   const [one, two] = await a.node.spawnMany(2);
   const three = await b.node.spawn();
   if (one === undefined || two === undefined) throw new Error("two were spawned");

@@ -74,7 +74,7 @@ test("a call to an unregistered name fails, and a send to it is counted as undel
 });
 
 test.each(["stop", "drain"] as const)(
-  "after a node's %s(), its names are removed on all other nodes",
+  "after %s() is called on a node, its names are removed on all other nodes",
   async (how) => {
     const pid = await d.node.spawn();
     await d.node.register("goes", pid);
@@ -138,7 +138,7 @@ test("registering a name again updates its metadata on all nodes, with no event 
   }
 });
 
-test("a remote metadata update returns and replicates the new value, and concurrent updates all apply", async () => {
+test("concurrent updates of a name's metadata from several nodes are all applied", async () => {
   const pid = await a.node.spawn();
   await a.node.register("counted", pid, { meta: 10 });
   await a.node.settled();
@@ -162,7 +162,7 @@ test("a metadata update whose callback throws rejects and changes nothing", asyn
   await agree(all, async (worker) => (await worker.node.whereis("unchanged"))?.meta, 1);
 });
 
-test("updating or transferring an unknown name fails, and unregistering it reports that it was absent", async () => {
+test("updating or transferring an unregistered name fails", async () => {
   await expect(a.node.update("unknown", { add: 1 })).rejects.toMatchObject({ code: "NO_SUCH_NAME" });
   await expect(a.node.transfer("unknown", await a.node.spawn())).rejects.toMatchObject({
     code: "NO_SUCH_NAME",
@@ -183,7 +183,7 @@ test("name counts agree on all nodes, and per-node counts add up to the total", 
   }
 });
 
-test("names are replicated only to nodes that opened their scope, and every node can list those nodes", async () => {
+test("names are replicated only to nodes that have opened the names' scope", async () => {
   await Promise.all([a, b].map((worker) => worker.node.openScope("ab")));
   await Promise.all([b, c].map((worker) => worker.node.openScope("bc")));
   await d.node.openScope("ab");

@@ -26,11 +26,11 @@ describeUnless(reason, "the model of strict names", () => {
     expect(complaintOf(SOUND, found)).toBeUndefined();
   });
 
-  test("the Spin model checker finds two holders if a recovering server resumes grants after one renewal", () => {
+  test("the Spin model checker finds two lease holders if a recovering server resumes grants after one renewal", () => {
     expect(complaintOf(EARLY_END, search(MODEL, EARLY_END))).toBeUndefined();
   });
 
-  test("the Spin model checker finds two holders if grants and renewals may use different majorities", () => {
+  test("the Spin model checker finds two lease holders if grants and renewals may use different majorities", () => {
     const found = search(MODEL, BROKEN, true);
     expect(complaintOf(BROKEN, found)).toBeUndefined();
     expect(found.trace.length).toBe(found.steps - 1);

@@ -99,7 +99,7 @@ test.each([
   expect(JSON.stringify([error, error?.message])).not.toContain("hunter2");
 });
 
-test("startNode warns if ROLLCALL_SECRET is set and no secret is given, but not in a simulation", async () => {
+test("startNode warns if ROLLCALL_SECRET is set but the secret option is not passed", async () => {
   vi.stubEnv("ROLLCALL_SECRET", "long secret");
   expect(await warningsOfStart({})).toEqual([expect.stringMatching(/^ROLLCALL_SECRET is set, but/)]);
   expect(await warningsOfStart({ secret: "another secret" })).toEqual([]);

@@ -57,7 +57,7 @@ test("each bundle chunk is named after a source folder of its modules", async ()
   }
 });
 
-test("the archive has exactly the declaration files that the entry points reach", async () => {
+test("the npm archive contains exactly the type declaration files that its entry points need", async () => {
   const entries = Object.values(manifest.exports).flatMap((to) => (typeof to === "string" ? [] : to.types));
   const words = ["--listFilesOnly", "--module", "nodenext", ...entries];
   const { stdout } = await run(join(ROOT, "node_modules", ".bin", "tsc"), words, { cwd: installed });
@@ -67,7 +67,7 @@ test("the archive has exactly the declaration files that the entry points reach"
   );
 });
 
-test("npm builds the package when it installs from git, and finds no install script in the archive", async () => {
+test("installing the package from git builds it, but installing the npm archive runs no script", async () => {
   // Uses the real manifest's scripts with a fake build, because the build tools would need a registry.
   const [clone, user] = [await archive.newFolder(), await archive.newFolder()];
   const { name, scripts, type, version } = manifest;
@@ -107,7 +107,7 @@ function testLoading(node: string): void {
   const evaluate = async (cwd: string, source: string, ...flags: readonly string[]) =>
     (await run(node, [...flags, "-e", source], { cwd, ...LIMITED })).stdout;
 
-  test("with --enable-source-maps, a stack names the file and line in src", async () => {
+  test("with --enable-source-maps, a stack trace shows the original source file and line", async () => {
     const source =
       'import("rollcall").then(({ startNode }) => startNode({})).catch((e) => console.log(e.stack))';
     const stack = await evaluate(project, source, "--enable-source-maps");

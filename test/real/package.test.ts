@@ -179,7 +179,7 @@ describe("the command", () => {
     });
   });
 
-  test("the command line loads subcommands lazily, and not for help, --version or typos", async () => {
+  test("the command line loads no subcommand's code for help, --version or a mistyped command", async () => {
     const bare = await archive.install(["commander", "picocolors"]);
     expect(await rollcall(bare, "--version")).toMatchObject({ stdout: `${manifest.version}\n` });
     expect(await rollcall(bare, "serve", "--help")).toMatchObject({
@@ -436,7 +436,7 @@ describe.concurrent("programs that use the installed package", () => {
     },
   );
 
-  test("message handlers inherit no request's async context, even if a request imported the package", async () => {
+  test("message handlers do not inherit the async context of the request that first imported the package", async () => {
     expect(await node("context.mjs", nats.url)).toEqual(["none", "none"]);
   });
 

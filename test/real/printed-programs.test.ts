@@ -73,7 +73,7 @@ async function allShow(tabs: readonly Page[], where: string, expected: string | 
   for (const tab of tabs) await says(tab, where, expected);
 }
 
-follow("docs/tutorial.md", "the chat survives a kill and moves to NATS", async (reader) => {
+follow("docs/tutorial.md", "the chat example survives a killed node", async (reader) => {
   // The test harness has already done both steps, without a registry.
   reader.command("npm init -y");
   reader.command(`npm install ./rollcall-${manifest.version}.tgz `);
@@ -178,7 +178,7 @@ follow(
   },
 );
 
-follow("docs/guides/deploy.md", "the program and its bundle serve probes and drain", async (reader) => {
+follow("docs/guides/deploy.md", "the example serves health probes and drains", async (reader) => {
   await reader.save("app.mjs");
   await reader.run("npx esbuild");
   reader.env["PROBE_PORT"] = "0";
@@ -209,7 +209,7 @@ process.stdin.on("data", async (line) =>
   console.log(String(line).trim() + ":", JSON.stringify(await node.object(List, "home").todos())));
 console.log("ready");`;
 
-follow("docs/guides/back-up-objects.md", "an export restores an edited state", async (reader) => {
+follow("docs/guides/back-up-objects.md", "a backup restores an edited object state", async (reader) => {
   await writeFile(join(reader.folder, "lists.mjs"), LISTS);
   const host = await ready(reader.shell("node lists.mjs"), "ready");
   await reader.run("npx rollcall states export");
@@ -225,6 +225,6 @@ follow("docs/guides/back-up-objects.md", "an export restores an edited state", a
   expect(forRollback).not.toHaveProperty("type");
 });
 
-follow("docs/guides/troubleshooting.md", "the doctor checks the bus", async (reader) => {
+follow("docs/guides/troubleshooting.md", "`rollcall doctor` checks the bus", async (reader) => {
   expect(await reader.run("npx rollcall doctor")).toContain("embedded bus");
 });

@@ -424,7 +424,7 @@ test("the error for a TLS passphrase of the wrong type does not reveal it", asyn
   }, [tls]);
 });
 
-test("redacted errors still name the location, the reason and harmless values", async () => {
+test("errors with secrets removed still say where and why the input was rejected", async () => {
   expect(() => readEnvironment({ ROLLCALL_LEASE_TTL_MS: "10s" })).toThrow('ROLLCALL_LEASE_TTL_MS is "10s".');
   expect(() => rollcall.natsBus({ credentialsFile: "/no/app.creds" })).toThrow('is "/no/app.creds".');
   expect(() => rollcall.natsBus({ token: PIN as never })).toThrow("natsBus.token is a number. It must be");
@@ -441,7 +441,7 @@ test.each([
   ['must be an email (was "abcdefghijk...")', "abcdefghijklmnop", 'must be an email (was "(hidden)...")'],
   ["must be positive, not 0", 0, "must be positive, not 0"],
   ["hunter2-x is too weak", { password: "hunter2-x" }, "(hidden) is too weak"],
-])("redact() removes the input value from the message %s", (message, value, expected) => {
+])("redact() removes the rejected input from the error message %s", (message, value, expected) => {
   expect(redact(message, value)).toBe(expected);
 });
 
@@ -457,7 +457,7 @@ test.each([
 });
 
 test.each(["received", "actual"])(
-  "input fragments are removed from the %s field of a validation issue",
+  "parts of the rejected input are removed from the %s field of a schema validation error",
   (field) => {
     const piece = `Unexpected token 's', ..."pw":swordfish"... is not valid JSON`;
     const issue = { message: `Invalid JSON (${piece})`, [field]: piece };

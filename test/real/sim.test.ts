@@ -111,7 +111,7 @@ test.each<[words: string[], message: string]>([
   expect(() => readOptions(words)).toThrow("npm run sim -- [options]");
 });
 
-test("the simulator exits with 2 and no stack trace on bad arguments or an invalid plan", async () => {
+test("the simulator exits with 2 and no stack trace on bad arguments or an invalid scenario file", async () => {
   const misused = { code: 2, stdout: "" };
   const wrong = await run("--speed", "5");
   expect(wrong).toMatchObject({ ...misused, stderr: expect.stringContaining("--speed") });
@@ -138,7 +138,7 @@ test.each<[what: string, text: string, message: RegExp]>([
     /at faults\[0\]\.kind/,
   ],
   ["lacks its nodes", JSON.stringify({ ...TOO_LATE, nodes: undefined }), /expected number[\s\S]*at nodes/],
-])("the simulator rejects a plan file that %s, and locates the error", (_what, text, message) => {
+])("the simulator rejects a scenario file that %s, and says where the error is", (_what, text, message) => {
   expect(() => TIERS.machine.parse(text)).toThrow(message);
 });
 
@@ -153,7 +153,7 @@ test("the simulator's --help lists every option", async () => {
 const untimed = (summary: Summary): unknown =>
   JSON.parse(JSON.stringify({ ...summary, elapsedMs: 0, seedsPerSecond: 0 }));
 
-test.each(NAMES)("simulator tier %s gives the same summary in several processes as in one", async (name) => {
+test.each(NAMES)("the %s simulation gives the same summary in several processes as in one", async (name) => {
   const { options } = TIERS[name];
   const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
   expect(code).toBe(0);
@@ -164,7 +164,7 @@ test.each(NAMES)("simulator tier %s gives the same summary in several processes 
   expect(untimed(summary)).toEqual(untimed(here));
 });
 
-test.each(NAMES)("simulator tier %s gives the same run for one seed in two processes", async (name) => {
+test.each(NAMES)("the %s simulation gives the same run for one seed in two processes", async (name) => {
   const hashOf = (seed: string) => withTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
   const { code, stdout } = await run(...TIERS[name].options, "--seed", "s7", "--json");
   expect(code).toBe(0);
@@ -191,7 +191,7 @@ test.each([
   { name: "shell", fault: "crash", ...LATE },
   { name: "leases", fault: "clock runs at 0.3", ...SLOW },
 ] as const)(
-  "simulator tier $name shrinks a failing plan to a smaller one with the same failure",
+  "the $name simulation shrinks a failing scenario to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
     const expectReport = async <P extends AnyPlan>(tier: Tier<P>): Promise<void> => {
       const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);
@@ -206,7 +206,7 @@ test.each([
   },
 );
 
-test("the simulator reports a failing plan, exits with 1, and draws a diagram only on request", async () => {
+test("the simulator reports a failing scenario and exits with 1", async () => {
   const file = inFolder("late.json", JSON.stringify(TOO_LATE));
   const svg = join(folder, "late.svg");
   const { code, stdout } = await run("--plan", file, "--svg", svg);
@@ -230,7 +230,7 @@ test("the simulator reports a failing plan, exits with 1, and draws a diagram on
   expect(TIERS.leases.parse(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
 });
 
-test("the simulator says that it draws no diagram for a passing plan", async () => {
+test("the simulator explains that it draws no diagram for a scenario that passes", async () => {
   const { code, stderr } = await run("--seed", "s1", "--svg", join(folder, "passes.svg"));
   expect(code).toBe(0);
   expect(stderr).toMatch(/passes\.svg was not written, because only failing runs are drawn\.$/m);

@@ -30,14 +30,17 @@ test("a mailbox can hold buffers of twice the heap size", async () => {
 test.each([
   ["in one turn", ""],
   ["over many turns", "await turn();"],
-])("strings sent %s fill most of the heap, and further messages are dropped", async (_when, pause) => {
-  const { dropped, heap } = await run(`
+])(
+  "a mailbox drops further messages once large strings sent %s fill most of the heap",
+  async (_when, pause) => {
+    const { dropped, heap } = await run(`
     for (let sent = 0; sent < 3_000; sent += 1) { node.send(stuck, String(sent).padEnd(100_000)); ${pause} }
     report();`);
-  expect(dropped).toBeGreaterThan(2_000);
-  expect(heap).toBeGreaterThan(0.55);
-  expect(heap).toBeLessThan(0.8);
-});
+    expect(dropped).toBeGreaterThan(2_000);
+    expect(heap).toBeGreaterThan(0.55);
+    expect(heap).toBeLessThan(0.8);
+  },
+);
 
 test("mailboxes use less of the heap when the application itself uses more", async () => {
   const { heap, kept } = await run(`

@@ -6,7 +6,7 @@ import { WorkerCluster } from "../support/worker-cluster.ts";
 const BATCHES = 100;
 const BATCH = 10;
 
-test("a paused subscriber loses only its own messages on a real NATS server", async () => {
+test("a paused subscriber on a real NATS server causes no message loss for other subscribers", async () => {
   // The test publishes several times more than the server buffers for one client.
   await using cluster = await WorkerCluster.start(1, { config: "max_pending: 16MB" });
   const [stopped] = cluster.workers;

@@ -26,7 +26,7 @@ test.concurrent("strict names work on the embedded bus, and survive the exit of 
   expect(second.token).toBeGreaterThan(first.token);
 });
 
-test.concurrent("a strict singleton keeps its state when its node, the embedded bus host, leaves", async () => {
+test.concurrent("a strict singleton keeps its state when its node leaves, even if that node hosts the embedded bus", async () => {
   const bus = embeddedBus({ port: await freePort() });
   const starts: unknown[] = [];
   const stand = async (name: string): Promise<ClusterNode> => {

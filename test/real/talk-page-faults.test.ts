@@ -37,7 +37,7 @@ test.each([
   { tunnels: "refuse", signal: "SIGKILL", own: "talk-1", next: "talk-2" },
   { tunnels: "hold", signal: "SIGSTOP", own: "talk-2", next: "talk-3" },
 ] as const)(
-  "the talk example's page polls if WebSockets are blocked ($tunnels), and fails over when its node gets $signal",
+  "the conference talk demo page without WebSockets ($tunnels) fails over when its node gets $signal",
   async ({ next, own, signal, tunnels }) => {
     await using network = await HttpOnlyProxy.start(tunnels);
     const problems = new PageErrors();
@@ -68,7 +68,7 @@ test.each([
   },
 );
 
-test("the talk example's page switches to another node when its node hangs", async () => {
+test("the conference talk demo page switches to another node when its node hangs", async () => {
   await using talk = await startTalk("hangs");
   const ann = await TalkVisitor.openOn(browser, talk.node("talk-1"));
   const webSockets: string[] = [];
@@ -93,7 +93,7 @@ test("the talk example's page switches to another node when its node hangs", asy
   await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob talk-3"]);
 });
 
-test("the talk example's page fails over even if the hung node hosts the embedded bus", async () => {
+test("the conference talk demo page fails over even if the hung node hosts the embedded bus", async () => {
   const args = ["--port", `${await freePort()}`, "--bus-port", `${await freePort()}`];
   // The first node to start hosts the bus.
   await using first = await Talk.start([...args, "--only", "1"]);
@@ -115,7 +115,7 @@ test("the talk example's page fails over even if the hung node hosts the embedde
   await bob.seesNode("talk-1", "reachable");
 });
 
-test("the talk example's page reports the loss of all nodes, and resumes when one returns", async () => {
+test("the conference talk demo page reports the loss of all nodes, and resumes when one returns", async () => {
   const args = ["--port", `${await freePort()}`, "--cluster", "last"];
   const talk = await Talk.start(args, { NATS_URL: nats.url });
   const phone = { viewport: { width: 390, height: 844 }, hasTouch: true };

@@ -36,7 +36,7 @@ async function visit(node: string, name: string, options: BrowserContextOptions 
   return visitor;
 }
 
-test("the talk example's page strips invisible characters from names, and fits long names on a phone", async () => {
+test("the conference talk demo page strips invisible characters from visitor names", async () => {
   const ann = await visit("talk-1", "Ann", PHONE);
   const bob = await visit("talk-2", "Bob");
   await bob.rename("W".repeat(24));
@@ -57,7 +57,7 @@ test("the talk example's page strips invisible characters from names, and fits l
   await expectAllVisitorsSee([ann, bob], ["Ann talk-1", "Bob 8 talk-2"]);
 });
 
-test("all pages of the talk example show the latest rating of a visitor with two tabs, including pages opened later", async () => {
+test("the conference talk demo shows all viewers the latest rating of a visitor who has two tabs open", async () => {
   const ann = await visit("talk-1", "Ann");
   const again = await ann.copy(talk.node("talk-3").url);
   await again.connectedTo("talk-3");
@@ -74,14 +74,14 @@ test("all pages of the talk example show the latest rating of a visitor with two
   await late.seesAverage("3.0");
 });
 
-test("the talk example's page notifies a visitor who exceeds the emoji rate limit", async () => {
+test("the conference talk demo page notifies a visitor who exceeds the emoji rate limit", async () => {
   const ann = await visit("talk-1", "Ann");
   const cheering = `for (let each = 0; each < 60; each += 1) document.querySelector("#emoji button").click()`;
   await ann.page.evaluate(cheering);
   await ann.hint("Not sent, because that was too many at once.");
 });
 
-test("avatars and controls on the talk example's page have enough contrast in light and dark mode", async () => {
+test("avatars and controls on the conference talk demo page have enough contrast in light and dark mode", async () => {
   const ann = await visit("talk-1", "Ann");
   await expectAllVisitorsSee([ann], ["Ann talk-1"]);
   await ann.seesNode("talk-2", "reachable");
@@ -123,7 +123,7 @@ const CONTRASTS = `(() => {
   };
 })()`;
 
-test("the talk example's page explains why the nodes refuse its origin", async () => {
+test("the conference talk demo page shows an explanation when the servers refuse its origin", async () => {
   const { url } = talk.node("talk-1");
   const ann = await TalkVisitor.open(browser, url.replace("127.0.0.1", ALIAS));
   const { origin, port } = new URL(url);
@@ -131,7 +131,7 @@ test("the talk example's page explains why the nodes refuse its origin", async (
   await ann.status("lost", `talk-1 refused this page: open ${known} instead of http://${ALIAS}:${port}`);
 });
 
-test("the talk example's page shows visitors of all nodes, fails over after a kill, and sees the node return", async () => {
+test("the conference talk demo page shows the visitors of all nodes, and fails over when its node is killed", async () => {
   const ann = await visit("talk-1", "Ann");
   const bob = await visit("talk-2", "Bob", PHONE);
   const cid = await visit("talk-3", "Cid", { colorScheme: "dark" });

@@ -34,14 +34,14 @@ async function failsWith(
   expect(code).toBe(1);
 }
 
-test("the talk example reports a port in use, and the option that changes it", async () => {
+test("the conference talk demo reports a port in use, and the option that changes it", async () => {
   const busPort = `${await freePort()}`;
   const line = new RegExp(`^Port ${taken} is already in use\\. Choose others with --port\\.$`);
   await failsWith(line, ["--port", `${taken - 1}`, "--bus-port", busPort]);
   await failsWith(line, ["--port", `${taken - 1}`, "--bus-port", busPort, "--only", "2"]);
 });
 
-test("the talk example reports a bus port in use, and the option that changes it", async () => {
+test("the conference talk demo reports a bus port in use, and the option that changes it", async () => {
   await failsWith(
     new RegExp(
       `^Cannot use port ${taken} for the embedded bus\\. .* Choose another port with --bus-port\\.$`,
@@ -50,7 +50,7 @@ test("the talk example reports a bus port in use, and the option that changes it
   );
 });
 
-test("the talk example reports a listen address that is not local", async () => {
+test("the conference talk demo reports a listen address that is not local", async () => {
   await failsWith(/^203\.0\.113\.7 is not an address of this machine\. /, [
     "--port",
     "0",
@@ -59,7 +59,7 @@ test("the talk example reports a listen address that is not local", async () => 
   ]);
 });
 
-test("the talk example reports an unreachable NATS server without revealing credentials", async () => {
+test("the conference talk demo reports an unreachable NATS server without revealing credentials", async () => {
   const port = await freePort();
   const NATS_URL = `nats://ann:s3cret@127.0.0.1:${port}`;
   await failsWith(
@@ -71,7 +71,7 @@ test("the talk example reports an unreachable NATS server without revealing cred
   );
 });
 
-test("two talk examples on one NATS server need different cluster names, and are then isolated", async () => {
+test("two conference talk demos on one NATS server are isolated if their cluster names differ", async () => {
   const env = { NATS_URL: nats.url };
   await using _ann = await Talk.start(["--port", "0", "--cluster", "ann"], env);
   await failsWith(

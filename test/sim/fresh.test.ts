@@ -38,13 +38,13 @@ async function replayPlan<P extends AnyPlan>({ parse, run }: Tier<P>, text: stri
 }
 
 describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds }) => {
-  test("simulation violates no invariant on new seeds derived from the source hash", async () => {
+  test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
     await withTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "simulation passes the regression plan %s",
+    "the simulation passes the saved regression scenario %s",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
       await withTier(name, (tier) => replayPlan(tier, text));

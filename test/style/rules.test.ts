@@ -44,7 +44,7 @@ describe("the repository follows its style rules", () => {
     expect(ALLOWED.filter(({ file, what, reason }) => !isNeeded(file, what) || reason === "")).toEqual([]);
   });
 
-  test("api/inside.ts exports a limited number of internals, and add-ons use each of them", () => {
+  test("api/inside.ts exports only a limited number of internals, each used by an add-on", () => {
     const { staticExports } = parseSync(INSIDE, readFileSync(join(root, INSIDE), "utf8")).module;
     const names = staticExports.flatMap(({ entries }) => entries.map(({ exportName }) => exportName.name));
     const importing = library.filter(({ source }) => source.includes("/api/inside.ts"));
@@ -53,7 +53,7 @@ describe("the repository follows its style rules", () => {
     expect(names.length).toBeLessThanOrEqual(MAX_INSIDE_NAMES);
   });
 
-  test("only one file imports a private path of the package nats", () => {
+  test("only one file imports internal modules of the nats package", () => {
     const importing = library.filter(({ source }) => source.includes('"nats/'));
     expect(importing.map(({ file }) => file)).toEqual(["src/clients/nats/credentials.ts"]);
   });
@@ -155,7 +155,7 @@ describe("style checker", () => {
     ["file length", `${lines(FILE_LINES + 1)}f();`],
     ["function length", `const f = () => {${lines(FUNCTION_LINES + 1)}};`],
     ["function length", `class A { method() {${lines(FUNCTION_LINES + 1)}} }`],
-  ])("style checker reports %s (case %#)", (what, source) => {
+  ])("the code style checker reports the violation %s (case %#)", (what, source) => {
     expect(
       findViolations("src/kernel/planted.ts", source, "library").map((violation) => violation.what),
     ).toContain(what);
@@ -199,7 +199,7 @@ describe("style checker", () => {
     ["import of internals, cli -> lease", "src/cli/doctor/a.ts", 'import { a } from "../../lease/a.ts";'],
     ["common is in no layer", "src/node/a.ts", 'import { a } from "../common/a.ts";'],
     ["import from outside src", "src/node/a.ts", 'import { a } from "../../test/a.ts";'],
-  ])('layer check reports "%s"', (what, file, source) => {
+  ])('the check of imports between source layers reports the violation "%s"', (what, file, source) => {
     expect(findViolations(file, source, "library")).toEqual([{ file, what, line: 1 }]);
   });
 
@@ -213,7 +213,7 @@ describe("style checker", () => {
     ["the ! and !== operators", "if (!list[0]) f(list[0] !== list[1]);"],
     ["a function of exactly the maximum length", `const f = () => {${lines(FUNCTION_LINES)}};`],
     ["a file of exactly the maximum length", `${lines(FILE_LINES)}f();`],
-  ])("style checker reports nothing for %s", (_what, source) => {
+  ])("the code style checker reports no violation for %s", (_what, source) => {
     expect(findViolations("src/kernel/planted.ts", source, "library")).toEqual([]);
   });
 
@@ -225,7 +225,7 @@ describe("style checker", () => {
     ["src/cli/a.ts", "../index.ts"],
     ["src/features/pubsub/a.ts", "../../api/cluster-node.ts"],
     ["tools/sim/a.ts", "../../src/node/a.ts"],
-  ])("layer check allows %s to import %s", (file, imported) => {
+  ])("the check of imports between source layers allows %s to import %s", (file, imported) => {
     expect(findViolations(file, `import { a } from "${imported}";`, "library")).toEqual([]);
   });
 

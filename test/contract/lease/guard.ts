@@ -15,7 +15,7 @@ export function describeGuard(get: Get): void {
     member.connection += 1;
   };
 
-  test.concurrent("a lease server idle for over half a TTL pauses granting, then resumes with its data", async () => {
+  test.concurrent("a lease server that got no request for half a TTL pauses granting, but keeps its data", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const a = await get().member("a");
@@ -42,7 +42,7 @@ export function describeGuard(get: Get): void {
     expect(await b.acquire("y")).toMatchObject({ kind: "granted" });
   });
 
-  test.concurrent("an unrenewed session after an idle period blocks lease grants, but not renewals or releases", async () => {
+  test.concurrent("a lease server grants nothing after an idle period while a session has not renewed", async () => {
     const { ttlMs, harness } = get();
     if (harness.dataLoss === undefined) return;
     const [a, silent, leaving] = [await get().member("a"), await get().member("b"), await get().member("c")];

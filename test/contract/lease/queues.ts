@@ -5,7 +5,7 @@ import type { Get } from "./fixture.ts";
 export function describeQueues(get: Get): void {
   const waiting = (ticket = 0) => ({ ticket });
 
-  test("lease waiters get queue tickets in arrival order", async () => {
+  test("clients waiting for a lease get queue numbers in arrival order", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
@@ -15,7 +15,7 @@ export function describeQueues(get: Get): void {
     expect(await c.acquire("y", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("raising a lease waiter's ticket number moves it back in the queue", async () => {
+  test("a client waiting for a lease moves back in the queue when it presents a higher queue number", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -27,7 +27,7 @@ export function describeQueues(get: Get): void {
     expect(await d.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("a released lease is reserved for the first waiter, which the release reply names", async () => {
+  test("a released lease is reserved for the first waiting client", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -50,7 +50,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "granted" });
   });
 
-  test("a lease waiter is skipped when its reservation expires, even if its session is alive", async () => {
+  test("a waiting client is skipped if it does not take its reserved lease in time", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -64,7 +64,7 @@ export function describeQueues(get: Get): void {
     expect(await b.acquire("x", waiting(1))).toMatchObject({ kind: "held", ticket: 1, ahead: 0 });
   });
 
-  test("an expired lease reservation also skips the directly following waiters of the same session", async () => {
+  test("when a client misses its reserved lease, its requests directly behind in the queue are skipped too", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     for (const claim of [1, 2, 3]) await b.acquire("x", { claim, ticket: 0 });
@@ -83,7 +83,7 @@ export function describeQueues(get: Get): void {
     });
   });
 
-  test("a late waiter still gets the lease if no other client has requested it since", async () => {
+  test("a client can still take a lease after its reservation expired, if no other client has asked since", async () => {
     const [a, b, c] = [await get().member("a"), await get().member("b"), await get().member("c")];
     await a.take("x");
     await b.acquire("x", waiting());
@@ -117,7 +117,7 @@ export function describeQueues(get: Get): void {
     expect(await a.release("x")).toBe(c.id);
   });
 
-  test("a client can release a lease server's vote and keep its queue position", async () => {
+  test("a client can give a grant back to a lease server and keep its place in the wait queue", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.acquire("x", waiting())).toMatchObject({ kind: "granted" });
     expect(await b.acquire("x", waiting())).toMatchObject({ kind: "held", ticket: 2 });

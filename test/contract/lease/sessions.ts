@@ -29,7 +29,7 @@ export function describeFirstUse(get: Get): void {
     expect(await member.take("x")).toBe(5_001);
   });
 
-  test("a lease server ignores a recovery request with the wrong guard id", async () => {
+  test("a lease server ignores a request to resume granting that carries the wrong recovery id", async () => {
     if (get().harness.dataLoss === undefined) return;
     const peer = await get().peer("a");
     const recover = { kind: "recover", guard: "another", floor: 7, first: true } as const;

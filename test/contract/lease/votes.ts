@@ -20,7 +20,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("y")).toEqual({ kind: "none" });
   });
 
-  test("a lease server treats two claims from one session as different holders", async () => {
+  test("a lease server treats two acquisitions by one session as different holders", async () => {
     const a = await get().member("a");
     await a.take("x", { claim: 1 });
     expect(await a.acquire("x", { claim: 2 })).toMatchObject({ kind: "held", vote: { claim: 1 } });
@@ -37,7 +37,7 @@ export function describeVotes(get: Get): void {
     expect(await b.acquire("x")).toMatchObject({ kind: "granted" });
   });
 
-  test("an existing lease can be attached to a server only if the name is free there", async () => {
+  test("a lease granted by other servers can be copied to a server only if the name is free there", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
     expect(await a.confirm("x", 200, "attach")).toBe("stored");
@@ -47,7 +47,7 @@ export function describeVotes(get: Get): void {
     expect(await b.read("x")).toMatchObject({ vote: { session: b.id, token: 300 } });
   });
 
-  test("one lease request handles a full batch of arbitrary names and replies in order", async () => {
+  test("a lease server answers a full batch of names in request order", async () => {
     const a = await get().member("a");
     const odd = ["0", "a.b", "{a}", ">", "*", "a b", "\r\n", "\0", "ü😀", "__proto__", "x".repeat(512)];
     const names = Array.from({ length: ITEMS_PER_REQUEST }, (_, index) => odd[index] ?? `name ${index}`);
@@ -77,7 +77,7 @@ export function describeTokens(get: Get): void {
     expect(await a.read("x")).toMatchObject({ vote: { token: 1_795_220_000_123_456 } });
   });
 
-  test("a name's fencing token increases with every grant: after release, close, expiry or a repeated claim", async () => {
+  test("a name's fencing token increases with every grant, however the previous lease ended", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     const tokens = [await a.take("x"), await a.take("x")];
     await a.release("x");
@@ -91,7 +91,7 @@ export function describeTokens(get: Get): void {
     expect(tokens).toEqual([...new Set(tokens)].sort((left, right) => left - right));
   });
 
-  test("a lease server stores a confirmed fencing token and issues a higher one next", async () => {
+  test("a lease server issues fencing tokens above the last one that a holder confirmed", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 200 });
     expect(await a.confirm("x", 900)).toBe("stored");
@@ -111,7 +111,7 @@ export function describeTokens(get: Get): void {
     expect((await a.read("x")) as { vote?: object }).toMatchObject({ vote: { claim: 1 } });
   });
 
-  test("attaching a lease with a low fencing token does not lower later tokens", async () => {
+  test("copying a lease with a low fencing token to a server does not lower its later tokens", async () => {
     const [a, b] = [await get().member("a"), await get().member("b")];
     await a.take("x", { proposal: 5_000 });
     await a.release("x");

@@ -63,7 +63,7 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.due("list", 7, EVER, 10)).toEqual([{ key: "changed", atMs: 50 }]);
   });
 
-  test("dueShards returns every shard that has a due alarm", async ({ skip, store }) => {
+  test("object store lists every shard that has a due alarm", async ({ skip, store }) => {
     if (store.dueShards === undefined) return skip("the store has no dueShards");
     expect(await store.dueShards("list", EVER)).toEqual([]);
     const times = new Map([
@@ -82,7 +82,9 @@ export function describeAlarms(test: StoreTest): void {
     expect(await store.dueShards("list", 101)).toContain(500);
   });
 
-  test("claiming an object and rejected saves leave its stored alarm unchanged", async ({ store }) => {
+  test("neither a change of owner nor a rejected save changes an object's stored alarm", async ({
+    store,
+  }) => {
     const former = await take(store, idOf("a"));
     await store.save(idOf("a"), former.turn, 2, recordOf("state", 5));
     await store.save(idOf("a"), former.turn, 1, recordOf("late", 6));

@@ -84,7 +84,9 @@ export function describeConcurrency(test: StoreTest): void {
       );
   });
 
-  test("concurrent claims and saves of many objects do not mix up their states", async ({ clients }) => {
+  test("object store does not mix up the states of many objects loaded and saved concurrently", async ({
+    clients,
+  }) => {
     const ids = Array.from({ length: OBJECTS }, (_, index) =>
       idOf(["user", `${index}`], { shard: index % 8 }),
     );

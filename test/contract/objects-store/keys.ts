@@ -40,9 +40,7 @@ const KEYS: readonly Key[] = [
 ];
 
 export function describeKeys(test: StoreTest): void {
-  test("object store keeps unusual string and array keys distinct, and returns them unchanged in alarms", async ({
-    store,
-  }) => {
+  test("object store keeps objects with unusual string and array keys distinct", async ({ store }) => {
     await Promise.all(
       KEYS.map(async (key, index) => {
         const { turn } = await take(store, idOf(key));

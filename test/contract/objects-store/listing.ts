@@ -36,7 +36,7 @@ function sorted(keys: readonly Key[]): string[] {
 
 export function describeListing(test: StoreTest): void {
   describe("listing and reading stored objects", () => {
-    test("paginated listing returns each key that has a saved state exactly once", async ({
+    test("object store's paginated listing returns the key of each saved object exactly once", async ({
       clients,
       store,
     }) => {
@@ -55,7 +55,7 @@ export function describeListing(test: StoreTest): void {
       expect(await listAll([store], 1_000, "", "l*")).toStrictEqual(['"other"']);
     });
 
-    test("reading a stored object neither fences its owner nor creates a state", async ({
+    test("reading an object from the store does not take ownership from its current owner", async ({
       clients: [owner, reader],
     }) => {
       const id = idOf("a");

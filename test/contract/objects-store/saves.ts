@@ -24,7 +24,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("tenth");
   });
 
-  test("save sequence numbers restart with each new claim of an object", async ({ store }) => {
+  test("save sequence numbers restart each time an object gets a new owner", async ({ store }) => {
     const former = await take(store, ID);
     await store.save(ID, former.turn, 5, recordOf("fifth"));
     const latest = await take(store, ID);
@@ -32,9 +32,7 @@ export function describeSaves(test: StoreTest): void {
     expect(await read(store, ID)).toBe("first");
   });
 
-  test("an owner can save an object again after deleting it, and a delayed deletion is rejected", async ({
-    store,
-  }) => {
+  test("a delayed deletion does not remove an object's state that was saved after it", async ({ store }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, recordOf("before"));
     expect(await store.save(ID, turn, 2, undefined)).toBe("saved");
@@ -84,7 +82,9 @@ export function describeSaves(test: StoreTest): void {
     expect(record?.alarmMs).toBeUndefined();
   });
 
-  test("object store saves only the viewed bytes of a state that is a buffer slice", async ({ store }) => {
+  test("object store saves only the bytes of a buffer slice, not the whole underlying buffer", async ({
+    store,
+  }) => {
     const { turn } = await take(store, ID);
     await store.save(ID, turn, 1, { version: 1, state: Buffer.from("around home around").subarray(7, 11) });
     expect(await read(store, ID)).toBe("home");

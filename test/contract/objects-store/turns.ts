@@ -5,13 +5,15 @@ import { idOf, read, recordOf, type StoreTest, take } from "./fixture.ts";
 const ID = idOf("home");
 
 export function describeTurns(test: StoreTest): void {
-  test("claiming an object that was never saved succeeds and returns no state", async ({ store }) => {
+  test("taking ownership of an object that was never saved returns no state", async ({ store }) => {
     const { record, turn } = await take(store, ID);
     expect(record).toBeUndefined();
     expect(turn).toBeTypeOf("bigint");
   });
 
-  test("claiming an object returns its last saved state, whichever client saved it", async ({ clients }) => {
+  test("taking ownership of an object returns its last saved state, whichever client saved it", async ({
+    clients,
+  }) => {
     const [one, other] = clients;
     const { turn } = await take(one, ID);
     const saved = { version: 3, alarmMs: 1_800_000_000_000, state: Buffer.from("milk") };
@@ -21,7 +23,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(one, ID)).toBe("milk");
   });
 
-  test("every claim of an object gets a unique ownership number, even after deletion", async ({
+  test("object store gives each new owner of an object a unique number, even after deletion", async ({
     clients,
   }) => {
     const turns: bigint[] = [];
@@ -36,7 +38,7 @@ export function describeTurns(test: StoreTest): void {
     expect(new Set(turns).size).toBe(12);
   });
 
-  test("concurrent claims of an object get different ownership numbers, and only one can save", async ({
+  test("of several clients that take ownership of an object concurrently, only one can save", async ({
     clients,
   }) => {
     const claims = await Promise.all([...clients, ...clients, ...clients].map((client) => take(client, ID)));
@@ -47,7 +49,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(clients[0], ID)).toBe(`${claims[results.indexOf("saved")]?.turn}`);
   });
 
-  test("a new claim of an object immediately blocks saves and deletions by the previous owner", async ({
+  test("taking ownership of an object immediately blocks saves and deletions by the previous owner", async ({
     clients,
   }) => {
     const [one, other] = clients;
@@ -70,7 +72,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await read(store, ID)).toBeUndefined();
   });
 
-  test("object store rejects a claim with a lower fencing token than it has seen", async ({ clients }) => {
+  test("object store refuses ownership to a client with an outdated fencing token", async ({ clients }) => {
     const [one, other] = clients;
     const highest = BigInt(MAX_TOKEN);
     const { turn } = await take(one, ID, highest);
@@ -89,7 +91,7 @@ export function describeTurns(test: StoreTest): void {
     expect(await store.claim(ID, 9n)).toBe("superseded");
   });
 
-  test("a claim without a fencing token always succeeds and leaves the highest token unchanged", async ({
+  test("taking ownership of an object without a fencing token does not reset the highest stored token", async ({
     store,
   }) => {
     await take(store, ID, 8n);

@@ -24,7 +24,7 @@ async function sendDuringAndAfter(send: (text: string) => unknown, received: () 
   await eventually(() => hasArrived("after"));
 }
 
-test("channels deliver during and after fake timers", async () => {
+test("channels deliver messages while a test uses fake timers, and afterwards", async () => {
   await using fixture = await ChannelsFixture.open();
   const { app, url } = await fixture.start();
   await using client = await RawSocket.open(url);
@@ -36,7 +36,7 @@ test("channels deliver during and after fake timers", async () => {
   );
 });
 
-test("the Socket.IO adapter delivers during and after fake timers", async () => {
+test("the Socket.IO adapter delivers events while a test uses fake timers, and afterwards", async () => {
   const [a, b] = await socketIo().pair();
   const heard: unknown[] = [];
   b.io.on("say", (text) => heard.push(text));
@@ -46,7 +46,7 @@ test("the Socket.IO adapter delivers during and after fake timers", async () => 
   );
 });
 
-test("the HTTP service streams events during and after fake timers", async () => {
+test("the HTTP service streams events while a test uses fake timers, and afterwards", async () => {
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve();
   using stream = client.stream("/v1/watch/names");

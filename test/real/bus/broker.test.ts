@@ -111,7 +111,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(heard.sort()).toEqual(["loud from loud", "loud from quiet", "quiet from loud"]);
   });
 
-  test("UNSUB with a message limit ends a subscription, even if the limit is already reached", async () => {
+  test("the embedded broker ends a subscription on an UNSUB whose message limit is already reached", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -125,7 +125,7 @@ describe("the embedded broker speaks core NATS to any client", () => {
     expect(raw.text.match(/MSG t 2 0/g)).toHaveLength(2);
   });
 
-  test("the broker wildcard `>` matches one or more whole tokens, and `*` exactly one", async () => {
+  test("the embedded broker's wildcard `>` matches one or more subject segments, and `*` exactly one", async () => {
     await startHost();
     const raw = new RawClient();
     await raw.says("INFO");
@@ -293,7 +293,7 @@ describe("the embedded broker with misbehaving clients", () => {
 });
 
 describe("disconnect advisories of the embedded broker", () => {
-  test("the embedded broker announces a disconnect only for a client name's latest connection", async () => {
+  test("the embedded broker does not announce a client's disconnect if that client has a newer connection", async () => {
     const host = await startHost();
     const [first, second] = [await connectClient("peer@1"), await connectClient("peer@1")];
     const other = await connectClient("other@1");

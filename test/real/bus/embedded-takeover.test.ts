@@ -96,7 +96,7 @@ test("peers on the embedded bus detect a killed non-host node and stay connected
 });
 
 describe("when the host of the embedded bus closes", () => {
-  test("a closing embedded bus host delivers its messages, hands over, and is reported gone once", async () => {
+  test("the node that hosts the embedded bus delivers its messages and hands over to another node when it closes", async () => {
     const port = await freePort();
     const [host, b, c] = [
       await connectMember(port, "host@1"),
@@ -142,7 +142,7 @@ describe("when the host of the embedded bus closes", () => {
   });
 });
 
-test("nodes in one OS process share an embedded broker, and close independently", async () => {
+test("nodes in one OS process share an embedded broker, and can close their connections independently", async () => {
   const port = await freePort();
   const members = await Promise.all(["a@1", "b@1", "c@1", "d@1"].map((name) => connectMember(port, name)));
   expect(members.filter(({ embedded }) => embedded.isHosting)).toHaveLength(1);
@@ -154,7 +154,7 @@ describe("an embedded bus port that is in use", () => {
     ["is silent", {}, /did not answer within 2000 ms/],
     ["is another program", { greeting: "220 mail ready\r\n" }, /Another program is listening there/],
   ])(
-    "embedded bus error names the port and the option if the port's listener %s",
+    "the embedded bus error names the port and its option if the program on that port %s",
     async (_, options, message) => {
       const other = await SilentServer.start(options);
       disposables.push(other);
@@ -166,14 +166,14 @@ describe("an embedded bus port that is in use", () => {
     },
   );
 
-  test("embedded bus error suggests natsBus if a NATS server has the port", async () => {
+  test("the embedded bus error suggests using natsBus if a NATS server occupies the port", async () => {
     const server = await NatsServer.start();
     disposables.push(server);
     const failure = BusPeer.connect(embeddedBus({ port: server.port }), "a@1");
     await expect(failure).rejects.toThrow(/call natsBus\(\)/);
   });
 
-  test("embedded bus error distinguishes a full broker from an unrelated program", async () => {
+  test("the embedded bus error says whether its port is held by a full broker or by an unrelated program", async () => {
     const port = await freePort();
     const host = await BusPeer.connect(embeddedBusWithLimits(port, { clients: 1 }), "host@1");
     disposables.push({ [Symbol.asyncDispose]: () => host.connection.close() });
@@ -202,7 +202,7 @@ describe("an embedded bus port that is in use", () => {
   });
 });
 
-test("a closing embedded bus host hands its service state to exactly one node with that service", async () => {
+test("a closing embedded bus host hands the state of a service that it runs to exactly one successor", async () => {
   const port = await freePort();
   const legacies: (string | undefined)[] = [];
   const serving = embeddedBusWithLimits(port, {}, (legacy) => {

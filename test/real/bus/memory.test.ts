@@ -29,7 +29,7 @@ function connect(name: string, subjects: readonly string[] = [], serverId?: stri
 beforeEach(() => start());
 
 describe("MemoryNetwork in virtual time", () => {
-  test("the in-memory network delivers synchronously, and only when virtual time advances", () => {
+  test("the in-memory network delivers messages only when virtual time advances", () => {
     const [a, b] = [connect("a"), connect("b", ["t.x"])];
     a.publish("t.x", "hello");
     clock.advanceBy(0.99);
@@ -87,7 +87,7 @@ describe("MemoryNetwork in virtual time", () => {
     expect(run(false, "two")).not.toBe(run(false, "one"));
   });
 
-  test("an in-memory flush resolves as time advances, and rejects on a disconnect", async () => {
+  test("a flush on the in-memory network resolves as virtual time advances, and rejects on a disconnect", async () => {
     const a = connect("a");
     const outcomes: string[] = [];
     a.connection.flush().then(() => outcomes.push("taken"));
@@ -118,7 +118,7 @@ describe("MemoryNetwork faults", () => {
     expect(a.texts).toEqual(["again"]);
   });
 
-  test("a simulated partition silently drops messages, and subjects across it have no responders", () => {
+  test("a simulated partition silently drops messages between its sides", () => {
     const [a, b, c] = [connect("a", ["p.a", "t"]), connect("b", ["p.b", "t"]), connect("c", ["p.c", "t"])];
     a.publish("t", "under way");
     network.partition([["a"], ["b", "c"]]);
@@ -137,7 +137,7 @@ describe("MemoryNetwork faults", () => {
     expect([b.texts, c.texts]).toEqual([["healed"], ["same side", "healed"]]);
   });
 
-  test("a simulated black hole suppresses no-responders replies, unless the subject has no subscriber at all", () => {
+  test("in a simulated black-hole partition, a liveness probe of a node on the other side gets no reply", () => {
     const a = connect("a");
     connect("b", ["p.b"]);
     network.partition([["a"], ["b"]], { blackHole: true });
@@ -155,7 +155,7 @@ describe("MemoryNetwork faults", () => {
     expect([a.texts, c.texts]).toEqual([[], ["x"]]);
   });
 
-  test("a killed simulated node gets no callbacks, and its last messages precede any no-responders reply", () => {
+  test("a killed simulated node's last messages arrive before liveness probes report it gone", () => {
     fc.assert(
       fc.property(fc.string({ minLength: 1, maxLength: 8 }), (seed) => {
         start({}, seed);
@@ -184,7 +184,7 @@ describe("MemoryNetwork faults", () => {
     expect(() => connect("a")).toThrow(/a name that no open connection uses/);
   });
 
-  test("a paused simulated node still counts as a responder, and gets its messages in order on resume", () => {
+  test("a paused simulated node receives its messages in order when it resumes", () => {
     const [a, b] = [connect("a", ["to.a"]), connect("b")];
     network.pause("a");
     for (let index = 0; index < 5; index += 1) b.publish("to.a", `${index}`);
@@ -197,7 +197,7 @@ describe("MemoryNetwork faults", () => {
     expect(a.statusKinds).toEqual(["disconnected"]);
   });
 
-  test("simulated advisories report a disconnect to reachable peers, but not to the node itself", () => {
+  test("the simulated network announces a node's disconnect only to the peers that can reach it", () => {
     start({ advisories: true });
     const [a, b, c] = [connect("a"), connect("b"), connect("c")];
     network.partition([["c"]]);
@@ -253,7 +253,7 @@ describe("MemoryNetwork one-way loss, delay and duplication", () => {
     expect(b.texts).toEqual(["one", "one", "two"]);
   });
 
-  test("simulated network cuts can overlap, and affect only the listed nodes", () => {
+  test("simulated network partitions can overlap, and affect only the listed nodes", () => {
     const [a, b, c] = [connect("a", ["t"]), connect("b", ["t"]), connect("c")];
     const ends = [network.cut([["a"], ["c"]]), network.cut([["a", "b"], ["c"]])];
     c.publish("t", "for nobody");
@@ -265,7 +265,7 @@ describe("MemoryNetwork one-way loss, delay and duplication", () => {
     expect([a.texts, b.texts]).toEqual([["for both"], ["for b", "for both"]]);
   });
 
-  test("messages published before a disconnect is detected are accepted and lost", () => {
+  test("the simulated network accepts but loses messages published before the sender notices its disconnect", () => {
     const [a, b] = [connect("a"), connect("b", ["t"])];
     network.disconnectUnnoticed("a");
     expect(a.connection.connected).toBe(true);

@@ -53,7 +53,7 @@ describe("options", () => {
     [{ dialTimeoutMs: 1 }, "natsBus.dialTimeoutMs"],
     [{ server: "x" }, "natsBus.server"],
     [null, "natsBus"],
-  ])("natsBus rejects the options %j and names %s", (options, path) => {
+  ])("natsBus rejects the invalid options %j with an error that mentions %s", (options, path) => {
     const make = (): unknown => Reflect.apply(natsBus, undefined, [options]);
     expect(make).toThrow(expect.objectContaining({ code: "INVALID_ARGUMENT", path }));
   });
@@ -243,7 +243,7 @@ describe("a user-supplied NATS connection", () => {
     }
   });
 
-  test("a NATS connection closed by the user is reported as closed, not as unauthorized", async () => {
+  test("a NATS connection closed by the user is reported as closed, not as a login failure", async () => {
     const server = await startServer();
     const connection = await connect({ servers: server.url });
     const peer = await connectPeer(natsBus({ connection }), "a");

@@ -125,7 +125,7 @@ describe("state tracking of a NATS connection", () => {
     ]);
   });
 
-  test("the bus reports a missed disconnect when it sees a new connection", async () => {
+  test("the bus reports a disconnect if the NATS client reconnected without reporting one", async () => {
     client.info = infoOf(7, "T");
     client.deliver("t.x", "t.x", "first");
     expect(peer.calls.map((call) => (call.kind === "status" ? call.status.kind : call.kind))).toEqual([
@@ -157,7 +157,7 @@ describe("state tracking of a NATS connection", () => {
 });
 
 describe("probe replies and advisories", () => {
-  test("only an empty NATS 503 reply to a liveness probe means no responders, and it counts once", () => {
+  test('a liveness probe reports "no responders" only for an empty NATS reply with status 503', () => {
     peer.connection.probe("p.b");
     expect(client.published).toEqual(["p.b → _INBOX.x.1"]);
     client.deliver("_INBOX.x.*", "_INBOX.x.1", "");
@@ -188,7 +188,7 @@ describe("probe replies and advisories", () => {
     expect(peer.noResponders).toEqual([]);
   });
 
-  test("malformed disconnect advisories, and those about the node's own old connection, are ignored", () => {
+  test("the bus ignores NATS disconnect events that are malformed or describe its own old connection", () => {
     for (const text of ['{"client":{"name":"me@1"}}', '{"client":{}}', "{", "[]", '{"client":{"name":""}}']) {
       client.deliver("adv", "adv", text);
     }

@@ -164,7 +164,7 @@ describe("a host with several addresses", () => {
     for (let turn = 0; turn < 10; turn += 1) await Promise.resolve();
   };
 
-  test("the dialer tries the next address when one fails or stays silent", async () => {
+  test("connecting to NATS tries the host's next IP address when one fails or stays silent", async () => {
     const begun: string[] = [];
     const given = new Map<string, AbortSignal>();
     const outcome = firstSuccessful(
@@ -191,7 +191,7 @@ describe("a host with several addresses", () => {
     expect([given.get("silent")?.aborted, clock.pending]).toEqual([true, 0]);
   });
 
-  test("the dialer reports each address's error when all fail, and discards late connections", async () => {
+  test("the NATS connect error lists the failure of each IP address that was tried", async () => {
     const failing = firstSuccessful(
       ["a", "b"],
       (address) => Promise.reject(new Error(address)),

@@ -50,7 +50,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statusKinds).toEqual(["disconnected", "connected"]);
   });
 
-  test("NATS failover does not wait for an attempt that a load balancer sent to the frozen server", async () => {
+  test("NATS failover is not delayed when a load balancer routes one attempt to the frozen server again", async () => {
     const { client, port, proxy } = await startRoutedClient();
     const frozen = keep(await SilentServer.start({}));
     proxy.stallOpen();
@@ -71,7 +71,7 @@ describe("a connection whose server does not answer a ping", () => {
     expect(client.statuses).toEqual([]);
   });
 
-  test("a client keeps its connection and messages if only the same NATS server answers", async () => {
+  test("a client keeps its stalled NATS connection if a failover attempt reaches the same server again", async () => {
     const { client, proxy, sender } = await startClient();
     proxy.stallOpen();
     sender.publish("in", "held");
@@ -83,7 +83,7 @@ describe("a connection whose server does not answer a ping", () => {
     await eventually(() => proxy.open === 1);
   });
 
-  test("a client cancels NATS failover if data arrives before the other server answers", async () => {
+  test("a client cancels NATS failover if its current server responds before the other one", async () => {
     const greeting = (id: string) => `INFO {"server_id":"${id}","max_payload":1024,"headers":true}\r\n`;
     // After the login, this server's pongs are stuck behind other data.
     const reply = (data: string) => (data.includes("CONNECT") ? "PONG\r\n" : "");

@@ -101,7 +101,7 @@ async function startMover() {
 }
 
 describe("a connection to a server in lame duck mode", () => {
-  test("messages on a new NATS connection do not overtake those on the slow old one", async () => {
+  test("when a client switches NATS servers, messages on the new connection do not overtake those on the old one", async () => {
     const { cluster, endOverlap, exchange, mover, peer, proxy, received, retire, untilSecondMarker } =
       await startMover();
     cluster.cut(0, 1, "stall");
@@ -118,7 +118,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.connection).toMatchObject({ epoch: 1, serverId: peer.connection.serverId });
   });
 
-  test("a client reconnects if its old NATS server exits before the switchover completes", async () => {
+  test("a client that is switching NATS servers reconnects if the old server exits first", async () => {
     const { cluster, first, mover, retire, untilSecondMarker } = await startMover();
     cluster.cut(0, 1, "stall");
     retire();
@@ -128,7 +128,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "disconnected", "connected"]);
   });
 
-  test("a client keeps its old NATS connection until the new one has heard all live peers", async () => {
+  test("a client switching NATS servers keeps the old connection until all live peers have sent on the new one", async () => {
     const { beginOverlap, endOverlap, exchange, mover, pings } = await startMover();
     await beginOverlap();
     endOverlap("in");
@@ -138,7 +138,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.statusKinds.includes("moved"));
   });
 
-  test("no message is lost if the old NATS server exits during a switchover", async () => {
+  test("no message is lost if the old NATS server exits while a client is switching to another", async () => {
     const { beginOverlap, cluster, exchange, first, mover, received } = await startMover();
     await beginOverlap();
     cluster.cut(0, 1, "stall");
@@ -151,7 +151,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds).toEqual(["warning", "moved"]);
   });
 
-  test("a subscription made during a NATS server switchover moves to the new server", async () => {
+  test("a subscription made while a client is switching NATS servers moves to the new server", async () => {
     const { beginOverlap, endOverlap, mover, peer } = await startMover();
     await beginOverlap();
     mover.connection.subscribe("late");
@@ -162,7 +162,7 @@ describe("a connection to a server in lame duck mode", () => {
     await eventually(() => mover.texts.includes("news"));
   });
 
-  test("a client cancels its switchover if the new NATS server also enters lame duck mode", async () => {
+  test("a client cancels its move to another NATS server if that server also announces its shutdown", async () => {
     const { beginOverlap, exchange, mover, proxy, received, second } = await startMover();
     await beginOverlap();
     second.signal("SIGUSR2");
@@ -172,7 +172,7 @@ describe("a connection to a server in lame duck mode", () => {
     expect(mover.statusKinds.filter((kind) => kind !== "stopping")).toEqual(["warning"]);
   });
 
-  test("a client tries another NATS server if its test message never crosses to the new one", async () => {
+  test("a client switching NATS servers tries another one if the new server cannot exchange messages with the old", async () => {
     const { first, second } = await startPair();
     const unrouted = keep(await NatsServer.start());
     const proxies = await Promise.all([0, 1].map(async () => keep(await TcpProxy.start(first.port))));
@@ -246,7 +246,7 @@ async function beginTraffic(nodes: readonly ClusterNode[]): Promise<() => Promis
 }
 
 describe("nodes on a server in lame duck mode", () => {
-  test("a rolling restart of all NATS servers loses, repeats and reorders no message", async () => {
+  test("no message is lost, duplicated or reordered during a rolling restart of all NATS servers", async () => {
     const { servers } = keep(await startNatsCluster({ size: 3, config }));
     const [first = expect.unreachable()] = servers;
     await untilRouted(servers);
@@ -272,7 +272,7 @@ describe("nodes on a server in lame duck mode", () => {
     ["old", 0],
     ["new", 1],
   ])(
-    "a NATS switchover loses no message if the %s server's route to a third server stalls",
+    "a client switching NATS servers loses no message if the %s server's link to a third server stalls",
     async (_, stalled) => {
       const cluster = keep(await startNatsCluster({ size: 3, proxied: true, config }));
       const [first = expect.unreachable(), second = expect.unreachable(), third = expect.unreachable()] =
@@ -324,7 +324,7 @@ describe("nodes on a server in lame duck mode", () => {
     expect(mover.nodes()).toHaveLength(victimAt === 0 ? 1 : 2);
   });
 
-  test("a NATS server switchover completes once a hung peer is declared down", async () => {
+  test("a client completes its switch to another NATS server once a hung peer is declared down", async () => {
     const { bus, first, proxy, retire, second } = await startPair();
     const toPeer = keep(await TcpProxy.start(second.port));
     const failureDetection = { heartbeatMs: 100, suspectAfterMs: 300, deadAfterMs: 2_000 };
@@ -340,7 +340,7 @@ describe("nodes on a server in lame duck mode", () => {
     await eventually(() => mover.nodes().length === 2);
   });
 
-  test("a node announces its new NATS server to its peers", async () => {
+  test("a node notifies its peers after it has moved to another NATS server", async () => {
     const { bus, retire, second } = await startPair();
     keep(await startNode({ cluster: "duck", bus, logger }));
     const observer = await connectPeer(second);

@@ -29,7 +29,7 @@ async function connectPeer(bus: Bus, name: string): Promise<BusPeer> {
 }
 
 describe("NATS server notices", () => {
-  test("a missing NATS permission causes a warning that names the subject, with both client packages", async () => {
+  test("a missing NATS permission causes a warning that names the subject", async () => {
     const config = `authorization { users: [ { user: a, password: p,
       permissions: { publish: ["t.>", "_INBOX_rc.>"], subscribe: ["t.>", "_INBOX_rc.>"] } } ] }`;
     const server = keep(await NatsServer.start({ config }));
@@ -66,7 +66,7 @@ describe("NATS server notices", () => {
     await eventually(() => b.texts.includes("now"));
   });
 
-  test("NATS lame duck mode causes a warning, and the next server has a different id", async () => {
+  test("a NATS server that announces its shutdown (lame duck mode) causes a warning", async () => {
     const config = 'lame_duck_grace_period: "100ms"\nlame_duck_duration: "30s"';
     const server = keep(await NatsServer.start({ config }));
     const peer = await connectPeer(natsBus({ servers: server.url }), "a");
@@ -79,7 +79,7 @@ describe("NATS server notices", () => {
     expect(peer.connection.serverId).not.toBe(before);
   });
 
-  test("a NATS server without header support causes a warning, and gets no probes", async () => {
+  test("a NATS server without header support causes a warning, and is sent no liveness probes", async () => {
     const info = {
       server_id: "OLD",
       server_name: "old",
@@ -100,7 +100,7 @@ describe("NATS server notices", () => {
     expect(peer.connection.maxPayload).toBe(1_024);
   });
 
-  test("imported $SYS advisories report a peer's disconnect within a second, but never our own", async () => {
+  test("NATS $SYS disconnect events report a peer's disconnect within a second", async () => {
     const config = `accounts {
       REG: { users: [ { user: a, password: p } ]
         imports: [ { stream: { account: SYS, subject: "$SYS.ACCOUNT.REG.DISCONNECT" }, to: "reg.sys.disconnect" } ] }
@@ -208,7 +208,7 @@ describe("a cluster of servers", () => {
     expect(peer.statuses.at(-1)).toEqual({ kind: "connected", epoch: 2, serverId: peer.connection.serverId });
   });
 
-  test("a cut NATS route causes no-responders replies without a disconnect, and delivery resumes after healing", async () => {
+  test("message delivery resumes without a reconnect after a broken link between NATS servers heals", async () => {
     const cluster = keep(await startNatsCluster({ size: 3, proxied: true }));
     const peers: BusPeer[] = [];
     for (const [index, server] of cluster.servers.entries()) {

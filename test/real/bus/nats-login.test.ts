@@ -92,7 +92,7 @@ describe("temporary authentication failures", () => {
     expect([peer.connection.connected, peer.publish("t.x", "x")]).toEqual([false, false]);
   });
 
-  test("a pause or a successful login resets the authentication failure timer", () => {
+  test("authentication failures separated by a pause or a successful login do not close the NATS connection", () => {
     const refusals = new AuthFailureTracker();
     const everySecond = (fromMs: number, toMs: number): boolean[] => {
       const verdicts = [];
@@ -143,7 +143,7 @@ describe("credentials files", () => {
     await eventually(() => peer.connection.epoch === 2);
   });
 
-  test("a NATS credentials file is accepted however it was saved or pasted", async () => {
+  test("a NATS credentials file is accepted despite formatting changes from saving or pasting", async () => {
     const setup = makeOperatorSetup();
     const server = await startServer(setup.serverConfig);
     const file = join(server.directory, "user.creds");

@@ -81,7 +81,7 @@ describe("a node that NATS isolates at startup", () => {
     await expect(join(server, "a", { user: "u" })).rejects.toThrow(/maximum control line exceeded/i);
   });
 
-  test("node startup also reports NATS refusals on user-supplied connections of both client packages", async () => {
+  test("node startup fails when NATS refuses an operation on a user-supplied connection", async () => {
     const server = keep(await NatsServer.start({ config: "max_subscriptions: 2" }));
     const [v2, v3] = [await connectV2({ servers: server.url }), await connectV3({ servers: server.url })];
     keep({ [Symbol.asyncDispose]: async () => void (await Promise.all([v2.close(), v3.close()])) });
@@ -164,24 +164,27 @@ describe("two nodes on one user-supplied connection", () => {
   test.each([
     ["nats 2", connectV2],
     ["nats 3", connectV3],
-  ])("two nodes can share a NATS connection unless it has noEcho: %s", async (_name, connect) => {
-    const server = keep(await NatsServer.start());
-    for (const noEcho of [false, true]) {
-      const connection = await connect({ servers: server.url, noEcho });
-      keep({ [Symbol.asyncDispose]: () => connection.close() });
-      const first = await join(server, "first", { connection });
-      if (noEcho) {
-        await expect(join(server, "second", { connection })).rejects.toThrow(/noEcho/);
-        await first.stop();
-        await (await join(server, "second", { connection })).stop();
-      } else {
-        const second = await join(server, "second", { connection });
-        await first.names.register("job", first.spawn());
-        await expect(second.names.register("job", second.spawn())).rejects.toMatchObject({
-          code: "NAME_TAKEN",
-        });
-        await Promise.all([first.stop(), second.stop()]);
+  ])(
+    "two nodes can share one NATS connection unless its noEcho option is set (%s)",
+    async (_name, connect) => {
+      const server = keep(await NatsServer.start());
+      for (const noEcho of [false, true]) {
+        const connection = await connect({ servers: server.url, noEcho });
+        keep({ [Symbol.asyncDispose]: () => connection.close() });
+        const first = await join(server, "first", { connection });
+        if (noEcho) {
+          await expect(join(server, "second", { connection })).rejects.toThrow(/noEcho/);
+          await first.stop();
+          await (await join(server, "second", { connection })).stop();
+        } else {
+          const second = await join(server, "second", { connection });
+          await first.names.register("job", first.spawn());
+          await expect(second.names.register("job", second.spawn())).rejects.toMatchObject({
+            code: "NAME_TAKEN",
+          });
+          await Promise.all([first.stop(), second.stop()]);
+        }
       }
-    }
-  });
+    },
+  );
 });

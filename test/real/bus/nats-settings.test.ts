@@ -81,7 +81,7 @@ async function expectBoth(options: NatsBusOptions, expected: RegExp = /^connecte
 }
 
 describe.concurrent("the bus and JetStream leases handle connection settings alike", () => {
-  test("the bus, JetStream leases and the doctor log in to each server with its own URL's credentials", async () => {
+  test("every NATS client in the library logs in to each server with the credentials from that server's URL", async () => {
     const start = (user: string) =>
       NatsServer.start({
         jetstream: true,
@@ -134,7 +134,7 @@ describe.concurrent("the bus and JetStream leases handle connection settings ali
     expect(() => natsBus({ servers: "tls://a", tls: false })).toThrow(/tls is false, but the URL of a:4222/);
   });
 
-  test("NATS client certificates load from editor-saved files, and the error names a missing file", async () => {
+  test("NATS client certificates load from files that a text editor has saved", async () => {
     const config = tlsConfig(forAddress, `ca_file: "${forAddress.ca}", verify: true`);
     await using server = await NatsServer.start({ jetstream: true, config });
     const servers = server.url;
@@ -209,7 +209,7 @@ describe.concurrent("a NATS server discovered through the cluster", () => {
     ]);
   });
 
-  test("the configured TLS host name also applies to servers advertised by a discovered server", () => {
+  test("the configured TLS host name is also used for NATS servers that are discovered indirectly", () => {
     const list = new ServerList(checkNatsOptions({ servers: "nats.example." }).servers);
     for (const urls of [["10.0.0.1:4222"], ["10.0.0.2:4222"]]) {
       const [next] = list.inOrder();

@@ -11,7 +11,7 @@ test.each([
   { timeoutMs: 2.1 * ROUND_TRIP_MS, isEnough: true },
   { timeoutMs: 1.5 * ROUND_TRIP_MS, isEnough: false },
 ])(
-  "connecting with 2 s round trips and dialTimeoutMs $timeoutMs succeeds: $isEnough",
+  "dialTimeoutMs $timeoutMs is enough to connect to a NATS server with 2 s round trips: $isEnough",
   async ({ isEnough, timeoutMs }) => {
     const clock = new VirtualClock();
     const server = createServer((socket: Socket) => {

@@ -17,7 +17,7 @@ function isMatch(pattern: string, subject: string): boolean {
   return want.every((token, index) => token === "*" || token === have[index]);
 }
 
-test("the subscriber index returns every subscriber, and bounds its match cache", () => {
+test("the broker's subscription index finds every subscriber, and keeps its cache bounded", () => {
   const interest = new SubscriberIndex<number>();
   const many = Array.from({ length: 600_000 }, (_, index) => index);
   for (const subscriber of many) interest.add("a.*", subscriber);
@@ -40,7 +40,7 @@ test("the subscriber index returns every subscriber, and bounds its match cache"
   expect(isRemembered("b", kept)).toBe(true);
 });
 
-test("the subscriber index follows NATS wildcard rules through random additions and removals", () => {
+test("the broker's subscription index follows NATS wildcard rules through random additions and removals", () => {
   const step = fc.record({ remove: fc.option(fc.nat()), pattern, subscriber: fc.nat(3), subject });
   fc.assert(
     fc.property(fc.array(step, { maxLength: 40 }), (steps) => {

@@ -43,7 +43,7 @@ describe("VirtualClock", () => {
     expect(clock.nextAtMs).toBeUndefined();
   });
 
-  test("VirtualClock runs end-of-turn callbacks before the next timer of the same instant", () => {
+  test("VirtualClock runs deferred callbacks before the next timer that is due at the same time", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => {
@@ -58,7 +58,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["first", "end at 1", "end of the end", "second"]);
   });
 
-  test("a VirtualClock step includes the end-of-turn callbacks that it scheduled", () => {
+  test("one VirtualClock step runs a timer and the callbacks that the timer deferred", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(1, () => clock.endOfTurn(() => order.push("end")));
@@ -66,7 +66,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end"]);
   });
 
-  test("VirtualClock runs an end-of-turn callback scheduled outside a timer at the next step", () => {
+  test("VirtualClock runs a callback that was deferred outside a timer at its next step", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.endOfTurn(() => order.push("end"));
@@ -77,7 +77,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["end", "timer"]);
   });
 
-  test("VirtualClock runs a nested zero-delay timer in the same instant, after queued timers", () => {
+  test("VirtualClock runs a zero-delay timer set by another timer after the timers that are already due", () => {
     const clock = new VirtualClock();
     const order: string[] = [];
     clock.after(3, () => clock.after(0, () => order.push(`inner at ${clock.now().monotonicMs}`)));
@@ -86,7 +86,7 @@ describe("VirtualClock", () => {
     expect(order).toEqual(["second", "inner at 3"]);
   });
 
-  test("VirtualClock throws on an endless chain of end-of-turn callbacks instead of hanging", () => {
+  test("VirtualClock throws instead of hanging when deferred callbacks endlessly defer more callbacks", () => {
     const clock = new VirtualClock();
     const again = (): void => clock.endOfTurn(again);
     clock.endOfTurn(again);

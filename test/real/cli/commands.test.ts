@@ -63,7 +63,7 @@ test("`names` lists names by prefix, `groups` lists members, and `whereis` print
   worker.exit();
 });
 
-test("a CLI command sees only the scope that it is given", async () => {
+test("a CLI command sees only the names and groups of the scope that it is given", async () => {
   const rooms = await shop.node.scope("rooms");
   const room = shop.node.spawn();
   await rooms.names.register("lobby", room);
@@ -72,7 +72,7 @@ test("a CLI command sees only the scope that it is given", async () => {
   room.exit();
 });
 
-test("CLI flags may precede the command, and a command reports when it finds no other node", async () => {
+test("CLI flags may come before the command name", async () => {
   const other = await here("--cluster", "other", "nodes", "--json");
   expect(other).toMatchObject({ code: 0, stdout: "[]\n" });
   expect(other.stderr).toContain('Found no other node of cluster "other" on NATS');
@@ -180,7 +180,7 @@ test("the `watch` command exits silently when its output is closed", async () =>
   }
 });
 
-test("`top --once` prints a cluster overview, and `top --json` prints one per line", async () => {
+test("`rollcall top` prints a cluster overview as text or as JSON lines", async () => {
   const worker = shop.node.spawn();
   await shop.node.names.register("seen", worker);
   const once = await run("top", "--once");
@@ -232,20 +232,23 @@ test.each<[string, readonly string[], Record<string, string>, number, RegExp]>([
   ["an unexpected key", ["watch", "nodes", "x"], {}, 2, /`watch nodes` accepts no key/],
   ["an invalid name", ["whereis", ""], {}, 2, /^rollcall: name is ""/],
   ["a missing command to run", ["register", "x"], {}, 2, /missing required argument 'command'/],
-])("the command line reports %s in one line with advice", async (_what, words, variables, code, says) => {
-  const ended = await rollcallInProcess(words, {
-    ROLLCALL_BUS_PORT: String(await freePort()),
-    ROLLCALL_LEASE_TTL_MS: "1000",
-    ...variables,
-  });
-  expect([ended.code, ended.stdout]).toStrictEqual([code, ""]);
-  const lines = ended.stderr
-    .trim()
-    .split("\n")
-    .filter((line) => !/^Found no other node|^\(Did you mean/.test(line));
-  expect(lines).toHaveLength(1);
-  expect(lines[0]).toMatch(says);
-});
+])(
+  "the command line reports %s as a one-line error with advice",
+  async (_what, words, variables, code, says) => {
+    const ended = await rollcallInProcess(words, {
+      ROLLCALL_BUS_PORT: String(await freePort()),
+      ROLLCALL_LEASE_TTL_MS: "1000",
+      ...variables,
+    });
+    expect([ended.code, ended.stdout]).toStrictEqual([code, ""]);
+    const lines = ended.stderr
+      .trim()
+      .split("\n")
+      .filter((line) => !/^Found no other node|^\(Did you mean/.test(line));
+    expect(lines).toHaveLength(1);
+    expect(lines[0]).toMatch(says);
+  },
+);
 
 test("with LOG_LEVEL=debug the command line prints an error's stack trace", async () => {
   const { stderr } = await rollcall(["nodes"], { NATS_URL: "nats://127.0.0.1:1", LOG_LEVEL: "debug" });

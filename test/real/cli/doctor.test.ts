@@ -179,7 +179,7 @@ test("`doctor` reports a node with a different secret, and the use of the embedd
   expect(alone.lines.some((line) => /^warn bus: Nodes use the embedded bus/.test(line))).toBe(true);
 });
 
-test("`doctor` finishes although NATS hangs, and accepts lease servers that were idle for over a TTL", async () => {
+test("`rollcall doctor` finishes even if the NATS server hangs", async () => {
   await using hung = await NatsServer.start({ jetstream: true });
   hung.signal("SIGSTOP");
   expect((await rollcall(["doctor"], { NATS_URL: hung.url })).code).toBe(1);

@@ -8,7 +8,7 @@ const TTL_MS = 3_000;
 const NAMES = ["one", "two", "three"] as const;
 const STRICT = { flags: ["--strict"] };
 
-test("of three `register --strict` instances one runs the job, and its successor gets a higher token", async () => {
+test("only one of three `rollcall register --strict` instances runs the job at a time", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, STRICT);
@@ -26,7 +26,7 @@ test("of three `register --strict` instances one runs the job, and its successor
   expect(journal.lines.some(({ kind }) => kind === "asked")).toBe(false);
 });
 
-test("a paused `register --strict` has its command killed before a successor starts, and reports that on resume", async () => {
+test("the job of a paused `rollcall register --strict` is killed before another instance starts its own", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -45,7 +45,7 @@ test("a paused `register --strict` has its command killed before a successor sta
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("with --again, a paused `register --strict` rejoins the queue and runs again", async () => {
+test("`rollcall register --strict --again` reruns its job after losing the name during a pause", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   fixture.run("one", { flags: ["--strict", "--again"] });
@@ -63,7 +63,7 @@ test("with --again, a paused `register --strict` rejoins the queue and runs agai
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("killing the watchdog of `register --strict` stops the command, and frees the name at once", async () => {
+test("killing the watchdog process of `rollcall register --strict` stops the job and frees the name", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   for (const name of NAMES.slice(0, 2)) fixture.run(name, { ...STRICT, mode: "stubborn" });
@@ -76,7 +76,7 @@ test("killing the watchdog of `register --strict` stops the command, and frees t
   expect(journal.overlaps).toStrictEqual([]);
 });
 
-test("a paused watchdog does not keep a command running after its name is lost", async () => {
+test("a `rollcall register` job stops when its name is lost, even if its watchdog process is paused", async () => {
   await using fixture = await RunnerFixture.start(TTL_MS);
   const { journal } = fixture;
   const runner = fixture.run("one", { ...STRICT, mode: "stubborn" });

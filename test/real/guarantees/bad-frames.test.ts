@@ -101,7 +101,7 @@ describe.each([
     });
   });
 
-  test("X1: replayed frames are counted and restore no entries, even those from before a restart", async () => {
+  test("X1: replayed bus frames do not restore removed names or group members", async () => {
     const pid = await c.node.spawn();
     const captured = observer.messages.length;
     await c.node.register("revenant", pid);
@@ -142,7 +142,7 @@ describe.each([
     await eventually(async () => (await droppedBy(cluster.running))[cause] >= before[cause] + 2);
   });
 
-  test("X1: well-formed frames from an unknown sender change no names or groups", async () => {
+  test("X1: well-formed bus frames from an unknown sender change no names or groups", async () => {
     const before = { names: await a.node.names(), groups: await a.node.groups() };
     const random = new SeededRandom("stranger");
     let said = 0;

@@ -8,7 +8,7 @@ test.each([
   ["What is promised", 30],
   ["Fault by fault", 26],
   ["Objects and singletons", 25],
-])("the guarantees table under %s cites only test files that exist", (heading, least) => {
+])("the documented table of guarantees in section %s cites only test files that exist", (heading, least) => {
   const [, section = ""] = new RegExp(`\n## ${heading}\n([\\s\\S]*?)\n## `).exec(TESTS) ?? [];
   const rows = section.split("\n").filter((line) => /^\| .* \|$/.test(line));
   const tests = rows.flatMap((row) => [...(row.split(" | ").at(-1) ?? "").matchAll(/`([a-z]+\/[a-z/-]+)`/g)]);

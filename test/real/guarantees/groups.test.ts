@@ -27,7 +27,7 @@ test("G1: a group join takes effect locally at once, and replicates to all nodes
   await agree([a, b, c], (worker) => pidsIn(worker, "local"), [first, second].sort());
 });
 
-test("G1: a join that includes a remote process fails, and adds none of the listed processes", async () => {
+test("G1: joining a list of processes to a group adds none of them if one is on another node", async () => {
   const [mine, theirs] = [await a.node.spawn(), await b.node.spawn()];
   await expect(a.node.join("foreign", theirs)).rejects.toMatchObject({ code: "NOT_LOCAL", pid: theirs });
   await expect(a.node.join("foreign", [mine, theirs])).rejects.toMatchObject({ code: "NOT_LOCAL" });

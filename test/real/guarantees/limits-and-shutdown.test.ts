@@ -98,7 +98,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("X2: a watcher that overflows watchQueue gets one resync snapshot instead of the missed events", async () => {
+  test("X2: a watcher whose event queue overflows gets one fresh snapshot instead of the missed events", async () => {
     const pid = await b.node.spawn();
     await a.node.watchNamesLazily();
     expect(await a.node.readNames(1)).toMatchObject([{ kind: "state" }]);
@@ -115,7 +115,7 @@ describe("with small limits", () => {
     await b.node.exit(pid);
   });
 
-  test("X2: outboundBytes bounds the send buffer during a bus outage, and accepted messages arrive afterwards", async () => {
+  test("X2: outboundBytes bounds the send buffer during a bus outage", async () => {
     const pid = await b.node.spawn("record");
     cluster.proxy(a).cut();
     await eventually(

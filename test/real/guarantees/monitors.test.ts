@@ -71,7 +71,7 @@ describe("with short timeouts and a proxy for each worker", () => {
     await downOf(a, await a.node.monitor(gone));
   });
 
-  test("M1: a monitor does not fire early, or for a process of the restarted node", async () => {
+  test("M1: a monitor distinguishes a process on a restarted node from its predecessor", async () => {
     const old = await c.node.spawn();
     const [onPid, onNode] = [await a.node.monitor(old), await a.node.monitor({ node: cluster.id(c) })];
     const former = cluster.id(c);
@@ -109,7 +109,7 @@ describe("with short timeouts and a proxy for each worker", () => {
     },
   );
 
-  test("M1: a process reported as nodeDown may be alive, and can be monitored again when its node returns", async () => {
+  test("M1: a process reported down because its node was unreachable can be monitored again when the node returns", async () => {
     const pid = await c.node.spawn("echo");
     const first = await a.node.monitor(pid);
     await frozen(c, async () => {
@@ -216,7 +216,7 @@ describe("with short timeouts and a proxy for each worker", () => {
     },
   );
 
-  test("M2: a suspected node that answers is cleared, and keeps its entries", async () => {
+  test("M2: a node suspected of failure keeps its names and groups if it answers in time", async () => {
     const pid = await c.node.spawn();
     await c.node.register("suspected", pid);
     await c.node.settled();

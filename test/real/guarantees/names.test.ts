@@ -174,7 +174,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], async (worker) => (await worker.node.namesOf(pid)).length, 40);
   });
 
-  test("A4: a registration waiting for its process's hung node blocks no other registration", async () => {
+  test("A4: a registration for a process on a hung node blocks no other registration", async () => {
     const [mine, theirs] = [await a.node.spawn(), await c.node.spawn()];
     await a.node.watchNodes();
     c.signal("SIGSTOP");
@@ -192,7 +192,7 @@ describe("with nodes that hang", () => {
     await agree([a, b, c], (worker) => holderOf(worker, "waits"), undefined);
   });
 
-  test("A2: settled() waits for a suspected node until it is down, and its TimeoutError lists the lagging nodes", async () => {
+  test("A2: settled() waits for an unresponsive node until that node is declared down", async () => {
     const pid = await a.node.spawn();
     c.signal("SIGSTOP");
     try {

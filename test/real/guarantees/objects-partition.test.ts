@@ -90,7 +90,7 @@ function violationsIn(entries: readonly string[], attempts: readonly Attempt[]):
 }
 
 test.concurrent.for(["plain", "strict"])(
-  "O1, O2, O3: %s objects lose and repeat no acknowledged change across a partition",
+  "O1, O2, O3: %s objects neither lose nor repeat an acknowledged change across a partition",
   async (kind, { expect }) => {
     await using cluster = await SplitCluster.start(`ledgers-${kind}`, redis);
     const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")] as const;
@@ -126,7 +126,7 @@ test.concurrent.for(["plain", "strict"])(
 );
 
 test.concurrent.for(["drains", "closes its host", "stops and restarts"])(
-  "O4: after a partition, reads show the changes of the other side's owner, even if it %s",
+  "O4: after a partition heals, reading an object shows changes made on the other side, even if the owner there %s",
   async (ending, { expect }) => {
     const name = ending.replaceAll(" ", "-");
     await using cluster = await SplitCluster.start(name, redis);
@@ -226,7 +226,9 @@ test.concurrent("S1: a non-strict singleton runs on both sides of a partition, a
   });
 });
 
-test.concurrent("S2: a strict singleton never runs twice during a partition", async ({ expect }) => {
+test.concurrent("S2: a strict singleton never runs on two nodes at once during a partition", async ({
+  expect,
+}) => {
   await using cluster = await SplitCluster.start("strict-singleton", redis);
   const nodes = [await cluster.startNode("a", "left"), await cluster.startNode("b", "right")];
   const { overlaps, running, runs } = runSingleton(nodes, true);

@@ -166,7 +166,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     );
   });
 
-  test("A3: in notify mode, losers of a name conflict survive and learn the winner, which gets no notice", async () => {
+  test("A3: in notify mode, losers of a name conflict stay alive and are sent the winner's pid", async () => {
     for (const scope of ["told", "merged"] as const) {
       const { first, second } = contenders(scope);
       const winner = await holderOf(b, "n", scope);
@@ -181,7 +181,7 @@ describe("a partition into two nodes and one, and its heal", () => {
     }
   });
 
-  test("A3: a resolver that picks no winner frees the name, and all contenders survive and are notified", async () => {
+  test("A3: if a conflict resolver picks no winner, the name is freed and all contenders stay alive", async () => {
     const { first, second } = contenders("freed");
     await agree([a, b, c], (worker) => holderOf(worker, "n", "freed"), undefined);
     for (const [worker, own] of [
@@ -225,7 +225,7 @@ describe("a partition into two nodes and one, and its heal", () => {
 });
 
 describe("a partition into three single nodes", () => {
-  test("A3: after a three-way partition all nodes agree on one holder, and each loser loses once", async () => {
+  test("A3: after a three-way partition heals, all nodes agree on one holder for a conflicting name", async () => {
     cluster.forget();
     const held = await splitInThree("three", undefined);
     cluster.heal();

@@ -60,7 +60,7 @@ test("C1, C5: 16 contenders for a strict name in 4 processes are served one at a
   await strict.cluster.checkBugs();
 });
 
-test("C5: a waiter that is killed as its turn comes is skipped, and the others keep their order", async () => {
+test("C5: a process waiting for a strict name is skipped if it is killed just as the name becomes free", async () => {
   const [holder, next, last, doomed] = strict.cluster.workers;
   await holder.node.strictRegister("y", undefined);
   // If this waiter gets the name, it holds it until it is killed.

@@ -16,7 +16,7 @@ const own = ownedPerTest();
 
 describe.concurrent("a stalled holder of a strict name", () => {
   test.each([1, 3])(
-    "C1, C2: a stalled holder learns of its lost lease before its next message, and its late write is refused (servers: %i)",
+    "C1, C2: a stalled lease holder is notified of its lost lease before it handles another message (servers: %i)",
     async (servers) => {
       const resource = own(await FencedResource.start());
       const strict = own(await StrictCluster.start(2, TTL_MS, {}, servers));

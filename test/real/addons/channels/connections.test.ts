@@ -73,7 +73,7 @@ describe("a WebSocket", () => {
     ]);
   });
 
-  test("the connect() callback gets the token, and channels get the user that it returns", async () => {
+  test("the channels' connect() callback receives the client's auth token, and its result reaches the channels", async () => {
     let seen: ConnectRequest | undefined;
     const { app, url } = await fixture.start({
       connect(request) {
@@ -116,7 +116,7 @@ describe("a WebSocket", () => {
     for (const each of [second, third]) await (await each)[Symbol.asyncDispose]();
   });
 
-  test("a client that disconnects while connect() is pending leaks nothing", async () => {
+  test("a channel client that disconnects during the connect() callback leaks nothing", async () => {
     const deciding: ((user: User) => void)[] = [];
     const { port, app, url } = await fixture.start({
       limits: { sockets: 1 },
@@ -241,7 +241,7 @@ describe("a WebSocket", () => {
     expect(problems).toEqual(["A client was too slow and was disconnected (see limits.outboundBytes)."]);
   });
 
-  test("reading from a WebSocket pauses when its channels are overloaded, until the backlog halves", async () => {
+  test("the server stops reading from a WebSocket while its channel handlers are overloaded", async () => {
     const doing: (() => void)[] = [];
     const { app, url } = await fixture.start({ limits: { inboundMessages: 4 } });
     addSlow(app, doing);
@@ -290,7 +290,7 @@ describe("sockets", () => {
     expect(second.app.stats().closed.disconnected).toBe(1);
   });
 
-  test("draining closes channel sockets in batches, and refuses new ones", async () => {
+  test("a draining server closes channel sockets in batches", async () => {
     const { app, http, url } = await fixture.start();
     const clients = [await joined(url), await joined(url), await joined(url)];
     const draining = app.drain();
@@ -303,7 +303,7 @@ describe("sockets", () => {
     expect(await answer.json()).toEqual({ status: 500 });
   });
 
-  test("malformed control broadcasts disconnect no channel socket", async () => {
+  test("a malformed internal disconnect broadcast closes no channel socket", async () => {
     const { problems, node, app, url } = await fixture.start();
     const control = createPubSub(node, { name: "channels" });
     await using client = await joined(url);
@@ -314,7 +314,7 @@ describe("sockets", () => {
     expect((await client.whenClosed()).code).toBe(1001);
   });
 
-  test("the channel server survives malformed request targets", async () => {
+  test("the channel server survives HTTP requests with malformed URLs", async () => {
     const { port, url } = await fixture.start();
     for (const target of [
       "/\\a:99999/",
@@ -348,7 +348,7 @@ describe("sockets", () => {
     expect(await answer.text()).toBe("not here");
   });
 
-  test("an upgrade for an unknown path is closed, unless another listener may handle it", async () => {
+  test("a WebSocket upgrade to an unknown path is closed, unless the HTTP server has another upgrade listener", async () => {
     const { node, port, server, app, url } = await fixture.start();
     const other = addRooms(createChannels(node, { path: "/other", connect: connectByName }));
     other.attach(server);

@@ -88,7 +88,7 @@ describe("the phoenix client", () => {
     for (const tcp of unanswered) tcp.destroy();
   });
 
-  test("the phoenix client sends its token over both transports", async () => {
+  test("the phoenix client sends its auth token over both WebSocket and long polling", async () => {
     const seen: unknown[] = [];
     const { url } = await fixture.start({
       connect({ params, token }) {

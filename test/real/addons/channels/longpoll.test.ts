@@ -46,7 +46,7 @@ describe("long polling", () => {
     ]);
   });
 
-  test("a repeated poll ends a long-polling session that has joined a channel with history", async () => {
+  test("polling twice with the same token ends a long-polling session whose channel keeps a message history", async () => {
     const { app, http } = await fixture.start();
     app.channel("log", { accepts: {}, emits: {}, on: {}, history: true, join: () => true });
     const client = await RawPoller.open(http);
@@ -101,7 +101,7 @@ describe("long polling", () => {
     expect(await client.take()).toHaveLength(1);
   });
 
-  test("an abandoned long-polling session ends with its channels, and then returns 410", async () => {
+  test("a long-polling session ends when its client stops polling", async () => {
     const { app, ended, http } = await fixture.start({
       limits: { pollMs: 300 },
     });
@@ -125,7 +125,7 @@ describe("long polling", () => {
     expect(second.app.stats().longPolls).toBe(0);
   });
 
-  test("long polling passes an application token to connect(), and accepts its session token in a header", async () => {
+  test("long polling passes the client's auth token to the connect() callback", async () => {
     const seen: unknown[] = [];
     const { http } = await fixture.start({
       connect({ params }) {

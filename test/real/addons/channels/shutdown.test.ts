@@ -62,13 +62,16 @@ test.each([
   ["drain", "close"],
   ["close", "drain"],
   ["drain", "drain"],
-] as const)("%s() followed by %s() both wait for running channel handlers", async (first, second) => {
-  await busyClient();
-  await busyClient();
-  await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
-});
+] as const)(
+  "calling %s() and then %s() on channels waits for running handlers both times",
+  async (first, second) => {
+    await busyClient();
+    await busyClient();
+    await expectToWaitForHandlers(staged.app[first](), staged.app[second]());
+  },
+);
 
-test("node.drain() sends a running channel call's reply, and then closes the WebSocket with 1012", async () => {
+test("node.drain() lets a running channel handler reply before the WebSocket is closed", async () => {
   const client = await busyClient();
   await expectToWaitForHandlers(staged.node.drain(), staged.app.drain());
   expect(await client.whenClosed()).toEqual(RESTART);

@@ -68,7 +68,7 @@ describe("a channel, by WebSocket", () => {
     expect(ended).toEqual(["room:1"]);
   });
 
-  test("after a leave, channel events get an unmatched topic error, and a second leave succeeds", async () => {
+  test('an event sent to a channel that the client has left gets an "unmatched topic" error', async () => {
     await join("room:1", "1");
     client.send("1", "2", "room:1", "phx_leave", {});
     client.send("1", "3", "room:1", "echo", {});
@@ -98,7 +98,7 @@ describe("a channel, by WebSocket", () => {
     expect(server.app.stats().channels).toBe(1);
   });
 
-  test("a channel drops events with a stale join reference, and accepts those without one", async () => {
+  test("a channel drops events that belong to a client's earlier join", async () => {
     await join("room:1", "2");
     client.send("1", "3", "room:1", "echo", {});
     client.send("1", "4", "room:1", "phx_leave", {});
@@ -106,7 +106,7 @@ describe("a channel, by WebSocket", () => {
     expect(await client.quiet()).toEqual([["2", "5", "room:1", "phx_reply", OK({ value: { null: true } })]]);
   });
 
-  test("a join fails if no channel matches, or if the join handler refuses or throws", async () => {
+  test("a channel join fails if no channel matches the topic, or the join handler refuses or throws", async () => {
     client.send("1", "1", "hall:1", "phx_join", {});
     client.send(null, "2", "hall:1", "phx_join", {});
     client.send("3", "3", "phoenix", "phx_join", {});
@@ -163,7 +163,7 @@ describe("a channel, by WebSocket", () => {
     ]);
   });
 
-  test("a channel broadcast reaches all clients of the topic, and the sender before its reply", async () => {
+  test("a channel broadcast reaches all clients of the topic, including the sender", async () => {
     await using other = await RawSocket.open(server.url);
     await join("room:1", "1");
     other.send("9", "9", "room:1", "phx_join", {});

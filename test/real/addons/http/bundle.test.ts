@@ -47,7 +47,7 @@ test.each([
   { format: "es", file: "bundled.mjs" },
   { format: "cjs", file: "bundled.cjs" },
 ] as const)(
-  "the HTTP service, its page, version and validation work in a single-file bundle ($format)",
+  "the HTTP service and its dashboard work when bundled into a single file ($format)",
   async ({ file, format }) => {
     await build({
       configFile: false,

@@ -13,7 +13,7 @@ import { ServiceProcess } from "../../../support/service-process.ts";
 const PAGE = readFileSync("docs/http.md", "utf8");
 const run = promisify(execFile);
 
-test("the curl examples in docs/http.md work, and a killed server's name disappears", async () => {
+test("the curl examples in docs/http.md work as printed", async () => {
   const found = /```sh\n([\s\S]*?)```/.exec(PAGE)?.[1] ?? "";
   const env = { ROLLCALL_BUS_PORT: String(await freePort()), ROLLCALL_CLUSTER: "readme-http" };
   await using first = await ServiceProcess.start({ env: { ...env, ROLLCALL_NODE: "first" } });

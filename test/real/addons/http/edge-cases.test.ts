@@ -121,7 +121,7 @@ describe("requests of unusual clients", () => {
     expect(await gauge(served, "http_sessions")).toBe(before);
   });
 
-  test("event stream clients that do not read are disconnected, even after being replaced", async () => {
+  test("the HTTP service disconnects event stream clients that do not read, even if a newer stream replaced theirs", async () => {
     const { client, node, service } = await fixture.serve({
       limits: { stallMs: 300, inboxBytes: 100_000_000 },
     });
@@ -148,7 +148,7 @@ describe("requests of unusual clients", () => {
 });
 
 describe("the end of a session", () => {
-  test("a session ends after its connection's grace period, even if its TTL is longer", async () => {
+  test("a disconnected HTTP session ends after the reconnect timeout, even if its TTL is longer", async () => {
     const { client, node, service } = served;
     const session = await client.openSession({ ttlMs: 3_600_000 });
     await session.ask("PUT", "/names/grace");
@@ -194,7 +194,7 @@ describe("the end of a session", () => {
     });
   });
 
-  test("an HTTP session is notified when another client frees its name, but not when it does so itself", async () => {
+  test("an HTTP session is notified when another client unregisters one of its names", async () => {
     const admin = "admin-token-0123456789";
     const { client } = await fixture.serve({ tokens: [{ scope: "admin", token: admin }] });
     const owner = new HttpClient(client.url, { authorization: `Bearer ${admin}` });
@@ -242,7 +242,7 @@ describe("two services on one node", () => {
     expect((await client.get("/readyz")).status).toBe(200);
   });
 
-  test("names and groups in all scopes count toward a session's limit", async () => {
+  test("an HTTP session's limit on names and groups counts those of all scopes together", async () => {
     const { client } = await fixture.serve({ scopes: ["extra"], limits: { holdings: 2 } });
     const session = await client.openSession();
     const put = (path: string) => session.ask("PUT", path);

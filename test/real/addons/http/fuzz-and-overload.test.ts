@@ -310,7 +310,7 @@ describe("slow or excessive clients", () => {
     await first.ask("DELETE", "");
   });
 
-  test("an HTTP session whose client does not read drops and counts messages, and fails calls", async () => {
+  test("messages to an HTTP session are dropped and counted when its client does not read", async () => {
     const { client, node } = await fixture.serve({ limits: { inboxEvents: 10 } });
     const session = await client.openSession();
     for (let message = 0; message < 100; message += 1) {

@@ -72,7 +72,7 @@ test("HTTP clients cannot send to internal processes on any node", async () => {
   expect(await post("/v1/call", load)).toMatchObject({ status: 400 });
 });
 
-test("internal processes of older versions are recognized by their groups and names", async () => {
+test("the HTTP service recognizes internal processes of nodes that run an older version", async () => {
   const services = await there.node.scope("rollcall.service");
   const marks = [
     ...Object.entries({
@@ -142,14 +142,17 @@ test.each([
   ["singleton:later", { hands: true }],
   ["singleton:later", CANDIDATE],
   ["socket.io:later", { isServer: 1 }],
-])("an HTTP session cannot pose as an internal member of %s with %j", async (group, meta) => {
-  const session = await here.client.openSession();
-  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
-  expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
-  expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
-});
+])(
+  "an HTTP session cannot pose as an internal member of the group %s by joining with %j",
+  async (group, meta) => {
+    const session = await here.client.openSession();
+    expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+    expect(await session.ask("PUT", `/groups/${group}`)).toMatchObject({ status: 201 });
+    expect(await session.ask("PUT", `/groups/${group}`, { meta })).toMatchObject(FORBIDDEN);
+  },
+);
 
-test("object hosts and singleton candidates ignore unrelated members of their groups", async () => {
+test("object hosts and singletons ignore unrelated processes that join their internal groups", async () => {
   const received: unknown[] = [];
   const stranger = here.node.spawn((message) => void received.push(message));
   here.node.groups.join("objects:late", stranger, { meta: { stateVersion: 1 } });
@@ -164,7 +167,7 @@ test("object hosts and singleton candidates ignore unrelated members of their gr
   stranger.exit();
 });
 
-test("Socket.IO servers send no frames to unrelated members of their internal group, except emitters", async () => {
+test("Socket.IO servers send nothing to unrelated processes that join their internal group", async () => {
   const received: unknown[] = [];
   const stranger = there.node.spawn((frame) => void received.push(frame));
   there.node.groups.join("socket.io:late", stranger, { meta: {} });
@@ -185,7 +188,7 @@ test("Socket.IO servers send no frames to unrelated members of their internal gr
   await io.of("/").adapter.close();
 });
 
-test("an HTTP session is removed from a group that Socket.IO or channels begin to use", async () => {
+test("an HTTP session is removed from a group once Socket.IO or channels start using that group internally", async () => {
   const session = await here.client.openSession();
   const taken = [
     "socket.io:next",
@@ -210,7 +213,7 @@ test("an HTTP session is removed from a group that Socket.IO or channels begin t
 });
 
 test.each(["here", "there"])(
-  "an HTTP session misses even the first internal broadcasts of channels that start %s",
+  "an HTTP session receives no internal broadcast from channels that start after it joined their group (%s)",
   async (name) => {
     const { node } = name === "here" ? here : there;
     const session = await here.client.openSession();
@@ -256,7 +259,7 @@ describe.each([
     return (body["events"] as { message: unknown }[]).map(({ message }) => message);
   }
 
-  test("a 0.2.0 server sends no Socket.IO frame to an HTTP session", async () => {
+  test("Socket.IO frames from a server of version 0.2.0 do not reach HTTP sessions", async () => {
     const received = await receivedIn("socket.io:first", (node, server, session) => {
       node.groups.join("socket.io:first", server, { meta: { isServer: true } });
       node.send(session, "frame", { from: server });
@@ -264,14 +267,14 @@ describe.each([
     expect(received).toEqual(["last"]);
   });
 
-  test("a 0.2.0 server sends no Socket.IO frame to an HTTP session, even before a join has replicated", async () => {
+  test("Socket.IO frames from version 0.2.0 do not reach HTTP sessions, even if the sender is not yet a known server", async () => {
     const received = await receivedIn("socket.io:unknown", (node, server, session) =>
       node.send(session, [1, 0, 0, 0, 0, -1, 0.5, 0, '["snapshot"]\n'], { from: server }),
     );
     expect(received).toEqual(["last"]);
   });
 
-  test("a 0.2.0 server sends no channel broadcast to an HTTP session", async () => {
+  test("channel broadcasts from a server of version 0.2.0 do not reach HTTP sessions", async () => {
     const received = await receivedIn("pubsub:channels-0123456789ab:room", (node, server) => {
       const pubsub = createPubSub(node, { name: "channels-0123456789ab" });
       pubsub.subscribe("phoenix", server);
@@ -320,12 +323,12 @@ test.each(["rollcall:objects", "rollcall.service"])(
   },
 );
 
-test("HTTP clients cannot call a channel's history object", async () => {
+test("HTTP clients cannot call the internal object that stores a channel's message history", async () => {
   const to = { object: "rollcall.history.talk", key: "room:1" };
   expect(await post("/v1/call", { to, message: { call: "head" } })).toMatchObject(FORBIDDEN);
 });
 
-test("a forged session id is not forwarded to the process that it names", async () => {
+test("an HTTP request with a forged session id is not forwarded to the process named in that id", async () => {
   const received: unknown[] = [];
   const { pid } = there.node.spawn((message) => {
     received.push(message);
@@ -336,7 +339,7 @@ test("a forged session id is not forwarded to the process that it names", async 
   expect(received).toEqual([]);
 });
 
-test("HTTP clients can reach objects, their pids, singletons and topics", async () => {
+test("HTTP clients can reach the application's objects, singletons and pub-sub topics", async () => {
   const called = await post("/v1/call", { to: { object: "counter", key: "a" }, message: { call: "pid" } });
   expect(await post("/v1/send", { to: { pid: called.body["result"] }, message: 1 })).toMatchObject({
     status: 202,

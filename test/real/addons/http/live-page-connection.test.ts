@@ -61,7 +61,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live dashboard asks for a token if required, and lets an authorized user evict a name", async () => {
+  test("the live dashboard asks for an access token if the service requires one", async () => {
     const tokens = [
       { scope: "read", token: READ },
       { scope: "admin", token: ADMIN },
@@ -95,7 +95,7 @@ describe("the live page and its connection", () => {
     await service.close();
   });
 
-  test("the live dashboard lists a subset of 100,000 names, but counts and searches all", async () => {
+  test("the live dashboard counts and searches all of 100,000 names, although it lists only some", async () => {
     const holder = node.spawn();
     for (let from = 0; from < MANY; from += 1_000)
       await Promise.all(

@@ -244,7 +244,7 @@ describe("the rows of the live page", () => {
 
   const row = (list: string, text: string) => page.locator(`${list} summary`, { hasText: text }).first();
 
-  test("one click on the live dashboard reveals an object type's slow method across all hosts", async () => {
+  test("the live dashboard shows which method of an object type is slow, across all hosts", async () => {
     expect([web, worker].map((node) => node.stats().objects.active > 0)).toEqual([true, true]);
     await row("#object-rows", "cart").click();
     await says(page, ".methods tbody", /^checkout 1 0 [\d.]+ m?s ≤ /);
@@ -287,7 +287,7 @@ describe("the rows of the live page", () => {
     await page.locator(".members").waitFor({ state: "detached" });
   });
 
-  test("the live dashboard shows the load of nodes without an HTTP service, except for old versions", async () => {
+  test("the live dashboard shows the load of nodes that run no HTTP service", async () => {
     const busy = worker.spawn(() => new Promise(() => {}));
     for (let sent = 0; sent < 8; sent += 1) worker.send(busy, sent);
     await row("#node-list", "worker").click();
@@ -300,7 +300,7 @@ describe("the rows of the live page", () => {
     expect(await fits(page)).toBe(true);
   });
 
-  test("the live dashboard counts a remote strict singleton as a strict name", async () => {
+  test("the live dashboard includes another node's lease-based singleton in its count of strict names", async () => {
     expect(await textOf(page, "#strict-count")).toBe("0");
     worker.singleton("billing", () => ({}), { strict: true });
     await says(page, "#strict-count", /^1$/);

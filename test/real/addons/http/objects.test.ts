@@ -40,7 +40,7 @@ afterAll(async () => {
 const call = (to: object, message: unknown, timeoutMs = 5_000) =>
   here.client.ask("POST", "/v1/call", { to, message, timeoutMs });
 
-test("any HTTP server can call and send to objects", async () => {
+test("every HTTP server in the cluster can call objects and send messages to them", async () => {
   expect(await call(HOME, { call: "add", args: ["milk"] })).toMatchObject({
     status: 200,
     body: { result: 1 },
@@ -54,7 +54,7 @@ test("any HTTP server can call and send to objects", async () => {
   expect((await call({ object: "list", key: ["home"] }, { call: "todos" })).body).toEqual({ result: [] });
 });
 
-test("HTTP errors for object calls include the call's outcome", async () => {
+test("the HTTP error for a failed object call says whether the call had any effect", async () => {
   expect(await call(HOME, { call: "add", args: [5] })).toMatchObject({
     status: 502,
     body: { code: "CALL_FAILED", outcome: "unsaved" },
@@ -82,7 +82,7 @@ test("HTTP errors for object calls include the call's outcome", async () => {
     expect((await call(to, message)).status).toBe(400);
 });
 
-test("an HTTP session's monitor reports when an object stops, and does not start the object", async () => {
+test("monitoring an object from an HTTP session reports when the object stops", async () => {
   using client = await SocketClient.connect(here.service.url);
   const quiet = { object: "list", key: "quiet" };
   const { ok: first } = await client.ask("monitor", { target: quiet });
@@ -138,7 +138,7 @@ test("the HTTP service lists object types and singletons with their nodes", asyn
   expect(lost).toMatchObject({ type: "lost", hosts: [], missedBy: [here.node.id] });
 });
 
-test("any HTTP service reports the load of a node and the calls of an object type", async () => {
+test("every HTTP server in the cluster reports node load and call statistics per object type", async () => {
   for (const target of [there.node.name, there.node.id, here.node.id]) {
     const { body } = await here.client.get(`/v1/nodes/${encodeURIComponent(target)}/load`);
     expect(body).toMatchObject({

@@ -43,7 +43,7 @@ async function expectOnlyProbes(url: string): Promise<void> {
 }
 
 describe("startProbes", () => {
-  test("the probe server serves health checks and metrics, but not the API", async () => {
+  test("the health probe server serves health checks and metrics, but not the API", async () => {
     await using node = await newNode();
     await using probes = await startProbes(node, { port: 0 });
     await expectOnlyProbes(probes.url);
@@ -57,7 +57,7 @@ describe("startProbes", () => {
     ]);
   });
 
-  test("the probe server reports not ready during a drain, and closes after it", async () => {
+  test("the health probe server reports not ready while its node drains", async () => {
     await using node = await newNode();
     const probes = await startProbes(node, { port: 0 });
     const service = await startService(node, { port: 0, probes: { port: 0 } });
@@ -106,7 +106,7 @@ describe("startProbes", () => {
 });
 
 describe("the probe port of rollcall serve", () => {
-  test("the probe port of `rollcall serve` needs no token, and reports not ready after SIGTERM", async () => {
+  test("the health probe port of `rollcall serve` reports not ready after SIGTERM", async () => {
     const port = await freePort();
     const url = `http://127.0.0.1:${port}`;
     await using server = await ServiceProcess.start({
@@ -121,7 +121,7 @@ describe("the probe port of rollcall serve", () => {
     expect(await server.ended()).toBe(0);
   });
 
-  test("errors about the probe port of `rollcall serve` name the flag", async () => {
+  test("`rollcall serve` names the flag in errors about its health probe port", async () => {
     await using node = await newNode();
     await using taken = await startProbes(node, { port: 0 });
     const variables = { NATS_URL: nats.url, ROLLCALL_PROBE_PORT: "0" };

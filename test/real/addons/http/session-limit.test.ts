@@ -1,7 +1,7 @@
 import { expect, test, vi } from "vitest";
 import { ServiceFixture } from "../../../support/service-fixture.ts";
 
-test("an HTTP session's limit on names and groups is exact, without listing them for each request", async () => {
+test("the HTTP service enforces a session's limit on names and groups without recounting them per request", async () => {
   const holdings = 100;
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings } });
@@ -17,7 +17,7 @@ test("an HTTP session's limit on names and groups is exact, without listing them
   expect([await put("/groups/more"), await put("/groups/most")]).toEqual([201, 429]);
 });
 
-test("an HTTP session at its limit can rejoin a group that it is already in", async () => {
+test("an HTTP session at its membership limit can rejoin a group that it is already in", async () => {
   await using fixture = await ServiceFixture.start();
   const { client, node } = await fixture.serve({ limits: { holdings: 1 } });
   const session = await client.openSession();

@@ -58,7 +58,7 @@ describe("a session owned by another server", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("Location headers of sessions and monitors work on any server", async () => {
+  test("the Location URL of a new HTTP session or monitor works on every server", async () => {
     const { headers } = await home.client.ask("POST", "/v1/sessions");
     const session = String(headers.get("location"));
     expect(await other.client.get(session)).toMatchObject({ status: 200 });
@@ -107,7 +107,7 @@ describe("a session owned by another server", () => {
     await eventually(() => back.hasEnded);
   });
 
-  test("a session can move to a WebSocket on another server, and survives a brief disconnect", async () => {
+  test("an HTTP session can be continued over a WebSocket to another server", async () => {
     const { at } = await openedAt(home);
     const address = `/v1/sessions/${at.id}/socket`;
     using socket = await SocketClient.connect(other.service.url, address);
@@ -124,7 +124,7 @@ describe("a session owned by another server", () => {
     await expect(SocketClient.connect(other.service.url, address)).rejects.toThrow("404");
   });
 
-  test("a forwarded WebSocket is closed when the session's server closes, even if the client is unresponsive", async () => {
+  test("a WebSocket proxied by another server is closed when the server that owns its session closes", async () => {
     const third = await fixture.serve();
     const { at } = await openedAt(third);
     // This client answers neither pings nor close frames.
@@ -141,7 +141,7 @@ describe("a session owned by another server", () => {
     await eventually(() => client.closed);
   });
 
-  test("a request for a session whose server is gone gets an error that says so", async () => {
+  test("a request for an HTTP session whose server is gone gets an error that says so", async () => {
     const third = await fixture.serve();
     const { away } = await openedAt(third);
     await third.service.close();
@@ -152,7 +152,7 @@ describe("a session owned by another server", () => {
     expect(await away.ask("GET", "")).toMatchObject({ status: 404, body: { code: "NO_SUCH_SESSION" } });
   });
 
-  test("the error for a session of an older server version explains why it is not found", async () => {
+  test("the not-found error for an HTTP session explains when its server runs an older version", async () => {
     const { body, status } = await other.client.get("/v1/sessions/yyS0jH0kQd6GkVb3GZxY1w");
     expect({ status, code: body["code"] }).toEqual({ status: 404, code: "NO_SUCH_SESSION" });
     expect(body["detail"]).toContain("belongs to a server of an older version");
@@ -160,7 +160,7 @@ describe("a session owned by another server", () => {
 });
 
 describe("the forwarding server", () => {
-  test("a server that forwards session requests checks tokens and bodies by its own rules", async () => {
+  test("a server validates auth tokens and bodies itself before forwarding a session request to another server", async () => {
     const strict = await fixture.serve({
       tokens: [{ scope: "write", token: WRITE }],
       limits: { bodyBytes: 1_000 },
@@ -192,7 +192,7 @@ describe("the forwarding server", () => {
     expect(handed.every(({ status }) => status === 200)).toBe(true);
   });
 
-  test("a server limits the session requests that it forwards and accepts, and refuses the excess", async () => {
+  test("an HTTP server refuses session requests beyond its limit on requests forwarded between servers", async () => {
     const full = await fixture.serve({ limits: { connections: 2 } });
     const { away } = await openedAt(full);
     const { at } = await openedAt(home);
@@ -222,7 +222,7 @@ describe("the forwarding server", () => {
     ]);
   });
 
-  test("a forwarding server that shuts down sends waiting clients to another server", async () => {
+  test("an HTTP server that shuts down asks clients with pending forwarded requests to use another server", async () => {
     const leaving = await fixture.serve();
     const { at, away } = await openedAt(home, leaving);
     const polled = away.ask("GET", "/events?waitMs=60000");

@@ -69,7 +69,7 @@ describe("a session over a WebSocket", () => {
     await eventually(() => holder("closing") === undefined);
   });
 
-  test("a WebSocket session resumes within its grace period, with all missed events", async () => {
+  test("a WebSocket session that reconnects in time receives all missed events", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=60000");
     const { pid, session } = client;
     await client.ask("register", { name: "dropped" });
@@ -83,7 +83,7 @@ describe("a session over a WebSocket", () => {
     back.close();
   });
 
-  test("a disconnected WebSocket session ends after its grace period", async () => {
+  test("a WebSocket session ends if its client does not reconnect in time", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=0");
     await client.ask("register", { name: "dropped for good" });
     await eventually(() => holder("dropped for good") === client.pid);
@@ -122,7 +122,7 @@ describe("a session over a WebSocket", () => {
     client.close();
   });
 
-  test("an oversized WebSocket message closes the connection, and the session ends after its grace period", async () => {
+  test("the HTTP service closes a WebSocket that sends an oversized message", async () => {
     using client = await SocketClient.connect(here.service.url, "/v1/socket?graceMs=0");
     await client.ask("register", { name: "too large" });
     client.send(JSON.stringify({ id: 1, op: "send", to: { name: "x" }, message: "x".repeat(1_100_000) }));

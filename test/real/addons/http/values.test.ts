@@ -76,7 +76,7 @@ describe("a value in a body", () => {
     },
   );
 
-  test("HTTP metadata is rejected if a number would lose digits, and is otherwise preserved", async () => {
+  test("the HTTP service rejects metadata with a number that would lose digits", async () => {
     const { body } = await served.client.get("/livez");
     expect(body).toEqual({ ok: true });
     const session = JSON.parse((await ask("POST", "/v1/sessions")).text).session;
@@ -185,7 +185,7 @@ test("a name in a URL must be valid UTF-8, and may contain a bare percent sign",
 describe("WebSocket requests", () => {
   const bearer = `base64url.bearer.rollcall.${Buffer.from(ADMIN).toString("base64url")}`;
 
-  test("a WebSocket reply preserves a huge request id, and lossy message values are rejected", async () => {
+  test("a WebSocket reply repeats a very large numeric request id without losing digits", async () => {
     using client = await SocketClient.connect(served.service.url, "/v1/socket", [bearer]);
     const texts: string[] = [];
     client.onText((text) => texts.push(text));
@@ -253,11 +253,14 @@ describe("required response headers", () => {
       'www-authenticate: Bearer realm="rollcall"',
     ],
     ["a WebSocket without a token", `GET /v1/socket HTTP/1.1\r\n${UPGRADE}`, 401, "www-authenticate: Bearer"],
-  ])("the response to %s has the header that HTTP requires", async (_what, request, status, header) => {
-    const response = await sendRaw(request);
-    expect(response.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
-    expect(response).toContain(`\r\n${header}`);
-  });
+  ])(
+    "the response to %s includes the header that the HTTP standard requires",
+    async (_what, request, status, header) => {
+      const response = await sendRaw(request);
+      expect(response.slice(0, 12)).toBe(`HTTP/1.1 ${status}`);
+      expect(response).toContain(`\r\n${header}`);
+    },
+  );
 
   test("an unknown HTTP path returns 404 for every method", async () => {
     for (const method of ["GET", "DELETE", "PATCH"])

@@ -63,7 +63,7 @@ test("store queries of an unsampled call are not exported as spans", async () =>
   expect(spans.all).toEqual([]);
 });
 
-test("a save shared by several calls runs in the first sampled trace, and links to the others", async () => {
+test("a save shared by several object calls is recorded in the first sampled call's trace", async () => {
   let held: Promise<void> | undefined;
   let release = (): void => undefined;
   const { cart, shells, spans } = await start(() => held);
@@ -84,7 +84,7 @@ test("a save shared by several calls runs in the first sampled trace, and links 
   expect(spans.links).toEqual(["one: save cart -> two: save cart", "two: save cart -> one: save cart"]);
 });
 
-test("a save caused by a read is traced under the read, not under the running call", async () => {
+test("a state save triggered by a read-only call is traced under that call, not under another running call", async () => {
   const { cart, shells, spans } = await start();
   spans.within("call", () => cart.hang()).catch(() => undefined);
   await shells.run(10);
@@ -105,7 +105,7 @@ async function answered<T>(shells: Shells, calls: Promise<T>): Promise<void> {
   await done;
 }
 
-test("a PostgreSQL batch is traced under one of its own saves, and cleanup is not traced", async () => {
+test("a batch of PostgreSQL saves is traced under the span of one of those saves", async () => {
   const server = await PostgresServer.start();
   const pool = new pg.Pool({ connectionString: server.url });
   onTestFinished(async () => {

@@ -103,7 +103,7 @@ async function start(
   return { shells, a, b, c, buy: () => shells.until(a.call({ name: "shop" }, 1)) };
 }
 
-test("a failure three calls deep produces one trace, and is counted in metrics", async () => {
+test("an error in a chain of three nested calls produces a single trace", async () => {
   const { a, buy } = await start();
   await buy();
   exporter.reset();
@@ -149,7 +149,7 @@ test("a failure three calls deep produces one trace, and is counted in metrics",
   expect(await pointsOf("rollcall.object.mailbox")).toMatchObject([{ value: 0 }]);
 });
 
-test("spans for load, onStart, save and effects are children of the object call's span", async () => {
+test("spans for loading, starting and saving an object are children of the object call's span", async () => {
   const { shells, b } = await start();
   await shells.until(b.object(Stock, "pear").take());
   await shells.until(b.object(Stock, "pear").left());
@@ -188,7 +188,7 @@ test("trace context reaches the handlers of sends, publishes and broadcasts", as
   ]);
 });
 
-test("strict names and singletons are traced, and their internals are not", async () => {
+test("operations on strict names and singletons produce trace spans, but their internal messages do not", async () => {
   const { shells, a, b } = await start(openTelemetry(), ({ clock }) => ({
     leases: new CuttableLeases(3, DEFAULT_LEASE_SETTINGS, clock, new SeededRandom("leases")),
   }));

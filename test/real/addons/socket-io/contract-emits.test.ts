@@ -117,7 +117,7 @@ describe.concurrent("emits", () => {
     },
   );
 
-  test("io.close() waits for async disconnect listeners, and reports later emits", async () => {
+  test("Socket.IO's io.close() waits for async disconnect listeners", async () => {
     const [a, b] = await fixture().pair();
     const [leaving, staying] = [await fixture().guest(a), await fixture().guest(b)];
     leaving.socket.on("disconnect", async () => a.io.emit("say", (await a.io.fetchSockets()).length));

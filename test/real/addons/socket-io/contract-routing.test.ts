@@ -28,7 +28,7 @@ describe.concurrent("routing", () => {
     expect(c.traffic.bytes - before).toBeLessThan(text.length);
   });
 
-  test("Socket.IO emits sent before a room join has replicated are forwarded", async () => {
+  test("a Socket.IO emit reaches a socket whose room join the sending server has not yet seen", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await fixture().guest(b);
     a.io.to("x").emit("say", "before the join");
@@ -59,7 +59,7 @@ describe.concurrent("routing", () => {
     expect(heard).toEqual(["namespace", "id"]);
   });
 
-  test("a Socket.IO emit is delivered before a later socketsLeave(), even if the join has not replicated", async () => {
+  test("a Socket.IO emit is delivered before a later socketsLeave(), even right after the socket joined the room", async () => {
     const { a, b, proxy } = await delayedPair();
     const guest = await fixture().guest(b);
     proxy.stall();
@@ -84,7 +84,7 @@ describe.concurrent("routing", () => {
   });
 
   test.for(["both servers", "the receiver"])(
-    "Socket.IO rooms excluded from replication work when configured on %s",
+    "Socket.IO emits reach rooms that are excluded from replication (option set on %s)",
     async (where) => {
       const partial = { adapter: { announce: (room: string) => room.startsWith("chat:") } };
       const [a, b] = await fixture().pair(where === "both servers" ? partial : {}, partial);

@@ -27,7 +27,7 @@ describe.concurrent("an emitter", () => {
     expect(x.socket.connected).toBe(true);
   });
 
-  test("a Socket.IO emitter flushes a burst on drain, and reports one that stop() cuts off", async () => {
+  test("a Socket.IO emitter sends all queued events when its node drains", async () => {
     const guest = await fixture().guest(await fixture().site());
     const burst = async (ending: "drain" | "stop") => {
       const { emitter, errors, node } = await fixture().emitter();

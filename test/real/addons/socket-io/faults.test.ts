@@ -66,7 +66,7 @@ describe.concurrent("faults", () => {
   });
 
   test.for(["shorter", "longer"] as const)(
-    "bus outages %s than busGraceMs lose no Socket.IO emit",
+    "no Socket.IO emit is lost in a bus outage that is %s than the busGraceMs setting",
     async (length) => {
       const nats = fixture().own(await NatsServer.start());
       const [a, b] = await fixture().pair({ busPort: nats.port, failureDetection: GRACE[length] });
@@ -94,7 +94,7 @@ describe.concurrent("faults", () => {
     },
   );
 
-  test("dropped bus connections lose and repeat no Socket.IO emit", async () => {
+  test("Socket.IO emits are neither lost nor duplicated when bus connections drop", async () => {
     const [left, right] = [await fixture().proxy(), await fixture().proxy()];
     const [a, b] = await fixture().pair({ busPort: left.port }, { busPort: right.port });
     const guest = await fixture().guest(b);
@@ -127,7 +127,7 @@ describe.concurrent("faults", () => {
     expect((await receivedFrom(a, guest)).flat()[0]).toBe("asked");
   });
 
-  test("closing a Socket.IO server reports a peer that is unreachable", async () => {
+  test("a closing Socket.IO server reports an error if another server is unreachable", async () => {
     const { a } = await cutOff({});
     a.io.emit("say", "lost");
     await a.io.close();

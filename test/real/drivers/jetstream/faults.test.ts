@@ -183,7 +183,7 @@ test.concurrent("leases are granted while a JetStream follower is paused, and af
 // made there may be answered from those messages until a node reads another replica, which takes at most ttlMs. Then
 // all sessions close, and the log restarts in a consistent state.
 test.concurrent.each(["reset", "stall"] as const)(
-  "leases continue when the JetStream leader is partitioned, and are exclusive one TTL after the heal (%s)",
+  "JetStream leases are still granted while the stream's leader is partitioned (%s)",
   async (how) => {
     const cluster = await threeServers();
     const contest = await contend(cluster);
@@ -201,7 +201,7 @@ test.concurrent.each(["reset", "stall"] as const)(
   },
 );
 
-test.concurrent("names, tokens and sessions survive a kill and restart of the whole JetStream cluster", async () => {
+test.concurrent("leases and fencing tokens survive a kill and restart of the whole JetStream cluster", async () => {
   const cluster = await threeServers();
   const long = { ...everywhere(cluster), ttlMs: 120_000 };
   const a = await member(long, "a");
@@ -220,7 +220,7 @@ test.concurrent("names, tokens and sessions survive a kill and restart of the wh
   expect(await b.take("y")).toBeGreaterThan(token);
 });
 
-test.concurrent("nodes detect a deleted JetStream lease log, suspend grants, and then continue with higher tokens", async () => {
+test.concurrent("fencing tokens keep increasing after the JetStream stream that stores the leases is deleted", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000, replicas: 1 } as const;
   const a = await member(options, "a");
@@ -244,7 +244,7 @@ test.concurrent("nodes detect a deleted JetStream lease log, suspend grants, and
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("the JetStream lease log is compacted, and a late node still gets the full state", async () => {
+test.concurrent("a node that starts after the JetStream lease stream was compacted still learns all leases", async () => {
   const cluster = await threeServers();
   const options = { ...everywhere(cluster), ttlMs: 60_000 };
   const a = await member(options, "a");
@@ -263,7 +263,7 @@ test.concurrent("the JetStream lease log is compacted, and a late node still get
   expect(await b.take("x")).toBeGreaterThan(token);
 });
 
-test.concurrent("a node loses its lease session only if it missed more than the JetStream log retains", async () => {
+test.concurrent("a disconnected node loses its leases if it missed more records than the JetStream stream retains", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const proxy = own(await TcpProxy.start(server.port));
   const options = { ttlMs: 600_000, replicas: 1 } as const;

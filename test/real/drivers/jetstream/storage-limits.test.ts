@@ -87,7 +87,7 @@ test.concurrent("strict names work again, also for new nodes, once a full JetStr
   expect(await a.acquire("x")).toMatchObject({ kind: "held" });
 });
 
-test.concurrent("a new node can acquire strict names after JetStream rolled back the end of an idle log", async () => {
+test.concurrent("a new node sees existing leases after a full JetStream account rejected the latest writes", async () => {
   const url = await limited("max_file: 3MB, max_memory: 1MB");
   const options = { servers: url, ttlMs: LONG_TTL_MS };
   const a = await member(options, "a");
@@ -104,7 +104,7 @@ test.concurrent("a new node can acquire strict names after JetStream rolled back
   expect(b.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("the lease log in a small stream is compacted in time under heavy load", async () => {
+test.concurrent("a small JetStream lease stream is compacted before it fills up under heavy load", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const a = await member(options, "a");
@@ -118,7 +118,7 @@ test.concurrent("the lease log in a small stream is compacted in time under heav
   expect(a.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a lease log that fills up before its first snapshot compacts itself without loss", async () => {
+test.concurrent("a JetStream lease stream that fills up before its first snapshot is compacted without losing leases", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: LONG_TTL_MS, maxBytes: 65_536 };
   const [a, b] = [await member(options, "a"), await member(options, "b")];
@@ -133,7 +133,7 @@ test.concurrent("a lease log that fills up before its first snapshot compacts it
   expect(late.peer.warnings.filter((warning) => !warning.includes("only one NATS server"))).toEqual([]);
 });
 
-test.concurrent("a lease log that fills its stream frees space by itself if it has a snapshot", async () => {
+test.concurrent("a full JetStream lease stream frees space automatically if it contains a snapshot", async () => {
   const { servers } = own(await startNatsCluster({ size: 3, jetstream: true }));
   const urls = servers.map(({ url }) => url);
   const options = { servers: urls, ttlMs: LONG_TTL_MS, replicas: 3 } as const;
@@ -177,7 +177,7 @@ test.concurrent("if the JetStream account requires a stream size limit, the warn
   await peer.connected(0);
 });
 
-test.concurrent("purging the JetStream lease log suspends strict names for only one TTL", async () => {
+test.concurrent("purging the JetStream lease stream suspends lease grants for only one TTL", async () => {
   const server = own(await NatsServer.start({ jetstream: true }));
   const options = { servers: server.url, ttlMs: 1_000 };
   const a = await member(options, "a");
@@ -202,7 +202,7 @@ const FORBIDDEN = [
 ] as const;
 
 test.concurrent.each(FORBIDDEN)(
-  "JetStream leases name the missing NATS permission to %s to %s",
+  "JetStream leases report a missing NATS permission (%s on %s)",
   async (what, subject) => {
     const denied = `${what}: { deny: ["${subject}"] }`;
     const config = `authorization { users: [ { user: u, password: p, permissions: { ${denied} } } ] }`;
@@ -220,7 +220,7 @@ test.concurrent.each(FORBIDDEN)(
 );
 
 // Not concurrent, because moving so much data would block the event loop of the other tests.
-test("a node without permission for JetStream flow control warns, and reads the log without it", async () => {
+test("a node without permission for JetStream flow control warns, but still reads the lease stream", async () => {
   const config = `authorization { users: [ { user: u, password: p, permissions: { publish: { deny: ["$JS.FC.>"] } } } ] }`;
   const server = own(await NatsServer.start({ jetstream: true, config }));
   const a = await member({ servers: `nats://u:p@127.0.0.1:${server.port}`, ttlMs: LONG_TTL_MS }, "a");

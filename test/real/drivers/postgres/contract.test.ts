@@ -130,7 +130,7 @@ describe("postgresObjects", () => {
     );
   });
 
-  test("PostgreSQL rows without a state are deleted after a day, and their fencing tokens are not reused", async () => {
+  test("the PostgreSQL store deletes rows that hold no object state after a day", async () => {
     const table = newTable();
     const store = postgresObjects(newPool(), { table });
     const [full, empty, young] = [idOf("full"), idOf("empty"), idOf("young")];

@@ -43,7 +43,7 @@ export function describePostgresFaults(
   }
 
   test.each(["pool", "wrapper"])(
-    "one timeout discards the silent PostgreSQL connections of a %s",
+    "after one timeout, the PostgreSQL store discards all unresponsive connections of its %s",
     async (kind) => {
       const { pool, proxy } = await proxied();
       const { a, store } = await filled(kind === "pool" ? pool : { query: (given) => pool.query(given) });
@@ -58,7 +58,7 @@ export function describePostgresFaults(
     },
   );
 
-  test("a hung PostgreSQL login fails the store's first check, and frees its pool slot", async () => {
+  test("a hung PostgreSQL login fails the store's startup check", async () => {
     const { pool, proxy } = await proxied({ max: 1 });
     const store = postgresObjects(pool, { table: newTable() });
     proxy.stall();
@@ -70,7 +70,7 @@ export function describePostgresFaults(
     await take(store, A);
   });
 
-  test("a PostgreSQL load continues past its deadline while data is still arriving", async () => {
+  test("loading a state from PostgreSQL continues past its deadline while data is still arriving", async () => {
     const { pool, proxy } = await proxied({ max: 1 });
     const { a, store } = await filled(pool);
     await store.save(A, a, 2, { version: 1, state: new Uint8Array(2 ** 20) });
@@ -138,21 +138,24 @@ export function describePostgresFaults(
     ["type parsers", { types: { getTypeParser: () => () => ({}) } }],
     ["binary mode", { binary: true }],
     ["bytea_output", { options: "-c bytea_output=escape" }],
-  ])("the application's PostgreSQL %s cannot change the store's results", async (_, options) => {
-    const { a, store } = await filled(newPool(options as PoolConfig));
-    const record = { version: 2, alarmMs: 7, state: Buffer.from([0, 255, 128, 92]) };
-    expect(await store.save(A, a, 2, record)).toBe("saved");
-    expect((await take(store, A)).record).toEqual(record);
-    expect(await store.save(A, a, 3, record)).toBe("superseded");
-    expect(await store.due("list", 7, 6, 10)).toEqual([{ key: "b", atMs: 5 }]);
-    expect(await store.dueShards?.("list", 6)).toEqual([7]);
-  });
+  ])(
+    "the PostgreSQL store returns correct results whatever the application configures for %s",
+    async (_, options) => {
+      const { a, store } = await filled(newPool(options as PoolConfig));
+      const record = { version: 2, alarmMs: 7, state: Buffer.from([0, 255, 128, 92]) };
+      expect(await store.save(A, a, 2, record)).toBe("saved");
+      expect((await take(store, A)).record).toEqual(record);
+      expect(await store.save(A, a, 3, record)).toBe("superseded");
+      expect(await store.due("list", 7, 6, 10)).toEqual([{ key: "b", atMs: 5 }]);
+      expect(await store.dueShards?.("list", 6)).toEqual([7]);
+    },
+  );
 
   test.each([
     ["no rows", () => []],
     ["rows as arrays", (rows: object[]) => rows.map(Object.values)],
     ["rows without columns", (rows: object[]) => rows.map(() => ({}))],
-  ])("a PostgreSQL result with %s is an error, not an empty or superseded object", async (_, change) => {
+  ])("the PostgreSQL store treats a query result with %s as an error", async (_, change) => {
     const pool = newPool();
     let isChanged = false;
     const { a, store } = await filled({
@@ -166,7 +169,7 @@ export function describePostgresFaults(
     await expect(store.claim(A, 1n)).rejects.toThrow("Unexpected result from PostgreSQL");
   });
 
-  test("a truncated state from PostgreSQL is an error", async () => {
+  test("the PostgreSQL store reports a truncated object state as an error", async () => {
     const pool = newPool();
     const { store } = await filled({
       async query(given) {
@@ -177,7 +180,7 @@ export function describePostgresFaults(
     await expect(store.claim(A, undefined)).rejects.toThrow("the state has the wrong length");
   });
 
-  test("a PostgreSQL listing continues after a whole page of rows without a state", async () => {
+  test("listing objects in PostgreSQL continues past a whole page of rows that hold no state", async () => {
     const { store, table } = await filled();
     await server().ask(`INSERT INTO ${table} (type, key, shard, token, turn)
       SELECT 'list', '"' || n || '"', 0, 0, 1 FROM generate_series(1, 20000) AS n`);
@@ -186,7 +189,7 @@ export function describePostgresFaults(
     expect([first?.keys, second?.keys, second?.next]).toEqual([[], ["a", "b"], undefined]);
   });
 
-  test("a PostgreSQL row that has lost its state is an error", async () => {
+  test("the PostgreSQL store reports an error if a saved object's row has lost its state", async () => {
     const { store, table } = await filled();
     await server().ask(`UPDATE ${table} SET state = NULL`);
     await expect(store.claim(A, undefined)).rejects.toThrow('the column "state" is NULL');
@@ -208,7 +211,7 @@ export function describePostgresFaults(
     expect((await take(store, A)).turn).toBeGreaterThan(2n * a);
   });
 
-  test("a PostgreSQL table restored without its sequence and comment works, and both are recreated", async () => {
+  test("the PostgreSQL store recreates its table's sequence and comment if a restore omitted them", async () => {
     const { a, table } = await filled();
     const nextTurn = async () =>
       BigInt(String((await server().ask(`SELECT nextval('${table}_turn')`))[0]?.["nextval"]));

@@ -72,7 +72,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect((await guardOf(member.peer)).guard).not.toBe(guard);
   });
 
-  test("a Redis primary that was briefly a replica suspends lease grants, despite an unchanged run id", async () => {
+  test("a Redis primary that was briefly a replica suspends lease grants, even though it never restarted", async () => {
     const config = "repl-diskless-sync-delay 0";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -110,7 +110,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect(await member.renew()).toMatchObject({ kind: "kept" });
   });
 
-  test("Redis keeps granting leases if an older version left no count of role changes", async () => {
+  test("Redis keeps granting leases whose data was written by an older library version", async () => {
     const server = await fixture.server();
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("HDEL", "rollcall:{default}:state", "switches");
@@ -118,7 +118,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     expect(await server.ask("HGET", "rollcall:{default}:state", "switches")).toBe("0");
   });
 
-  test("a Redis primary that was once a replica suspends lease grants, even after its backlog expired", async () => {
+  test("a Redis primary that was once a replica suspends lease grants, even after its replication backlog expired", async () => {
     const config = "repl-diskless-sync-delay 0\nrepl-backlog-ttl 1";
     const [server, other] = [await fixture.server({ config }), await fixture.server({ config })];
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -158,7 +158,7 @@ describe("a Redis server that may have lost leases suspends grants for a guard p
     ["the server stalled again", ["HSET", STATE_KEY, "seen", "1"]],
     ["an older version began another suspension", ["HSET", STATE_KEY, "guard", "theirs"]],
   ] as const)(
-    "a renewal does not lift a Redis server's suspension of lease grants if %s",
+    "a Redis server that suspended lease grants does not resume them on a renewal if %s",
     async (_, [command, ...args]) => {
       const server = await fixture.server();
       const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
@@ -244,7 +244,7 @@ describe("lease requests run at most once", () => {
     expect(member.peer.warnings.filter((warning) => !warning.includes("Only one Redis server"))).toEqual([]);
   });
 
-  test("after SCRIPT FLUSH, pipelined lease requests fail rather than run out of order", async () => {
+  test("after Redis SCRIPT FLUSH, pipelined lease requests fail rather than run out of order", async () => {
     const server = await fixture.server();
     const member = await fixture.member(redisLeases(server.url, { ttlMs: TTL_MS }));
     await server.ask("SCRIPT", "FLUSH");
@@ -407,7 +407,7 @@ test("a lease request is refused if the name's wait queue in Redis is full", asy
 });
 
 describe("cleanup after ended sessions", () => {
-  test("later requests delete the keys of ended sessions in bounded batches, and tokens keep increasing", async () => {
+  test("the Redis keys of ended lease sessions are deleted in bounded batches", async () => {
     const server = await fixture.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
     const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];
@@ -433,7 +433,7 @@ describe("cleanup after ended sessions", () => {
     expect(await c.take("name 7")).toBe(5_001);
   });
 
-  test("leftover leases of an ended session block no new holder, and cleanup spares the new leases", async () => {
+  test("cleaning up an ended lease session in Redis does not delete leases that a new holder has acquired", async () => {
     const server = await fixture.server();
     const store = redisLeases(server.url, { ttlMs: TTL_MS });
     const [a, b] = [await fixture.member(store, "a"), await fixture.member(store, "b")];

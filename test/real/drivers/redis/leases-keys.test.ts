@@ -34,7 +34,7 @@ test("released leases, abandoned queues and closed sessions leave no Redis key",
   expect(await keys()).toEqual(["state"]);
 });
 
-test("acquire and attach extend a Redis lease session, but confirm and release do not", async () => {
+test("requesting a lease extends a client's session in Redis, but releasing one does not", async () => {
   await using fixture = new RedisFixture();
   const { server, member } = await setUp(fixture);
   const key = `${PREFIX}session:${member.id}`;
@@ -52,7 +52,7 @@ test("acquire and attach extend a Redis lease session, but confirm and release d
   expect(extended).toEqual([true, true, false, false]);
 });
 
-test("a Redis server with lease data from an earlier run is not treated as new", async () => {
+test("a restarted Redis server that still has lease data is not treated as a new, empty server", async () => {
   await using fixture = new RedisFixture();
   const { server, member } = await setUp(fixture);
   await server.ask("HSET", `${PREFIX}state`, "run", "earlier", "replication", "earlier");
@@ -61,7 +61,7 @@ test("a Redis server with lease data from an earlier run is not treated as new",
   expect(reply).toMatchObject({ kind: "guarded", needsFloor: true, empty: false });
 });
 
-test("Redis leases reject a missing database, and a user who may not run scripts", async () => {
+test("Redis leases warn if the database does not exist or the user may not run scripts", async () => {
   await using fixture = new RedisFixture();
   const server = await fixture.server();
   expect(await fixture.warningOf(`${server.url}/99`)).toMatch(/database/i);

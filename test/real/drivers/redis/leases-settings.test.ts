@@ -18,7 +18,7 @@ afterEach(async () => {
 const SAVING =
   'If that fails, it refuses all writes, and all strict names are lost. Leases need no disk: set `save ""`';
 
-test("Redis leases warn that a failed snapshot would block writes, and report when it does", async () => {
+test("Redis leases warn if the server is configured to block writes after a failed snapshot", async () => {
   const server = await fixture.server({ config: "save 3600 1" });
   const member = await fixture.member(redisLeases(server.url));
   expect(member.peer.warnings.join()).toContain(SAVING);

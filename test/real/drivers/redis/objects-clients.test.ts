@@ -100,12 +100,15 @@ test.each([
   ["HDEL", "about"],
   ["HDEL", "state"],
   ["HSET", "about", "nonsense"],
-])("the Redis object store reports an object corrupted by %s %s", async (command, ...args) => {
-  const store = open(server.url);
-  await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
-  await server.ask(command, keyOfId(), ...args);
-  await expect(store.claim(ID, undefined)).rejects.toThrow(`${keyOfId()} does not hold a valid object`);
-});
+])(
+  "the Redis object store reports an object as corrupt after the command %s on its field %s",
+  async (command, ...args) => {
+    const store = open(server.url);
+    await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x"));
+    await server.ask(command, keyOfId(), ...args);
+    await expect(store.claim(ID, undefined)).rejects.toThrow(`${keyOfId()} does not hold a valid object`);
+  },
+);
 
 test.each(["URL", "client"])(
   "the Redis object store with a %s resumes saves after its connection goes silent",
@@ -119,7 +122,7 @@ test.each(["URL", "client"])(
   },
 );
 
-test("the object store does not reconnect a Redis client that the application is waiting on", async () => {
+test("the object store does not reconnect a shared Redis client while the application runs a blocking command", async () => {
   const proxy = await newProxy();
   const client = newClient(proxy.port);
   const store = open(client);
@@ -130,7 +133,7 @@ test("the object store does not reconnect a Redis client that the application is
   expect(proxy.connections).toBe(1);
 });
 
-test("a Redis load continues past its deadline while data is still arriving", async () => {
+test("loading a state from Redis continues past its deadline while data is still arriving", async () => {
   const proxy = await newProxy();
   const store = open(`redis://127.0.0.1:${proxy.port}`);
   await store.save(ID, (await take(store, ID)).turn, 1, { version: 1, state: new Uint8Array(2 ** 20) });
@@ -152,7 +155,7 @@ test("a large Redis save keeps its connection when a small request behind it tim
   expect(proxy.connections).toBe(1);
 });
 
-test("the object store notices when the Redis eviction policy changes, at once after a reconnect", async () => {
+test("the object store detects a changed Redis eviction policy, immediately after a reconnect", async () => {
   const client = newClient(server.port);
   const [own, given] = [open(server.url), open(client)];
   await Promise.all([take(own, ID), take(given, ID)]);
@@ -163,7 +166,7 @@ test("the object store notices when the Redis eviction policy changes, at once a
   await eventually(async () => String(await read(own, ID).catch(String)).includes("allkeys-lru"));
 });
 
-test("the object store accepts a volatile Redis eviction policy, with a warning", async () => {
+test("the object store accepts a Redis policy that evicts only keys with a TTL, with a warning", async () => {
   const warn = vi.spyOn(process, "emitWarning").mockImplementation(() => undefined);
   onTestFinished(() => warn.mockRestore());
   await setPolicy(server, "volatile-lru");
@@ -171,13 +174,13 @@ test("the object store accepts a volatile Redis eviction policy, with a warning"
   expect(String(warn.mock.calls)).toContain("Its maxmemory-policy is volatile-lru");
 });
 
-test("in a Redis Cluster, the object store checks the server that holds the states", async () => {
+test("in a Redis Cluster, the object store checks the settings of the server that holds its data", async () => {
   const cluster = await newCluster();
   await setPolicy(source, "allkeys-lru");
   await expect(take(redisObjects(cluster), ID)).rejects.toThrow("allkeys-lru");
 });
 
-test("during a Redis slot migration, only saves that change an alarm wait", async () => {
+test("during a Redis Cluster slot migration, object saves succeed unless they change the object's alarm", async () => {
   const store = redisObjects(await newCluster());
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("first", 5));

@@ -147,7 +147,7 @@ test("the Redis object store refuses a server that may evict states", async () =
   await eventuallyTake(store);
 });
 
-test("Redis entries of objects without a state expire", async () => {
+test("Redis keys of objects that have no saved state expire", async () => {
   const server = await start();
   const store = redisObjects(server.url);
   const { turn } = await take(store, ID);
@@ -178,7 +178,7 @@ test("the documented Redis permissions are sufficient for the object store", asy
   await expect(waiting.claim(ID, undefined)).rejects.toThrow("Only 0 of 1");
 });
 
-test("the Redis object store works without INFO permission, and rejects a missing database", async () => {
+test("the Redis object store works without permission for the INFO command", async () => {
   const server = await start();
   await server.ask("ACL", "SETUSER", "objects", "on", ">password", "~*", "+@all", "-info");
   const store = redisObjects(`redis://objects:password@127.0.0.1:${server.port}`);
@@ -196,7 +196,7 @@ test("a disposed Redis object store closes its connection", async () => {
   await eventually(async () => !(await isConnected()));
 });
 
-test("a Redis state listing rejects forged cursors and cursors from another server", async () => {
+test("listing objects in Redis rejects a forged page cursor, or one from another server", async () => {
   const store = redisObjects((await start()).url);
   const ids = Array.from({ length: 50 }, (_, index) => idOf(`${index}`));
   await Promise.all(ids.map(async (id) => store.save(id, (await take(store, id)).turn, 1, recordOf("x"))));

@@ -65,7 +65,7 @@ describeWith("weed", "on SeaweedFS", () => {
     });
 
     test.each(["/slash/", "two//slashes/", "dot/./", "up/../down/", "back\\slash/", "ü +%2F&/", "no-slash"])(
-      "alarms are found with the S3 prefix %s",
+      "the S3 object store finds due alarms under the key prefix %s",
       async (prefix) => {
         const store = storeWithoutDeadline({ client: server.client, bucket: server.bucket, prefix });
         await store.save(idOf("a"), (await take(store, idOf("a"))).turn, 1, recordOf("x", 5));
@@ -74,7 +74,7 @@ describeWith("weed", "on SeaweedFS", () => {
       },
     );
 
-    test("dueShards finds due alarms across several pages of an S3 listing", async () => {
+    test("the S3 object store finds due alarms across several pages of a bucket listing", async () => {
       const { bucket: Bucket } = server;
       const client = new S3Client(server.clientSettings);
       using _ = { [Symbol.dispose]: () => client.destroy() };

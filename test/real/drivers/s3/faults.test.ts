@@ -39,14 +39,14 @@ function addEntry(shard: number, atMs: number, key = "gone"): void {
 
 const alarms = () => [...server.files.keys()].filter((name) => name.includes("/alarms/"));
 
-test("an S3 save whose response was lost succeeds if the stored file confirms it", async () => {
+test("an S3 save whose response was lost succeeds if reading the file back shows that it was written", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("saved");
   expect(await read(store, ID)).toBe("saved");
 });
 
-test("an S3 save with a lost response is not reported as failed if the next owner has read it", async () => {
+test("an unconfirmed S3 save is reported as uncertain if another node took over the object meanwhile", async () => {
   const { turn } = await take(store, ID);
   failNext("PUT", "lost");
   let writes = 0;
@@ -65,7 +65,7 @@ test("an S3 save with a lost response is not reported as failed if the next owne
   expect(await store.save(ID, turn, 1, recordOf("saved"))).toBe("superseded");
 });
 
-test("an S3 claim whose response was lost still takes over the object", async () => {
+test("taking ownership of an object in S3 succeeds even if the write's response is lost", async () => {
   failNext("PUT", "lost");
   const { turn } = await take(store, ID);
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
@@ -99,7 +99,7 @@ test("an S3 server that ignores conditional writes is refused", async () => {
   await take(store, ID);
 });
 
-test("an S3 alarm entry is kept while its object's save is still in flight", async () => {
+test("an S3 alarm scan does not delete the index entry of an alarm that is still being saved", async () => {
   const { turn } = await take(store, ID);
   let before: unknown;
   server.before = async (method, name) => {
@@ -110,7 +110,7 @@ test("an S3 alarm entry is kept while its object's save is still in flight", asy
   expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
 });
 
-test("a changed S3 alarm leaves no stale entry, even if its owner exited before cleanup", async () => {
+test("rescheduling an alarm leaves no stale index entry in S3, even if the object's owner exits before cleanup", async () => {
   const { turn } = await take(store, ID);
   await store.save(ID, turn, 1, recordOf("x", 5));
   const [left = ""] = alarms();
@@ -136,7 +136,7 @@ test("a throttled S3 write is retried", async () => {
   expect(await store.save(ID, turn, 1, recordOf("mine"))).toBe("saved");
 });
 
-test("a former owner cannot recreate a deleted S3 file, even if the server's If-Match ignores missing files", async () => {
+test("an object's former owner cannot recreate its deleted S3 file, even if the server ignores If-Match for missing files", async () => {
   server.ignoresIfMatchOfMissing = true;
   const { turn } = await take(store, ID);
   expect(await store.save(ID, turn, 1, recordOf("first"))).toBe("saved");
@@ -177,7 +177,7 @@ describe("deadlines", () => {
     },
   );
 
-  test("the S3 store repeats its initial check if it gets no reply", async () => {
+  test("the S3 store repeats its startup check of the bucket if it gets no reply", async () => {
     server.fault = (method) => (method === "PUT" ? "silent" : undefined);
     const request = { timeoutMs: 100, signal: new AbortController().signal };
     await expect(store.claim(ID, undefined, request)).rejects.toThrow("did not answer within 100 ms");
@@ -185,7 +185,7 @@ describe("deadlines", () => {
     await take(store, ID);
   });
 
-  test("an S3 claim's deadline is extended while a large state is arriving", async () => {
+  test("loading a large state from S3 extends its deadline while data is still arriving", async () => {
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x".repeat(100_000)));
     let isProgressing = (): boolean => false;
     const extendWhile = (given: () => boolean): void => {
@@ -285,7 +285,7 @@ describe("prefixes that servers normalize", () => {
     expect([...server.files.keys()].filter((name) => name.includes("~check"))).toEqual([]);
   });
 
-  test("if an S3 server rewrites the prefix unexpectedly, states still load and the alarm scan reports it", async () => {
+  test("the S3 store reports an error when listing alarms if the server has altered its key prefix", async () => {
     server.nameOf = (name) => name.replace(" ", "+");
     const prefixed = await setAlarm("my shop/", "home");
     expect(await read(prefixed, ID)).toBe("x");
@@ -325,7 +325,7 @@ describe("dueShards", () => {
     expect(requests).toBeLessThan(8);
   });
 
-  test("with 100,000 alarms the S3 scan stops early, and reads one small page per shard", async () => {
+  test("searching 100,000 alarms in S3 for due ones reads only one small page per shard", async () => {
     const { found, requests } = await search(() => 100);
     expect(found).toEqual(expect.arrayContaining(DUE));
     expect(requests).toBe(3);
@@ -341,7 +341,7 @@ describe("dueShards", () => {
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("S3 alarm times in exponent notation sort first, and hide no due alarm", async () => {
+  test("the S3 store finds a due alarm among 1,001 alarms set for an extremely distant time", async () => {
     for (let index = 0; index < 1_001; index += 1) addEntry(7, 1e300, `never-${index}`);
     await store.save(ID, (await take(store, ID)).turn, 1, recordOf("x", 1_800_000_000_000));
     expect(await store.dueShards?.("list", 2e12)).toContain(7);

@@ -89,7 +89,7 @@ test("a file store read restarts if a save replaces the file that it was about t
   expect(Buffer.from((await store.read?.(HOME))?.state ?? []).toString()).toBe("later");
 });
 
-test("a file store listing continues after later listings have closed its directory handle", async () => {
+test("a paginated file store listing continues even after concurrent listings closed its directory handle", async () => {
   const keys = [..."abcdefghijkl"];
   await Promise.all(
     keys.map(async (key) => store.save(idOf(key), (await take(store, idOf(key))).turn, 1, recordOf(key))),
@@ -166,14 +166,14 @@ describe("damage", () => {
     expect(await read(store, HOME)).toBe("home");
   });
 
-  test("the file store recreates a missing alarm entry when the object starts", async () => {
+  test("the file store recreates a missing alarm index entry when the object starts", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await fs.rm(alarms, { recursive: true });
     await take(store, HOME);
     expect(await store.due("list", 7, 10, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("the file store's alarm scan includes an unreadable shard, whose objects still start", async () => {
+  test("objects in the file store still start when their shard's alarm folder is unreadable", async () => {
     await saveBoth();
     for (const alarms of await filesNamed("alarms")) await swap(alarms, () => fs.writeFile(alarms, ""));
     expect(await store.dueShards?.("list", 10)).toEqual([7]);
@@ -218,7 +218,7 @@ describe("a failed save", () => {
   });
 });
 
-test("a failed first claim of an object leaves no folder in the file store", async () => {
+test("a failed attempt to take ownership of a new object leaves no folder in the file store", async () => {
   replace("writeFile", failWith("ENOSPC"));
   await expect(store.claim(HOME, undefined)).rejects.toThrow("ENOSPC");
   expect(await filesNamed("new-")).toEqual([]);

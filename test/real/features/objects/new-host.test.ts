@@ -10,7 +10,7 @@ const Counter = defineObject("counter", {
   calls: { add: (self) => (self.state.count += 1) },
 });
 
-test("an object host with a read-only folder takes no shards until the folder is writable", async () => {
+test("a node whose storage folder is read-only hosts no objects until the folder is writable", async () => {
   const folder = await mkdtemp(join(tmpdir(), "rollcall-new-host-"));
   onTestFinished(() => rm(folder, { recursive: true, force: true }));
   const port = await freePort();

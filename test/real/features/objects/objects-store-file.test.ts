@@ -95,7 +95,7 @@ describe("the file store on disk", () => {
     expect(kinds.sort()).toEqual(["mark", "state"]);
   });
 
-  test("the file store leaves no entries for cleared or rescheduled alarms", async () => {
+  test("the file store leaves no index entries for cleared or rescheduled alarms", async () => {
     const store = fileObjects(folder);
     const { turn } = await take(store, HOME);
     const entries = async () => {
@@ -112,7 +112,7 @@ describe("the file store on disk", () => {
     expect(await entries()).toBe(0);
   });
 
-  test("the file store finds an alarm despite concurrent scans while it is set and cleared", async () => {
+  test("the file store does not lose an alarm that is set and cleared during concurrent alarm scans", async () => {
     const stores = [fileObjects(folder), fileObjects(folder)] as const;
     let isOver = false;
     const look = async (): Promise<void> => {
@@ -140,7 +140,7 @@ describe("the file store on disk", () => {
     expect(await store.due("list", 0, 100, 10)).toEqual([{ key: "home", atMs: 5 }]);
   });
 
-  test("the file store bounds its open files under many concurrent claims", async () => {
+  test("the file store bounds its open files when many objects are loaded concurrently", async () => {
     const store = fileObjects(folder);
     const ids = Array.from({ length: 400 }, (_, index) => idOf(`${index}`, { shard: index % 10 }));
     const countOpen = (): number => readdirSync("/dev/fd").length;
@@ -153,7 +153,7 @@ describe("the file store on disk", () => {
     expect(most - before).toBeLessThan(ids.length / 2);
   });
 
-  test("the file store reports a path that is not a folder, and a missing commit marker", async () => {
+  test("the file store reports an error if its path is invalid or its files are missing", async () => {
     for (const wrong of ["", "a\0b", 5, undefined])
       expect(() => fileObjects(wrong as string)).toThrow(InvalidArgumentError);
     const store = fileObjects(folder);

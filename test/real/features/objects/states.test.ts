@@ -92,7 +92,7 @@ test("object states and alarms migrate from files to PostgreSQL", async () => {
   await pool.end();
 });
 
-test("the command line lists, shows and deletes object states, with safeguards", async () => {
+test("the command line lists, shows and deletes saved object states", async () => {
   host.node.host(typeNamed("note"), { store: memoryObjects() });
   await host.node.states("note").import('{"key":["a","b"],"state":1}\n{"key":"x\\ny","state":2}');
   expect((await states("list note")).stdout).toBe('["a","b"]\n"x\\ny"\n');
@@ -130,7 +130,7 @@ test("the command line lists, shows and deletes object states, with safeguards",
   });
 });
 
-test("only an admin can access object states over HTTP, up to the largest size", async () => {
+test("only an admin can access saved object states over HTTP", async () => {
   host.node.host(typeNamed("page"), { store: memoryObjects() });
   await host.node.settled();
   const lines = `${JSON.stringify({ key: "a/%41", version: 1, state: "x".repeat(16 * 2 ** 20 - 5), type: "page" })}\n{"key":["b"],"version":1,"state":{"$bigint":"1"},"type":"page"}\n`;
@@ -181,7 +181,7 @@ test("only an admin can access object states over HTTP, up to the largest size",
   });
 });
 
-test("an export names a corrupt object, and exports the others", async () => {
+test("exporting object states reports a corrupt object, and still exports the others", async () => {
   host.node.host(typeNamed("torn"), { store: fileObjects(folder) });
   await host.node.states("torn").import('{"key":"a","state":1}\n{"key":"b","state":2}');
   const damaged = join(
@@ -221,7 +221,7 @@ async function run(line: string) {
   return { code, stdout, stderr };
 }
 
-test("a state command fails if its output cannot be written, except for a list into a closed pipe", async () => {
+test("a CLI command that prints object states fails if its output cannot be written", async () => {
   host.node.host(typeNamed("cut"));
   await host.node.states("cut").import(`{"key":"a","state":"${"x".repeat(2_000)}"}`);
   const [closed, listed, short, full] = await Promise.all([
@@ -267,7 +267,7 @@ test("the command line waits for a slow reader of its output, until a signal int
   expect(await slow.exited).toStrictEqual([0, null]);
 });
 
-test("editing a state as the backup guide describes keeps the deduplication ids", async () => {
+test("an object still deduplicates retried calls after its state is edited as the backup guide describes", async () => {
   const List = defineObject("list", {
     state: () => ({ todos: [] as string[] }),
     calls: { add: (self, todo: string) => self.state.todos.push(todo) },
@@ -282,7 +282,7 @@ test("editing a state as the backup guide describes keeps the deduplication ids"
   expect((await host.node.states(List).get("home"))?.state).toStrictEqual({ todos: [] });
 });
 
-test("the documented export conversion for 0.2.0 removes only the type and the Buffer tags", async () => {
+test("the backup guide's script converts exported object states to the format of version 0.2.0", async () => {
   const Blob = typeNamed("blob");
   host.node.host(Blob);
   await host.node
@@ -299,7 +299,7 @@ test("the documented export conversion for 0.2.0 removes only the type and the B
   });
 });
 
-test("a state with millions of values can be exported and imported with a small heap and no temporary folder", async () => {
+test("an object state with millions of values can be exported and imported with a small heap", async () => {
   host.node.host(typeNamed("many"), { store: memoryObjects() });
   const line = `{"key":"a","version":1,"state":[${"{},".repeat(4_000_000)}{}],"type":"many"}\n`;
   await writeFile(join(folder, "many.jsonl"), line);
@@ -308,7 +308,7 @@ test("a state with millions of values can be exported and imported with a small 
   expect(await run(copy)).toMatchObject({ code: 0 });
 });
 
-test("an import that fits neither the temporary folder nor memory is refused", async () => {
+test("importing object states is refused if they fit in neither the temporary folder nor memory", async () => {
   host.node.host(typeNamed("roomless"));
   vi.stubEnv("TMPDIR", join(folder, "missing"));
   onTestFinished(() => void vi.unstubAllEnvs());
@@ -318,7 +318,7 @@ test("an import that fits neither the temporary folder nor memory is refused", a
   );
 });
 
-test("an HTTP/1.0 client can detect that the service stopped during an export", async () => {
+test("an HTTP/1.0 client can detect that an export of object states was cut short by a shutdown", async () => {
   const store = memoryObjects();
   const { promise: isWaiting, resolve: onWaiting } = deferred();
   const { promise: mayFail, resolve: fail } = deferred();
@@ -350,7 +350,7 @@ test("an HTTP/1.0 client can detect that the service stopped during an export", 
   fail();
 });
 
-test("a failed HTTP export resets the connection, and stays visibly incomplete behind a proxy", async () => {
+test("a failed HTTP export of object states is recognizable as incomplete, even behind a proxy", async () => {
   const store = memoryObjects();
   const read = store.read?.bind(store) as NonNullable<ObjectStore["read"]>;
   store.read = (id, request) => (id.key === "good" ? read(id, request) : Promise.reject(new Error("Down.")));

@@ -111,7 +111,7 @@ describe("topics on a real bus", () => {
       );
   });
 
-  test("pub-sub delivers twice to a double subscriber, and nothing to a dead one", async () => {
+  test("pub-sub delivers a message twice to a process that subscribed twice", async () => {
     const [a, b] = await threeSites();
     const got: unknown[] = [];
     const twice = b.node.spawn((message) => void got.push(message));
@@ -128,7 +128,7 @@ describe("topics on a real bus", () => {
     expect(b.node.stats().subscriptions).toBe(0);
   });
 
-  test("one slow subscriber among 3,000 has a bounded queue, is notified, and delays no others", async () => {
+  test("one slow pub-sub subscriber among 3,000 does not delay the others", async () => {
     const sites = await threeSites();
     const got = new Map<string, number>();
     let go: () => void = () => undefined;
@@ -168,7 +168,7 @@ describe("topics on a real bus", () => {
 });
 
 describe("presence on a real bus", () => {
-  test("presence replicates to all nodes, updates in one diff, and ends on untrack or process exit", async () => {
+  test("presence entries and their updates replicate to all nodes, until untracked or their process exits", async () => {
     const [a, b, c] = await threeSites();
     const [ann, bob] = [a.node.spawn(), a.node.spawn()];
     const first = a.presence.track(ann, "room", "ann", { here: true });
@@ -198,7 +198,7 @@ describe("presence on a real bus", () => {
     expect(c.presence.list("room")).toEqual({});
   });
 
-  test("presence of an unreachable node is hidden, and returns with the same references", async () => {
+  test("presence entries of an unreachable node are hidden, and reappear unchanged when it returns", async () => {
     const [a, c] = await Promise.all([site("a"), site("c")]);
     const proxy = await TcpProxy.start(nats.port);
     owned.push(() => proxy[Symbol.asyncDispose]());
@@ -219,7 +219,7 @@ describe("presence on a real bus", () => {
     ]);
   });
 
-  test("thousands of presences of a killed node are removed in one diff, immediately if it restarts", async () => {
+  test("thousands of presence entries of a killed node are removed in a single change event", async () => {
     const [a, c] = await Promise.all([site("a"), site("c")]);
     const killed = programs.run("b", PRESENT, cluster(), "b", nats.url, "3334");
     for (const [name, { node, presence }] of [["a", a] as const, ["c", c] as const])

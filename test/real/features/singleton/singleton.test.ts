@@ -27,7 +27,7 @@ afterAll(async () => {
 });
 
 test.each(["available", "strict"])(
-  "S3: a singleton (%s) keeps its state after a graceful exit, starts fresh after a kill, and skips nodes where it cannot start",
+  "S3: a singleton (%s) keeps its state after a graceful node exit, and starts fresh after a kill",
   async (kind) => {
     const file = join(folder, kind);
     writeFileSync(file, "");

@@ -8,7 +8,7 @@ import { CORE, LAYERS } from "./layers.ts";
  * Do not meet this limit by removing comments, checks or blank lines. Move code that not every node needs out of the
  * core.
  */
-const MAX_CORE_LINES = 50_000;
+const MAX_CORE_LINES = 43_200;
 
 function linesIn(folder: string): number {
   const path = fileURLToPath(new URL(`../../src/${folder}`, import.meta.url));

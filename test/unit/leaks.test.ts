@@ -38,7 +38,7 @@ test("the leak check reports bytes that a stopped node has not released", async 
   expect(found).toEqual([`node ${node.id}: inboundBytes is 7 after the stop`]);
 });
 
-test("the leak check recounts before stop() resets a counter", async () => {
+test("the leak check detects a wrong counter even if stopping the node resets it", async () => {
   const check = new LeakCheck();
   const owner = { counted: 1 };
   check.onEvent({ kind: "started", owner, name: "app" });
@@ -69,7 +69,7 @@ test("a stopping node aborts an object that is still in onStart", async () => {
   expect(signals.map(({ aborted }) => aborted)).toEqual([true]);
 });
 
-test("a process that handles one broadcast twice concurrently releases the bytes of both", async () => {
+test("a process that handles one broadcast twice concurrently frees the memory of both deliveries", async () => {
   const { node, shells } = await setUp();
   const finishes: (() => void)[] = [];
   const process = node.spawn(() => new Promise<void>((resolve) => finishes.push(resolve)), {

@@ -40,7 +40,7 @@ function runThat(expected: ModelRun["expected"]): ModelRun {
 }
 
 describe("parsing the Spin model checker's output", () => {
-  test("a complete Spin search without errors is parsed as a pass", () => {
+  test("a complete search by the Spin model checker without errors is parsed as a pass", () => {
     expect(readSearch(COMPLETE)).toMatchObject({
       result: "holds",
       states: 802_393,
@@ -49,7 +49,7 @@ describe("parsing the Spin model checker's output", () => {
     });
   });
 
-  test("a Spin counterexample's length includes the step that violates the assertion", () => {
+  test("the length of a model checker counterexample includes the step that violates the assertion", () => {
     expect(readSearch(VIOLATED)).toMatchObject({ result: "tokensRise", states: 36_918, steps: 15 });
   });
 
@@ -59,11 +59,11 @@ describe("parsing the Spin model checker's output", () => {
     ["the model did not compile", "pan.c:31: error"],
     ["the output is empty", ""],
     ["a bound of the model was reached", VIOLATED.replace("tokensRise", "(newToken<15)")],
-  ])("a Spin search is reported as incomplete when %s", (_why, output) => {
+  ])("a search by the Spin model checker is reported as incomplete when %s", (_why, output) => {
     expect(readSearch(output).result).toBe("incomplete");
   });
 
-  test("a Spin counterexample's trace contains only the lines that the model printed", () => {
+  test("a model checker counterexample contains only the lines that the model printed", () => {
     const replay =
       "GRANTS(0, 1)\n  1:\tproc  0 (world) model.pml:412 [D_STEP412]\nIS_STORED(1)\n(struct server)";
     expect(readSearch(VIOLATED, replay).trace).toEqual(["GRANTS(0, 1)", "IS_STORED(1)"]);

@@ -102,7 +102,7 @@ describe("lease history checker", () => {
     expect(found).toEqual(expect.arrayContaining([expect.stringMatching(expected)]));
   });
 
-  test("lease history checker allows that a killed or failed client briefly held the name", () => {
+  test("lease history checker accepts that a client whose request never succeeded may have briefly held the lease", () => {
     const found: Note = { kind: "found", pid: "pid 3", token: 12, fromMs: 13, toMs: 14 };
     const before: readonly ClientNote[] = [
       ...GOOD,
@@ -117,7 +117,7 @@ describe("lease history checker", () => {
     expect(violations([...before, [3, asks(3, 12)], [3, failed], [4, asks(4, 15)], [4, taken]])).toEqual([]);
   });
 
-  test("lease history checker allows others to see a grant before its holder does", () => {
+  test("lease history checker accepts that other clients see a lease before its holder does", () => {
     const before: readonly ClientNote[] = [
       ...GOOD,
       [2, { kind: "releases", token: 11, atMs: 11 }],
@@ -142,7 +142,7 @@ describe("lease history checker", () => {
     expect([record.acquisitions, record.takeovers]).toEqual([2, 1]);
   });
 
-  test("lease history checker allows a lookup to find a candidate that is later refused", () => {
+  test("lease history checker accepts a lookup that returns a client whose request is later refused", () => {
     const refused: readonly ClientNote[] = [
       [3, asks(3, 9.1)],
       [4, { kind: "found", pid: "pid 3", token: 10.5, fromMs: 9.2, toMs: 9.8 }],

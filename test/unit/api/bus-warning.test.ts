@@ -13,7 +13,7 @@ test.each([
   [{ NODE_ENV: "production" }, true, /: NATS_URL is not set\. If all nodes/],
   [{ KUBERNETES_SERVICE_HOST: "10.0.0.1" }, false, /Nodes on other machines cannot find this node/],
 ])(
-  "the missing-bus warning depends on the environment: %j (bus from environment: %s) gives %s",
+  "the warning about a missing bus depends on the environment (variables: %j, bus from environment: %s, warning: %s)",
   (environment, isGiven, expected) => {
     const warning = busWarning(environment, isGiven, nowhere);
     if (expected === undefined) expect(warning).toBeUndefined();

@@ -17,7 +17,7 @@ const Counter = defineObject("counter", {
   },
 });
 
-test("the overview on any node lists an object type's hosts, active objects and failures", async () => {
+test("the cluster overview on any node lists an object type's hosts, active objects and failures", async () => {
   const shells = new Shells("overview");
   const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
   const look = () => shells.until(objectTypesOf(visitor));
@@ -51,7 +51,7 @@ test("the overview on any node lists an object type's hosts, active objects and 
   expect((await look())[0]?.hosts.flatMap(({ failing }) => failing)).toEqual([]);
 });
 
-test("the overview lists an unresponsive host without its object count", async () => {
+test("the cluster overview lists an unresponsive host without its object count", async () => {
   const shells = new Shells("overview of a silent host");
   const [a, visitor] = await shells.startAll("a", "visitor");
   a.host(Counter);
@@ -61,7 +61,7 @@ test("the overview lists an unresponsive host without its object count", async (
   expect(type?.hosts).toMatchObject([{ node: a.id, active: null }]);
 });
 
-test("the overview lists called object types that have no host, until hosted or expired", async () => {
+test("the cluster overview lists object types that were called but that no node hosts", async () => {
   const shells = new Shells("overview of missed types");
   const [a, b, visitor] = await shells.startAll("a", "b", "visitor");
   const miss = async (type: string) => {
@@ -95,7 +95,7 @@ test("the overview lists called object types that have no host, until hosted or 
   expect(b.groups.list()).toEqual(["objects:counter"]);
 });
 
-test("the overview lists a singleton's running node, its standbys and its start failures", async () => {
+test("the cluster overview lists a singleton's running node, its standbys and its start failures", async () => {
   const { shells, start } = setUp("overview of singletons");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const names = () => singletonsOf(c).map(({ name }) => name);

@@ -24,7 +24,7 @@ test.each([
     "nats:4222,nats-2:4222,Nats:1,localhost:4222,nats.internal:4222,[::1]:4222",
   ],
   ["nats://token@a:1,token@b:1", "a:1,b:1"],
-])("NATS_URL=%s is shown as %s", (url, labels) => {
+])("the server address NATS_URL=%s is displayed as %s", (url, labels) => {
   expect(natsLabels(url)).toBe(labels);
 });
 

@@ -74,7 +74,7 @@ async function untilConfirming() {
 }
 
 describe("test messages during a server switch", () => {
-  test("a server switch is abandoned if no test message arrives from the new server in 4.5 s", async () => {
+  test("moving to another NATS server is abandoned if no test message gets through in 4.5 s", async () => {
     const { isOver, move, run, to } = beginMove();
     await run(4_499);
     expect(isOver()).toBe(false);
@@ -82,7 +82,7 @@ describe("test messages during a server switch", () => {
     expect([isOver(), move.canSwitch, to.markers]).toEqual([true, false, 4]);
   });
 
-  test("a NATS server switch gets more time once its test message has arrived in one direction", async () => {
+  test("moving to another NATS server gets more time once a test message has passed in one direction", async () => {
     const { isOver, move, received, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(8_000);
@@ -91,14 +91,14 @@ describe("test messages during a server switch", () => {
     expect(move.canSwitch).toBe(true);
   });
 
-  test("a server switch is abandoned if its test message arrives but never returns", async () => {
+  test("moving to another NATS server is abandoned if test messages pass in only one direction", async () => {
     const { isOver, move, run } = beginMove();
     move.receivedOnOld(MARKER);
     await run(10_000);
     expect([isOver(), move.canSwitch]).toEqual([true, false]);
   });
 
-  test("a server switch does not use a new connection that closed after its test message returned", async () => {
+  test("moving to another NATS server is abandoned if the new connection closes before the switch", async () => {
     const { isOver, move, reply, to } = await untilConfirming();
     to.destroy();
     await reply(undefined);
@@ -106,7 +106,7 @@ describe("test messages during a server switch", () => {
   });
 });
 
-test("a server switch keeps both connections open until a hung peer replies", async () => {
+test("moving to another NATS server keeps both connections open until a hung peer replies", async () => {
   const { isOver, reply } = await untilConfirming();
   for (let pings = 0; pings < 10; pings += 1) await reply(undefined);
   expect(isOver()).toBe(false);
@@ -120,20 +120,20 @@ describe.each([
 ] as const)("$direction messages", ({ direction, limitMib }) => {
   const numbers = (from: number, count: number) => Array.from({ length: count }, (_, at) => `${from + at}`);
 
-  test(`a server switch buffers the latest ${limitMib} MiB of messages, oldest first`, async () => {
+  test(`moving to another NATS server buffers the latest ${limitMib} MiB of messages, oldest first`, async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 5)) moving[direction](subject, LARGE);
     expect(moving.move.finish()[direction].map(({ subject }) => subject)).toEqual(numbers(5, limitMib));
   });
 
-  test("empty messages count towards the buffer limit of a server switch", async () => {
+  test("empty messages count towards the buffer limit while moving to another NATS server", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib)) moving[direction](subject, LARGE);
     for (let count = 0; count < 1_000; count += 1) moving[direction]("empty");
     expect(moving.move.finish()[direction][0]?.subject).toBe("1");
   });
 
-  test("a NATS server switch does not trust a ping during which buffered messages were dropped", async () => {
+  test("moving to another NATS server pings peers again if buffered messages were dropped during a ping", async () => {
     const moving = await untilConfirming();
     for (const subject of numbers(0, limitMib + 1)) moving[direction](subject, LARGE);
     await moving.reply([]);

@@ -13,7 +13,7 @@ function answered(node: MachineNode, requests: readonly number[]): boolean {
 }
 
 describe("an unreachable arbiter", () => {
-  test("a hung arbiter delays a registration by at most arbiterTimeoutMs", () => {
+  test("a hung name arbiter delays a registration by at most arbiterTimeoutMs", () => {
     const { cluster, nodes } = three("hangs");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -26,7 +26,7 @@ describe("an unreachable arbiter", () => {
     expect(answered(a, requests)).toBe(true);
   });
 
-  test("an arbiter gets no more claims once it is down", () => {
+  test("a name arbiter gets no more requests once its node is down", () => {
     const { cluster, nodes } = three("down");
     const [a, , c] = nodes as [MachineNode, MachineNode, MachineNode];
     const pid = a.spawn();
@@ -66,7 +66,7 @@ describe("a hung node that holds names", () => {
   }
 
   test.each(["c", "b"] as const)(
-    "concurrent registrations of names held on node %s fail within arbiterTimeoutMs while a node hangs",
+    "requests for names already held on node %s fail within one timeout while a node hangs",
     (holder) => {
       const { a, cluster, held } = hanging(holder);
       const requests = [a.spawn(), a.spawn(), a.spawn()].flatMap((pid) =>
@@ -78,7 +78,7 @@ describe("a hung node that holds names", () => {
     },
   );
 
-  test("a hung node's names are not refused before arbiterTimeoutMs, as it may have released them", () => {
+  test("a request for a name held on a hung node is refused only after a timeout", () => {
     const { a, cluster } = hanging("c");
     cluster.run(3_500);
     const pid = a.spawn();
@@ -97,7 +97,7 @@ describe("a hung node that holds names", () => {
 });
 
 describe("a node that hangs during its own registration", () => {
-  test("a node that hangs while registering a name blocks others for at most arbiterTimeoutMs plus 0.6 s", () => {
+  test("a node that hangs while registering a name blocks other requests only for a bounded time", () => {
     const { cluster, nodes } = three("granted");
     const [a, b, c] = nodes as [MachineNode, MachineNode, MachineNode];
     const [first, second] = [c.spawn(), a.spawn()];
@@ -114,7 +114,7 @@ describe("a node that hangs during its own registration", () => {
 });
 
 describe("an interrupted registration", () => {
-  test("a registration leaves no state behind if its process dies meanwhile", () => {
+  test("a register request leaves no state behind if its process dies meanwhile", () => {
     const { cluster, nodes } = three("dies");
     const [a, b] = nodes as [MachineNode, MachineNode];
     for (const name of NAMES) {
@@ -129,7 +129,7 @@ describe("an interrupted registration", () => {
     for (const node of nodes) expect(node.machine.counters()["tables.dockets"]).toBe(0);
   });
 
-  test("a cancelled registration is released, however late its grant arrives", () => {
+  test("a name is released if it is granted after the request was cancelled, however late", () => {
     const { cluster, nodes } = three("abandoned");
     const [a, b] = nodes as [MachineNode, MachineNode];
     const pid = a.spawn();

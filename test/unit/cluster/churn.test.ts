@@ -11,7 +11,7 @@ beforeAll(() => {
   reports = churn(SEEDS);
 });
 
-test("random name commands succeed or are refused while processes exit and nodes join and leave", () => {
+test("random name operations succeed or are refused while processes exit and nodes join and leave", () => {
   expect(reports.length).toBeGreaterThanOrEqual(SEEDS.length);
   for (const { succeeded, refused } of reports) {
     expect(succeeded).toBeGreaterThan(50);
@@ -20,7 +20,7 @@ test("random name commands succeed or are refused while processes exit and nodes
   expect(reports.reduce((sum, { visits }) => sum + visits, 0)).toBeGreaterThan(3 * reports.length);
 });
 
-test("every name command gets a reply, and fails only with an error the caller can act on", () => {
+test("every name operation gets a result or an error that the caller can act on", () => {
   expect(reports.flatMap(({ unanswered }) => unanswered)).toEqual([]);
   const codes = new Set(reports.flatMap(({ refused }) => [...refused.keys()]));
   expect([...codes].sort()).toEqual(["NAME_TAKEN", "NO_SUCH_NAME", "NO_SUCH_PROCESS"]);
@@ -30,6 +30,6 @@ test("without a partition or crash, no name conflict occurs and no process is en
   expect(reports.filter(({ clashes, exits }) => clashes + exits > 0)).toEqual([]);
 });
 
-test("after random name commands, all nodes have correct tables and no unfinished work", () => {
+test("after random name operations, all nodes have correct tables and no unfinished work", () => {
   expect(reports.flatMap(({ convergenceProblem }) => convergenceProblem ?? [])).toEqual([]);
 });

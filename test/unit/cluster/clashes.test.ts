@@ -38,7 +38,7 @@ function agree(cluster: MachineCluster, nodes: readonly MachineNode[], holder: P
 }
 
 describe("name conflict after a two-way partition heals", () => {
-  test("a name conflict runs the resolver once, on the oldest contender's node, oldest first", () => {
+  test("after a partition heals, the conflict resolver runs once, on the oldest registration's node", () => {
     const { cluster, nodes, older, newer } = meet("once");
     agree(cluster, nodes, older);
     expect(cluster.clashes[0]?.contenders.map(({ pid, meta }) => [pid, meta])).toEqual([
@@ -48,7 +48,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.map((node) => node.machine.counters()["tables.resolverRuns"])).toEqual([1, 0, 0, 0]);
   });
 
-  test("a name conflict ends only the losing process, with a nameClash reason", () => {
+  test("a name conflict ends only the losing process, with the exit reason nameClash", () => {
     const { cluster, nodes, second, older, newer } = meet("ends");
     agree(cluster, nodes, older);
     const reason = { kind: "nameClash", name: "x", winner: older };
@@ -56,7 +56,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(nodes.flatMap((node) => node.exits).length).toBe(1);
   });
 
-  test("a name conflict ends no process before the winner's node has committed the verdict", () => {
+  test("a name conflict ends no process before the winner's node has committed the result", () => {
     for (const seed of ["pinned 1", "pinned 2", "pinned 3"]) {
       const { cluster, first, second } = meet(seed);
       const verdicts = (): number => first.nameEvents.filter(({ kind }) => kind === "clash").length;
@@ -66,7 +66,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("watchers on the losing side see a name conflict as the reason for the holder change", () => {
+  test("name watchers on the loser's side of a partition see the conflict as the reason for the new holder", () => {
     const { cluster, nodes, older, newer } = meet("watched");
     agree(cluster, nodes, older);
     const ends = nodes.flatMap((node) => node.nameEvents.filter((event) => event.kind === "unregistered"));
@@ -78,7 +78,7 @@ describe("name conflict after a two-way partition heals", () => {
 
   // 1. c loses x to a, and announces that.
   // 2. d, on the same side as c, has not met a or b yet and sees x as free.
-  test("a node on the losing side cannot register the name right after a conflict", () => {
+  test("a node on the loser's side of a partition cannot register the name right after the conflict", () => {
     for (const seed of ["stood by 1", "stood by 2", "stood by 3"]) {
       const { cluster, nodes, older } = meet(seed);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -96,7 +96,7 @@ describe("name conflict after a two-way partition heals", () => {
     }
   });
 
-  test("an arbiter that still considers the conflict winner down does not grant the name to the loser", () => {
+  test("a name arbiter that still considers a conflict's winner down does not grant the name to the loser", () => {
     for (let round = 0; round < 8; round += 1) {
       const { cluster, nodes, second, older } = meet(`loser retries ${round}`);
       const [a, b, , d] = nodes as [MachineNode, MachineNode, MachineNode, MachineNode];
@@ -137,7 +137,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("a conflict loser is notified and stays alive if the resolver chooses notify", () => {
+  test("the loser of a name conflict stays alive if the resolver chooses to only notify it", () => {
     const { cluster, nodes, first, older, newer } = meet("told", ({ contenders }) => ({
       winner: contenders[1]?.pid ?? "none",
       losers: "notify",
@@ -158,7 +158,7 @@ describe("name conflict after a two-way partition heals", () => {
     for (const node of nodes) expect(node.machine.counters()["tables.decisions"]).toBe(0);
   });
 
-  test("a name conflict uses the default verdict if the resolver picks an unknown process", () => {
+  test("a name conflict is resolved by the default rule if the resolver picks an unknown process", () => {
     const { cluster, nodes, first, older } = meet("junk", () => ({
       winner: "nobody@0/1" as Pid,
       losers: "notify",
@@ -167,7 +167,7 @@ describe("name conflict after a two-way partition heals", () => {
     expect(first.machine.counters()["tables.resolverFailures"]).toBe(1);
   });
 
-  test("a healed partition causes no conflict when both sides have the same holder", () => {
+  test("a healed partition causes no name conflict when both sides have the same holder", () => {
     const cluster = new MachineCluster({ seed: "same" });
     const nodes = cluster.startMany(["a", "b", "c", "d"]);
     const holder = (nodes[0] as MachineNode).spawn();

@@ -97,10 +97,11 @@ for (const [what, arbitrary] of [
 ] as const) {
   const script = fc.array(arbitrary, { maxLength: 150, size: "max" });
 
-  test(`all nodes converge to the correct tables in any message order (${what})`, () => check(script));
+  test(`all nodes converge to the correct names and groups in any message order (${what})`, () =>
+    check(script));
 }
 
-test("all nodes converge to the correct tables in any message order (with multi-part snapshots)", () => {
+test("all nodes converge to the correct names and groups in any message order (with multi-part snapshots)", () => {
   const large = fc.array(snapshots, { maxLength: 80, size: "max" }).map((rest) => [...MANY, ...rest]);
   check(large, Math.ceil(RUNS / 20));
 });
@@ -140,7 +141,9 @@ const PAST_COUNTEREXAMPLES: [string, readonly ScriptEvent[]][] = [
   ],
 ];
 
-test.each(PAST_COUNTEREXAMPLES)("regression: %s", (_what, events) => expectAgreementAfter(events));
+test.each(PAST_COUNTEREXAMPLES)("all nodes converge in a scenario that once failed: %s", (_what, events) =>
+  expectAgreementAfter(events),
+);
 
 function expectAgreementAfter(events: readonly ScriptEvent[]): void {
   const cluster = new ScopeCluster();

@@ -37,7 +37,7 @@ test("a name never appears free while it is transferred or taken over", () => {
   expect(reports.flatMap(({ gaps }) => gaps)).toEqual([]);
 });
 
-test("a replaced registration never reappears on any node", () => {
+test("a replaced name registration never reappears on any node", () => {
   expect(reports.flatMap(({ staleReads }) => staleReads)).toEqual([]);
 });
 

@@ -85,14 +85,14 @@ beforeAll(() => {
 });
 
 test.each(["frames", "steps", "collections"] as const)(
-  `a registration needs no more %s with ${MANY} names than with ${FEW}`,
+  `registering a name needs no more %s with ${MANY} existing names than with ${FEW}`,
   (kind) => {
     expect(few[kind]).toBeGreaterThan(1);
     expect(many[kind]).toBeLessThan(few[kind] * 1.05);
   },
 );
 
-test(`a registration sends about as many bytes with ${MANY} names as with ${FEW}`, () => {
+test(`registering a name sends about as many bytes with ${MANY} existing names as with ${FEW}`, () => {
   expect(few.bytes).toBeGreaterThan(1);
   expect(many.bytes).toBeLessThan(few.bytes * 1.15);
 });

@@ -71,7 +71,7 @@ describe("registrations of one name that arrive out of order", () => {
   // 1. a holds a name. b takes it over and releases it.
   // 2. c registers it, because the arbiter knows that it is free.
   // 3. a receives c's entry before b's.
-  test("a registration that arrives before an earlier takeover and release causes no conflict", () => {
+  test("a name registration that is replicated before an earlier takeover and release causes no conflict", () => {
     const all = takenOver("release");
     const { cluster, nodes, pids } = all;
     const [, b, c] = nodes;
@@ -86,7 +86,7 @@ describe("registrations of one name that arrive out of order", () => {
 describe("a refusal that names no holder", () => {
   // 1. An arbiter refuses the claims that were queued behind a registration.
   // 2. That registration has already ended, so the refusal names no holder.
-  test("a registration is retried and succeeds if the arbiter's refusal names no holder", () => {
+  test("a register request is retried and succeeds if its refusal does not identify a holder", () => {
     const { cluster, nodes, pids } = startThreeNodes("nobody");
     const [a, b, c] = nodes;
     const asked = NAMES.map((name) => a.register(name, pids[0]));
@@ -110,7 +110,7 @@ describe("a cancelled name transfer", () => {
   // 1. c asks to transfer a name from a to b.
   // 2. b takes the name over, and its reply to a is in flight.
   // 3. c cancels, so a cancels too. If b released the name now, it would have no holder.
-  test("a name keeps a holder when its transfer is cancelled after the takeover", () => {
+  test("a name still has a holder if its transfer is cancelled midway", () => {
     const { cluster, nodes, pids } = startThreeNodes("given up");
     const [a, b, c] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -133,7 +133,7 @@ describe("a name transfer whose holder exits before the grant", () => {
   // 1. a claims the name for its second process.
   // 2. Its first process, the holder, exits.
   // 3. b has not seen the exit and grants the claim. Neither the name nor its metadata is left to transfer.
-  test("a name transfer registers nothing if the holder exits before the grant", () => {
+  test("a name transfer registers nothing if the holder exits before the transfer is approved", () => {
     const { cluster, nodes, pids } = startThreeNodes("ended meanwhile");
     const [a, b, c] = nodes;
     const second = a.spawn();
@@ -164,7 +164,7 @@ describe("log entries written in one event-loop turn", () => {
     });
   }
 
-  test("log entries of one event-loop turn are sent in one batch, even between name requests", () => {
+  test("log entries of one event-loop iteration are sent in one batch, even between name requests", () => {
     const { cluster, nodes, pids } = startThreeNodes("together");
     const [a] = nodes;
     const effects = effectsOf(a, cluster, NAMES, pids[0]);
@@ -176,7 +176,7 @@ describe("log entries written in one event-loop turn", () => {
     expect(flushed).toMatchObject([{ kind: "broadcast", message: { kind: "operations" } }]);
   });
 
-  test("a name's release is sent before a new claim for it in the same event-loop turn", () => {
+  test("a node sends the release of a name before its next request for that name", () => {
     const { cluster, nodes, pids } = startThreeNodes("ends first");
     const [a] = nodes;
     for (const name of NAMES) a.register(name, pids[0]);
@@ -199,7 +199,7 @@ describe("a newly joined arbiter", () => {
   // 2. p joins, and never meets h.
   // 3. a still sees h as the holder and says so in its claims, so p waits for h's log.
   // 4. a learns that h has left, and sees the names as free.
-  test("a new arbiter does not wait for the log of a node that left before it joined", () => {
+  test("a new name arbiter does not wait for the log of a node that left before it joined", () => {
     const { cluster, nodes, pids } = startThreeNodes("never met");
     const [h, a, other] = nodes;
     for (const name of NAMES) h.register(name, pids[0]);
@@ -253,7 +253,7 @@ describe("a scope that is being opened", () => {
     expect(nodes.flatMap((node) => node.exits)).toEqual([]);
   });
 
-  test("a node can open a scope while it is leaving, and both operations complete", () => {
+  test("opening a scope while the node is leaving the cluster blocks neither operation", () => {
     const { cluster, nodes } = startThreeNodes("retiring");
     const [a, b] = nodes;
     openScope(b, "s");
@@ -271,7 +271,7 @@ describe("settle", () => {
   // 2. c is killed.
   // 3. d starts, and never meets c.
   // 4. a has not noticed the kill yet, and asks d whether it has applied c's log.
-  test("settle does not wait for a new node to apply the log of a dead node", () => {
+  test("waiting for replication does not require a new node to apply a dead node's log", () => {
     const { cluster, nodes, pids } = startThreeNodes("settle");
     const [a, , c] = nodes;
     const registered = a.register("x", pids[2]);
@@ -292,7 +292,7 @@ describe("a cancelled remote registration", () => {
   // 2. a is cut off, too briefly for any node to be declared down.
   // 3. a cancels the request, and the cancellation is lost.
   // 4. The partition heals. c holds, or is about to be granted, a name that no caller wants.
-  test("a cancelled remote registration is undone even if the cancellation message is lost", () => {
+  test("a cancelled name registration on another node is undone even if the cancellation message is lost", () => {
     const { cluster, nodes, pids } = startThreeNodes("given up");
     const [a, b, c] = nodes;
     cluster.silent = true;
@@ -318,7 +318,7 @@ describe("a cancelled remote registration", () => {
   test.each([
     ["was cancelled during the partition", true],
     ["failed because of the partition", false],
-  ])("a remote registration is undone after a long partition heals, if it %s", (_, givenUp) => {
+  ])("a name registration on another node is undone after a long partition heals, if it %s", (_, givenUp) => {
     const { cluster, nodes, pids } = startThreeNodes("given up long ago");
     const [a, b, c] = nodes;
     cluster.slow(c, a, 500);

@@ -70,7 +70,7 @@ describe("changing name holders over slow links", () => {
     runs = SEEDS.map(churn);
   });
 
-  test("no node shows an older registration after a newer one, even over slow links", () => {
+  test("no node shows a name's older registration after a newer one, even over slow links", () => {
     expect(runs.length).toBe(SEEDS.length);
     expect(runs.flatMap(({ staleReads }) => staleReads)).toEqual([]);
   });
@@ -83,7 +83,7 @@ describe("changing name holders over slow links", () => {
   });
 });
 
-test("a new registration stays visible when an earlier, released one arrives late", () => {
+test("a name's new registration stays visible when an earlier, released one is replicated late", () => {
   const cluster = new MachineCluster({ seed: "release" });
   const [a, b, c] = cluster.startMany(["a", "b", "c"]);
   if (a === undefined || b === undefined || c === undefined) throw new Error("three nodes");

@@ -14,7 +14,7 @@ const LEAVE: Readonly<Record<string, (node: ClusterNode) => Promise<void>>> = {
 
 describe("nodes race for many names while another node leaves", () => {
   test.each(Object.keys(LEAVE))(
-    "racing registrations have one winner and no conflict while a node leaves (%s)",
+    "concurrent registrations of a name have exactly one winner while a node leaves (%s)",
     async (how) => {
       const shells = new Shells(`leave by ${how}`);
       const racers = await shells.startAll("a", "b", "c", "d");

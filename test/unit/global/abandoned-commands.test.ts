@@ -3,7 +3,7 @@ import { MIN_RETRY_MS } from "../../../src/kernel/retry-delay.ts";
 import { NameCluster } from "./name-cluster.ts";
 
 test.each(["a", "c"] as const)(
-  "a name is not registered if node %s cancels the request before it is granted",
+  "a name is not registered if the requesting node (%s) cancels before the name is granted",
   (caller) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -19,7 +19,7 @@ test.each(["a", "c"] as const)(
   },
 );
 
-test("cancelling a queued name command leaves the other commands in order", () => {
+test("cancelling a queued name operation leaves the other operations in order", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const name = cluster.nameAt(b);
@@ -33,14 +33,14 @@ test("cancelling a queued name command leaves the other commands in order", () =
   ]);
 });
 
-test("cancelling a registration after its reply keeps the name registered", () => {
+test("cancelling a register request that has already returned keeps the name registered", () => {
   using cluster = new NameCluster();
   const pid = cluster.a.spawn();
   cluster.b.register("x", pid).abandon();
   expect(cluster.a.holder("x")).toBe(pid);
 });
 
-test("a registration whose reply was lost is undone, even if the first cancellation is lost", () => {
+test("a name registration whose reply was lost is undone, even if the first cancellation is lost", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("response");
@@ -52,7 +52,7 @@ test("a registration whose reply was lost is undone, even if the first cancellat
   expect(a.holder("x")).toBeUndefined();
 });
 
-test("cancelling a registration keeps the name if another caller registered the same process", () => {
+test("cancelling a register request keeps the name if another caller registered it for the same process", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.spawn();
@@ -77,7 +77,7 @@ test("cancelling an old registration does not end a later registration of the na
   expect(a.holder("x")).toBe(pid);
 });
 
-test("retries of an earlier registration do not prevent cancelling a later one", () => {
+test("retries of an earlier register request do not prevent cancelling a later one", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.register("x", a.hold("x"));
@@ -129,7 +129,7 @@ test("a name request that arrives after its cancellation is not executed", () =>
 });
 
 test.each(["abandoned", "failed"])(
-  "a remote registration is undone when a partition heals (request %s)",
+  "a name registration on another node is undone when a partition heals (request %s)",
   (how) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -145,7 +145,7 @@ test.each(["abandoned", "failed"])(
   },
 );
 
-test("running name commands are cancelled when the requesting node goes down", () => {
+test("running name operations are cancelled when the requesting node goes down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -157,7 +157,7 @@ test("running name commands are cancelled when the requesting node goes down", (
   expect(a.holder(name)).toBeUndefined();
 });
 
-test("when a node goes down, only the name commands sent to it fail", () => {
+test("when a node goes down, only the name requests sent to that node fail", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.pause(b);
@@ -167,7 +167,7 @@ test("when a node goes down, only the name commands sent to it fail", () => {
   expect(requests.map(({ outcome }) => outcome)).toEqual(["registration", "NODE_DOWN"]);
 });
 
-test("a name command cancelled while waiting for replication is undone and gets no reply", () => {
+test("a name operation that is cancelled while waiting for replication is undone", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loses = ({ message }) => message.kind === "operations";

@@ -55,12 +55,12 @@ describe("arbiter membership during joins and leaves", () => {
     membership.message(node, { kind: "active", scope, session: 1 }, 0);
   }
 
-  test("a single node counts as joined and is the arbiter of every name", () => {
+  test("a node that is alone in the cluster decides all name requests itself", () => {
     expect(membership.joined).toBe(true);
     expect(membership.arbitersOf("x", NONE)).toEqual([self]);
   });
 
-  test("a joining node grants a name only together with the name's previous arbiter", () => {
+  test("a joining node grants a name only if the node that used to grant it agrees", () => {
     membership.peerUp(a, 0);
     for (let name = 0; name < 50; name += 1) {
       const arbiters = membership.arbitersOf(`n${name}`, NONE);
@@ -71,14 +71,14 @@ describe("arbiter membership during joins and leaves", () => {
     ).toEqual(new Set([1, 2]));
   });
 
-  test("a joining node becomes the sole arbiter of its names once it reports being active", () => {
+  test("a node grants its share of the names alone once it has announced that it joined", () => {
     meet(a);
     const arbiters = Array.from({ length: 50 }, (_, name) => membership.arbitersOf(`n${name}`, NONE));
     expect(arbiters.every((asked) => asked.length === 1)).toBe(true);
     expect(new Set(arbiters.flat())).toEqual(new Set([self, a]));
   });
 
-  test("when a node leaves, only the names it arbitrated get a new arbiter", () => {
+  test("when a node leaves, only the names that it was responsible for are reassigned", () => {
     meet(a);
     meet(b);
     const names = Array.from({ length: 200 }, (_, name) => `n${name}`);
@@ -90,7 +90,7 @@ describe("arbiter membership during joins and leaves", () => {
     });
   });
 
-  test("a join completes only after all peers acknowledge it and their logs are applied", () => {
+  test("a node has joined only after all peers acknowledge it and it has applied their logs", () => {
     membership.peerUp(a, 0);
     membership.peerUp(b, 0);
     membership.message(
@@ -165,7 +165,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(sentTo(a, "joinAsk").length).toBe(3);
   });
 
-  test("a leave completes only after all peers acknowledge it and catch up on logs", () => {
+  test("a node has left only after all peers acknowledge it and catch up on replication", () => {
     meet(a);
     meet(b);
     membership.claimedBy(a);
@@ -186,7 +186,7 @@ describe("arbiter membership during joins and leaves", () => {
     expect(membership.left).toBe(true);
   });
 
-  test("peers never let a leaving node grant names alone, and confirm its leave once caught up", () => {
+  test("peers never let a leaving node grant names on its own", () => {
     meet(a);
     meet(b);
     oldestOpenView = membership.view;

@@ -33,14 +33,14 @@ describe("name arbiter", () => {
     return context.sentTo(node).map(({ kind }) => kind);
   }
 
-  test("arbiter grants a free name to the first claim and queues the second", () => {
+  test("name arbiter grants a free name to the first request and queues the second", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     expect(answersTo(a)).toEqual(["granted"]);
     expect(answersTo(b)).toEqual(["queued"]);
   });
 
-  test("when granting a name, the arbiter lists other nodes' recently ended registrations of it", () => {
+  test("name arbiter includes a name's recently ended registrations when it grants the name", () => {
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x"));
     recorded.apply(b, 4, put("x"));
@@ -52,7 +52,7 @@ describe("name arbiter", () => {
 
   // 1. b saw a as the holder, but a went down before this node met it.
   // 2. b cancels its claim, and the cancellation is lost.
-  test("arbiter drops a name request that waits for an unknown node once the requester stops retrying", () => {
+  test("name arbiter drops a blocked request once the requesting node stops retrying", () => {
     const seen = [{ owner: a, id: 5 }];
     for (const atMs of [0, 300, 600]) arbiter.handleClaim(claim(b, 1, { seen }), atMs);
     arbiter.tick(600 + context.limits.arbiterTimeoutMs - 1);
@@ -61,13 +61,13 @@ describe("name arbiter", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("arbiter repeats its grant when it receives a duplicate claim", () => {
+  test("name arbiter repeats its grant when it receives a duplicate request", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(a, 1), 300);
     expect(answersTo(a)).toEqual(["granted", "granted"]);
   });
 
-  test("arbiter refuses queued requests for a name once it is registered, even if released again", () => {
+  test("name arbiter refuses the queued requests for a name once that name is registered", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     recorded.apply(a, 1, put("x", { claim: 1 }));
@@ -78,7 +78,7 @@ describe("name arbiter", () => {
     expect(arbiter.size).toBe(0);
   });
 
-  test("arbiter never expires a grant by timeout", () => {
+  test("name arbiter never revokes a granted name because of a timeout", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs < 60_000; nowMs += 100) arbiter.tick(nowMs);
@@ -86,7 +86,7 @@ describe("name arbiter", () => {
     expect(answersTo(a).filter((kind) => kind === "confirm").length).toBeGreaterThan(0);
   });
 
-  test("arbiter grants a name to the next requester when the first cancels or goes down", () => {
+  test("name arbiter grants a name to the next requester when the first cancels or goes down", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.handleClaim(claim(self, 1), 0);
@@ -96,7 +96,7 @@ describe("name arbiter", () => {
     expect(answersTo(self)).toEqual(["queued", "granted"]);
   });
 
-  test("arbiter grants a name to the next requester once the first confirms it has finished", () => {
+  test("name arbiter grants a name to the next requester once the first confirms it has finished", () => {
     arbiter.handleClaim(claim(a, 1), 0);
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.tick(1_000);
@@ -117,7 +117,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("arbiter checks with the holder's node before refusing, in case a release is in flight", () => {
+  test("name arbiter asks the holder's node whether a name is still held before refusing it", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     expect(sent[0]).toEqual([a, { kind: "confirm", scope: "default", name: "x", id: 1, claim: 0 }]);
@@ -131,7 +131,7 @@ describe("name arbiter", () => {
     expect(answersTo(b)).toEqual(["queued", "granted"]);
   });
 
-  test("arbiter refuses a claim and names the holder once the holder's node confirms it", () => {
+  test("name arbiter refuses a request once the holder's node confirms that the name is held", () => {
     recorded.apply(a, 1, put("x", { serial: 4 }));
     arbiter.handleClaim(claim(b, 1), 0);
     arbiter.confirmed(
@@ -142,14 +142,14 @@ describe("name arbiter", () => {
     expect(sent.at(-1)).toEqual([b, { kind: "refused", scope: "default", claim: 1, holder: makePid(a, 4) }]);
   });
 
-  test("arbiter refuses a claim after a timeout if the holder's node hangs", () => {
+  test("name arbiter refuses a request after a timeout if the holder's node hangs", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1), 0);
     for (let nowMs = 0; nowMs <= 3_000; nowMs += 100) arbiter.tick(nowMs);
     expect(answersTo(b)).toEqual(["queued", "refused"]);
   });
 
-  test("arbiter grants a name transfer only if the expected registration is the current one", () => {
+  test("name arbiter allows a transfer only if the name still has the expected registration", () => {
     recorded.apply(a, 1, put("x"));
     arbiter.handleClaim(claim(b, 1, { takeover: true, expect: { owner: a, id: 9 } }), 0);
     recorded.apply(a, 9, put("y"));

@@ -7,7 +7,7 @@ const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const BY_B = [{ owner: b, id: 4, how: "takenOver" }] as const;
 
 describe("replaced registrations", () => {
-  test("a new registration lists the one it replaces as superseded while that is still live", () => {
+  test("a new name registration marks the previous one as replaced if that one is still active", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(b, 4, put("x"));
     expect(splitSuperseded(context, "x", BY_B)).toEqual({
@@ -16,7 +16,7 @@ describe("replaced registrations", () => {
     });
   });
 
-  test("a new registration lists the one it replaces as ended once that is a tombstone", () => {
+  test("a new name registration marks the previous one as ended if that one was already released", () => {
     const context = new FakeNameContext(a);
     context.recorded.apply(
       b,
@@ -30,7 +30,7 @@ describe("replaced registrations", () => {
   });
 });
 
-test("a registration stays marked as a conflict loser after the winner is taken over", () => {
+test("a registration stays marked as the loser of a name conflict after the name changes hands again", () => {
   const lost = { owner: b, id: 4, how: "clashExit" } as const;
   const taken = { owner: b, id: 4, how: "takenOver" } as const;
   expect(mergeSuperseded([lost], [taken], a)).toEqual([lost]);

@@ -39,7 +39,7 @@ function setUp() {
   return { context, begin, claimer, ended, grant, sent, tick, timeoutMs: context.limits.arbiterTimeoutMs };
 }
 
-test("a name claim is resent once per interval, not when an unrelated node goes down", () => {
+test("a pending name request is resent once per interval, not when an unrelated node goes down", () => {
   const { begin, claimer, tick } = setUp();
   begin();
   claimer.peerDown(nodeNamed("other"), 0);
@@ -51,7 +51,7 @@ test("a name claim is resent once per interval, not when an unrelated node goes 
   ]);
 });
 
-test("a node requesting a name counts duplicate grants once, merges replies and returns unused grants", () => {
+test("a node that requests a name counts duplicate grants only once", () => {
   const { begin, ended, grant, sent } = setUp();
   begin();
   for (const node of [a, a, b]) grant(node);
@@ -63,7 +63,7 @@ test("a node requesting a name counts duplicate grants once, merges replies and 
   expect(sent()).toEqual(["claimReleased a", "claimReleased b", "claimReleased c"]);
 });
 
-test("a timed-out claim skips suspected arbiters, and later claims try the silent arbiter again", () => {
+test("after a name request times out, later requests try the unresponsive name arbiter again", () => {
   const { context, begin, claimer, sent, tick, timeoutMs } = setUp();
   begin();
   context.suspects.add(b);
@@ -75,7 +75,7 @@ test("a timed-out claim skips suspected arbiters, and later claims try the silen
   expect(begin().skipped.size).toBe(0);
 });
 
-test("a registration waits for an unknown holder's log or a timeout, but a takeover does not", () => {
+test("registering a name waits for news of a holder on an unknown node, but taking it over does not", () => {
   for (const isRead of [true, false]) {
     const { context, begin, claimer, tick, timeoutMs } = setUp();
     claimer.noteUnknownHolder("x", { owner: c, id: 5 }, a, 0);

@@ -35,7 +35,7 @@ describe("name conflict coordinator", () => {
     }
   }
 
-  test("conflict coordinator catches up with the participants' logs before running the resolver", () => {
+  test("a name conflict's coordinator catches up with the participants' logs before running the resolver", () => {
     promise(2, 0);
     expect(runs()).toBe(0);
     recorded.apply(c, 2, put("x", { id: 1, atMs: 3, meta: 2 }));
@@ -43,7 +43,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("conflict coordinator continues when the log entries it waited for concern other names", () => {
+  test("a name conflict's coordinator continues when the log entries it waited for concern other names", () => {
     promise(2, 0);
     recorded.apply(c, 2, put("y"));
     coordinator.tick(300);
@@ -51,7 +51,7 @@ describe("name conflict coordinator", () => {
   });
 
   // c updates its metadata every 100 ms, and b reads each update 200 ms before this node does.
-  test("conflict coordinator finishes even if a participant's log is always ahead of its own", () => {
+  test("a name conflict's coordinator finishes even if it never fully catches up with a participant's log", () => {
     for (let sequence = 2; sequence < 40; sequence += 1) {
       promise(sequence + 2, 100 * sequence);
       recorded.apply(c, sequence, put("x", { id: 1, atMs: 3, meta: sequence }));
@@ -61,7 +61,7 @@ describe("name conflict coordinator", () => {
     expect(runs()).toBe(1);
   });
 
-  test("conflict coordinator restarts the two-phase commit when the winner's commit fails", () => {
+  test("a name conflict's coordinator restarts the two-phase commit when the winner's commit fails", () => {
     const clash = `${self}:1`;
     promise(1, 0);
     coordinator.resolved(clash, { kind: "failed" }, 10);

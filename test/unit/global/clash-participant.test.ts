@@ -42,7 +42,7 @@ function promised() {
   return { entry, participant, pin, send, receive };
 }
 
-test("a registration locked by one conflict coordinator is reported as busy to others", () => {
+test("a registration locked by one coordinator of a name conflict is reported as busy to others", () => {
   const { send, receive } = promised();
   expect(receive(c, "promise", "other")).toBe("busy");
   expect(send).toHaveBeenCalledWith(b, { kind: "promiseCheck", scope: "s", clash: "first", name: "x" });
@@ -58,7 +58,7 @@ test("a node ignores an unlock message that belongs to a different name conflict
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a conflict coordinator's lock on a registration ends when the coordinator or the registration ends", () => {
+test("a lock taken to resolve a name conflict is released when its coordinator or the registration is gone", () => {
   const { entry, participant, receive } = promised();
   participant.peerDown(c);
   participant.nameTouched("x");
@@ -71,7 +71,7 @@ test("a conflict coordinator's lock on a registration ends when the coordinator 
   expect(participant.strayPromises).toBe(0);
 });
 
-test("only the coordinator that has locked a registration can commit the result of its conflict", () => {
+test("only the node that has locked a registration can commit the result of its name conflict", () => {
   const { pin, receive } = promised();
   expect([
     receive(c, "pin", "first"),
@@ -91,7 +91,7 @@ test("only the coordinator that has locked a registration can commit the result 
   expect(receive(c, "promise", "other")).toBe("promised");
 });
 
-test("a repeated conflict verdict is confirmed only if all its losers are already replaced", () => {
+test("a resent result of a name conflict is acknowledged only if all its losers are already replaced", () => {
   const { entry, pin, receive } = promised();
   entry.supersedes.push({ owner: b, id: 4 }, { owner: c, id: 4 }, { owner: b, id: 5 });
   expect(receive(c, "pin", "other")).toBe(false);

@@ -27,7 +27,7 @@ function clashEvents(node: NameNode) {
 }
 
 describe("name conflict verdicts", () => {
-  test("the oldest contender's node runs the conflict resolver once, with contenders ordered by age", () => {
+  test("a name conflict's resolver runs once, on the node of the oldest registration", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [older, younger] = contenders(cluster, b, a);
@@ -50,7 +50,7 @@ describe("name conflict verdicts", () => {
   });
 
   test.each([0, 1] as const)(
-    "when contender %d wins a name conflict, the loser exits and each watcher is notified once",
+    "when process %d wins a name conflict, the loser exits and each watcher is notified once",
     (index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -122,7 +122,7 @@ describe("name conflict verdicts", () => {
   });
 
   test.each(["fails", "picks an unknown process", "hangs"])(
-    "the oldest registration wins a name conflict if the resolver %s",
+    "the oldest registration wins a name conflict if the conflict resolver %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -143,7 +143,7 @@ describe("name conflict verdicts", () => {
     },
   );
 
-  test("a reconnecting node learns a conflict's result once, from the winner's snapshot", () => {
+  test("a reconnecting node learns the result of a name conflict exactly once", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -158,7 +158,7 @@ describe("name conflict verdicts", () => {
 
 describe("changes while a name conflict is being resolved", () => {
   test.each([0, 1] as const)(
-    "no process is ended if the chosen conflict winner %d has already exited",
+    "a name conflict ends no process if the chosen winner (process %d) has already exited",
     (index) => {
       using cluster = new NameCluster();
       const { a, b } = cluster;
@@ -171,7 +171,7 @@ describe("changes while a name conflict is being resolved", () => {
     },
   );
 
-  test("a resolver's decision to keep no holder is discarded if the coordinator's own process has exited", () => {
+  test("a conflict resolver's decision to free a name is discarded if the older holder has already exited", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [older, younger] = contenders(cluster, a, b);
@@ -181,7 +181,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect([a.holder("x"), b.notices]).toEqual([younger, []]);
   });
 
-  test("a name conflict is resolved again if the winner exits before the commit", () => {
+  test("a name conflict is resolved again if the winner exits before the result is committed", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, second, third] = contenders(cluster, a, b, c);
@@ -197,7 +197,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect([...a.exits, ...c.exits]).toEqual([]);
   });
 
-  test("a registration that appears while the resolver runs causes a second conflict with the winner", () => {
+  test("a registration that arrives while a name conflict is being resolved conflicts with the winner", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [first, , third] = contenders(cluster, a, b, c);
@@ -209,7 +209,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(c.exits).toEqual([]);
   });
 
-  test("a second conflict coordinator waits until the first has decided", () => {
+  test("a second node that tries to resolve a name conflict waits until the first has decided", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [oldest, , winner] = contenders(cluster, a, b, c);
@@ -222,7 +222,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(a.clashes).toMatchObject([{ details: { contenders: [{ pid: oldest }, { pid: winner }] } }]);
   });
 
-  test("the next oldest contender's node resolves a name conflict if the coordinator dies", () => {
+  test("the next oldest registration's node resolves a name conflict if the coordinating node dies", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const [, second, third] = contenders(cluster, a, b, c);
@@ -235,7 +235,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(b.clashes).toMatchObject([{ details: { contenders: [{ pid: second }, { pid: third }] } }]);
   });
 
-  test("the winner's node refuses a conflict verdict from a coordinator it has declared down", () => {
+  test("a node refuses the result of a name conflict from a coordinator that it has declared down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -248,7 +248,7 @@ describe("changes while a name conflict is being resolved", () => {
     expect(a.clashes).toHaveLength(1);
   });
 
-  test("a registration that conflicts with an older one gets its reply after the conflict is resolved", () => {
+  test("a register call that causes a name conflict returns only after the conflict is resolved", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -260,7 +260,7 @@ describe("changes while a name conflict is being resolved", () => {
   });
 
   test.each(["meets the winner", "times out"])(
-    "a node that has seen only a conflict's loser delays registering the name until it %s",
+    "a node that has seen only the loser of a name conflict delays registering the name until it %s",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -280,7 +280,7 @@ describe("changes while a name conflict is being resolved", () => {
 });
 
 test.each(["promise", "promised", "pin", "pinned"] as const)(
-  "a lost %s message delays conflict resolution by one retry",
+  "a lost protocol message (%s) delays the resolution of a name conflict by one retry",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -295,7 +295,7 @@ test.each(["promise", "promised", "pin", "pinned"] as const)(
   },
 );
 
-test("a lost unlock message does not block the next conflict coordinator", () => {
+test("a lost unlock message does not stop another node from resolving a name conflict", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [oldest, second, third] = contenders(cluster, a, b, c);
@@ -310,7 +310,7 @@ test("a lost unlock message does not block the next conflict coordinator", () =>
 });
 
 describe("promises in the two-phase commit of a name conflict", () => {
-  test("a conflict coordinator unlocks all registrations when one participant does not reply", () => {
+  test("a name conflict's coordinator releases all its locks when one participant does not reply", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     contenders(cluster, a, b, c);
@@ -323,7 +323,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(2);
   });
 
-  test("the losing registration of a conflict stays locked until its node has read the result", () => {
+  test("the losing registration of a name conflict stays locked until its node has read the result", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [winner] = contenders(cluster, a, b);
@@ -343,7 +343,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(cluster.count("unpromise")).toBe(1);
   });
 
-  test("a late unlock message from an earlier round does not unlock a conflicting registration", () => {
+  test("a late unlock message from an earlier attempt to resolve a name conflict is ignored", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [loser, winner] = contenders(cluster, a, b);
@@ -353,7 +353,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(a.exits).toMatchObject([{ pid: loser }]);
   });
 
-  test("a conflict coordinator loses its locks when it rejoins the cluster", () => {
+  test("a name conflict's coordinator loses its locks when it rejoins the cluster", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, younger] = contenders(cluster, a, b);
@@ -365,7 +365,7 @@ describe("promises in the two-phase commit of a name conflict", () => {
     expect(a.exits).toEqual([]);
   });
 
-  test("a duplicate commit of a conflict verdict is acknowledged but written only once", () => {
+  test("a duplicate commit of a name conflict's result is acknowledged but written only once", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const [, winner] = contenders(cluster, a, b);

@@ -6,7 +6,7 @@ describe.each([
   ["the holder's node", "a"],
   ["another node", "b"],
 ] as const)("name commands called on %s", (_where, caller) => {
-  test("register returns the same registration that all nodes show", () => {
+  test("registering a name returns the same registration that lookups on all nodes return", () => {
     using cluster = new NameCluster();
     const pid = cluster.a.spawn();
     const { answer } = cluster[caller].register("x", pid, { meta: { port: 1 } });
@@ -21,7 +21,7 @@ describe.each([
     for (const node of cluster.nodes) expect(node.events).toEqual([{ kind: "registered", registration }]);
   });
 
-  test("registering a name again replaces its metadata, and writes nothing if it is unchanged", () => {
+  test("registering a name again for the same process replaces its metadata", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     const pid = a.hold("x", { meta: 1 });
@@ -146,7 +146,7 @@ describe("concurrent name commands", () => {
     },
   );
 
-  test("commands for one name run in order", () => {
+  test("operations on one name run in order", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -188,7 +188,7 @@ describe("concurrent name commands", () => {
     expect([request.outcome, a.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
   });
 
-  test("an in-flight metadata update conflicts with a newer write, and fails after a release", () => {
+  test("a metadata update fails if the name is changed or released while the update is in flight", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     for (const name of ["written", "released"]) a.hold(name, { meta: 0 });
@@ -201,7 +201,7 @@ describe("concurrent name commands", () => {
     expect(released.outcome).toBe("NO_SUCH_NAME");
   });
 
-  test("unregister and transfer follow a name to its new holder, unless given the former holder", () => {
+  test("unregister and transfer act on a name's new holder if the holder changes meanwhile", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const names = ["any", "exact", "moved", "local"].map((prefix) => cluster.nameAt(c, prefix));
@@ -234,7 +234,7 @@ describe("concurrent name commands", () => {
     expect(request.answer).toMatchObject({ error: { code: "NAME_TAKEN", holder } });
   });
 
-  test("unregister answers false if the holder's node goes down first", () => {
+  test("unregister returns false if the name holder's node goes down first", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     a.hold("x");
@@ -246,7 +246,7 @@ describe("concurrent name commands", () => {
 });
 
 describe("callers read their own writes", () => {
-  test("a name command returns only after the caller's node has applied the write", () => {
+  test("a name operation returns only after its result is visible on the caller's node", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     for (const name of ["released", "updated", "conflicting", "moved"]) a.hold(name);
@@ -282,7 +282,7 @@ describe("callers read their own writes", () => {
     });
   });
 
-  test("settled() tracks writes made on other nodes until those nodes go down", () => {
+  test("a node tracks the name changes that it requested on another node until that node goes down", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const writes = () => Object.fromEntries(b.scope.names.remoteWrites);
@@ -332,7 +332,7 @@ test("a former holder is notified of a takeover even if the new registration has
   expect(cluster.holders(name)).toEqual([undefined, undefined, undefined]);
 });
 
-test("watchers receive the reason why a registration ended", () => {
+test("name watchers receive the reason why a registration ended", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const pid = a.hold("x");

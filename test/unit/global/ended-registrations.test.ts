@@ -14,7 +14,7 @@ import { nodeNamed } from "./entries.ts";
 const [a, b] = [nodeNamed("a"), nodeNamed("b")];
 const lost = (id: number, owner = b) => ({ owner, id, how: "clashExit" }) as const;
 
-test("a peer's report that a registration ended is kept until the owner's log confirms it", () => {
+test("a third node's report that a name was released is kept until the holder's node confirms it", () => {
   const ended = new EndedRegistrations();
   ended.note("x", { owner: a, id: 5 });
   ended.note("x", { owner: a, id: 3 });
@@ -24,7 +24,7 @@ test("a peer's report that a registration ended is kept until the owner's log co
   expect(ended.isEmpty).toBe(true);
 });
 
-test("peers' reports of ended registrations are dropped on the owner's snapshot or failure", () => {
+test("third-party reports of released names are dropped when the holder's node sends a snapshot or fails", () => {
   const ended = new EndedRegistrations();
   const records = Object.entries({ gone: 5, shown: 4, later: 6 });
   for (const [name, id] of records) ended.note(name, { owner: a, id });
@@ -36,7 +36,7 @@ test("peers' reports of ended registrations are dropped on the owner's snapshot 
   expect(ended.size).toBe(1);
 });
 
-test("the cache of ended registrations keeps the latest one for each recent holder", () => {
+test("the cache of ended name registrations keeps the latest one for each recent holder", () => {
   const ends = new RecentEnds();
   for (const [id, owner] of [a, b, a].entries()) ends.note("x", { owner, id });
   expect(ends.of("x").map(({ id }) => id)).toEqual([2, 1]);
@@ -44,7 +44,7 @@ test("the cache of ended registrations keeps the latest one for each recent hold
   expect(ends.of("x").map(({ id }) => id)).toEqual([9, 8, 7, 6, 5].slice(0, MAX_RECENT_ENDS_PER_NAME));
 });
 
-test("the cache of ended registrations drops entries after two generations", () => {
+test("the cache of ended name registrations evicts its oldest entries as new ones arrive", () => {
   const ends = new RecentEnds();
   for (let id = 0; id < 2 * MAX_RECENT_ENDS; id += 1) ends.note(`n${id}`, { owner: a, id });
   expect(ends.of("n0")).toHaveLength(1);
@@ -52,21 +52,21 @@ test("the cache of ended registrations drops entries after two generations", () 
   expect([ends.of("n0").length, ends.of(`n${MAX_RECENT_ENDS}`).length]).toEqual([0, 1]);
 });
 
-test("a new registration lists all earlier ones it replaces: known, ended and taken over", () => {
+test("a new name registration lists all the earlier registrations that it replaces", () => {
   const ref = { owner: b, id: 2 };
   expect(collectSuperseded([lost(1)], [lost(2)], [], [])).toEqual([lost(1), lost(2)]);
   expect(collectSuperseded([], [], [ref], [])).toEqual([{ ...ref, how: "ended" }]);
   expect(collectSuperseded([], [], [], [ref])).toEqual([{ ...ref, how: "takenOver" }]);
 });
 
-test("a new name entry lists each replaced registration once, and none of its own node", () => {
+test("a new name registration lists each registration that it replaces only once", () => {
   const others = [lost(1), lost(2), lost(2), lost(3, a)];
   const entry = { owner: a, supersedes: [lost(1)] } as unknown as NameEntry;
   expect(inheritSuperseded(entry, others)).toEqual([lost(1), lost(2)]);
   expect(mergeSuperseded([lost(1)], others, a)).toEqual([lost(1), lost(2)]);
 });
 
-test("a down node's registration is marked as ended only if its end was observed", () => {
+test("a down node's name registration is recorded as ended only if it was seen to end", () => {
   const context = { log: { follows: () => false }, table: { mayBeLive: () => false } };
   expect(splitSuperseded(context, "x", [lost(1), { owner: b, id: 2, how: "ended" }])).toEqual({
     supersedes: [],

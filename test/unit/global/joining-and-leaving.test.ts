@@ -12,7 +12,7 @@ function leave(node: NameNode): void {
 }
 
 test.each(["joinAsk", "joinAck", "active"] as const)(
-  "a node's join completes even if its %s message is lost",
+  "a node finishes joining even if a protocol message (%s) is lost",
   (kind) => {
     using cluster = new NameCluster();
     const isComplete = () =>
@@ -30,7 +30,7 @@ test.each(["joinAsk", "joinAck", "active"] as const)(
 );
 
 test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
-  "a node's leave completes even if one %s message is lost",
+  "a node finishes leaving even if a protocol message (%s) is lost",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
@@ -44,7 +44,7 @@ test.each(["leaving", "leaveAck", "leaveSync", "leaveSynced"] as const)(
   },
 );
 
-test("a joining node waits for a peer's log until that peer is suspected", () => {
+test("a joining node waits for a peer's replication log until that peer is suspected of failure", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.isolate(c);
@@ -73,7 +73,7 @@ test("a joining node does not grant names on its own", () => {
   expect(request.outcome).toBe("registration");
 });
 
-test("a node that meets a leaving node never uses it as the sole arbiter", () => {
+test("a node that discovers a leaving peer never lets that peer grant names on its own", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   const name = cluster.nameAt(a);
@@ -84,7 +84,7 @@ test("a node that meets a leaving node never uses it as the sole arbiter", () =>
   cluster.kill(a);
 });
 
-test("a leaving node waits for open claims for which it is the sole arbiter", () => {
+test("a leaving node waits for the pending name requests that only it can decide", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.loseNext("granted");
@@ -97,7 +97,7 @@ test("a leaving node waits for open claims for which it is the sole arbiter", ()
 });
 
 test.each(["the unmet node", "the peer"])(
-  "a join blocked on a node that only a peer knows completes when %s goes down",
+  "a joining node that waits for a node known only to its peer finishes when %s goes down",
   (which) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -113,7 +113,7 @@ test.each(["the unmet node", "the peer"])(
   },
 );
 
-test("a leaving node does not wait for a suspected peer, and announces its leave once", () => {
+test("a leaving node does not wait for a peer that is suspected of failure", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   expect(membershipOf(a).left).toBe(false);
@@ -124,7 +124,7 @@ test("a leaving node does not wait for a suspected peer, and announces its leave
   cluster.kill(a);
 });
 
-test("a new node gets all names from a multi-part snapshot, and emits events only if watched", () => {
+test("a new node gets all names from a multi-part snapshot", () => {
   using cluster = new NameCluster();
   const { a, c } = cluster;
   cluster.isolate(c);

@@ -13,7 +13,7 @@ function heldUnknownToArbiter(cluster: NameCluster) {
   return { name, holder };
 }
 
-test("a name takeover replaces a holder that the arbiter has not seen yet", () => {
+test("a name takeover replaces a holder that the name arbiter has not seen yet", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name, holder } = heldUnknownToArbiter(cluster);
@@ -23,7 +23,7 @@ test("a name takeover replaces a holder that the arbiter has not seen yet", () =
   expect(cluster.count("promise")).toBe(0);
 });
 
-test("a released registration that arrives after its successor is never shown", () => {
+test("lookups never return a released name registration that is replicated after its replacement", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -33,7 +33,7 @@ test("a released registration that arrives after its successor is never shown", 
   expect(c.events).toMatchObject([{ kind: "registered", registration: { pid } }]);
 });
 
-test("an arbiter stops waiting for a holder that the claiming node no longer sees", () => {
+test("a name request stops waiting for news of the previous holder once that holder has unregistered", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -43,7 +43,7 @@ test("an arbiter stops waiting for a holder that the claiming node no longer see
   expect(request.outcome).toBe("registration");
 });
 
-test("an arbiter does not wait for the log of a node that it has declared down", () => {
+test("name arbiter does not wait for the log of a node that it has declared down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -67,7 +67,7 @@ test("a name never appears free during a handover if the former holder's log arr
 });
 
 test.each([true, false])(
-  "an arbiter sees from a snapshot that a granted name was registered (first snapshot: %s)",
+  "name arbiter learns from a snapshot that a name it granted was registered (first snapshot: %s)",
   (isFirst) => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
@@ -82,7 +82,7 @@ test.each([true, false])(
 );
 
 test.each(["keep", "none"] as const)(
-  "the conflict verdict %s does not revive a holder that the loser had replaced",
+  "resolving a name conflict does not restore a holder that the loser had replaced (verdict: %s)",
   (kind) => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
@@ -102,7 +102,7 @@ test.each(["keep", "none"] as const)(
   },
 );
 
-test("the first queued claim for a name is granted when the blocking node goes down", () => {
+test("a queued name request is granted when the node that blocks it goes down", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const { name } = heldUnknownToArbiter(cluster);
@@ -115,7 +115,7 @@ test("the first queued claim for a name is granted when the blocking node goes d
   expect(cluster.holders(name)).toEqual([...b.alive, ...b.alive]);
 });
 
-test("a transfer fails if the name is released before the new holder claims it", () => {
+test("a name transfer fails if the name is released before the new holder claims it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -127,7 +127,7 @@ test("a transfer fails if the name is released before the new holder claims it",
   expect([request.outcome, b.holder(name)]).toEqual(["NO_SUCH_NAME", undefined]);
 });
 
-test("an update reports a missing name if the conflicting registration has since ended", () => {
+test("a metadata update reports the name as missing if the competing registration has ended", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x");
@@ -139,7 +139,7 @@ test("an update reports a missing name if the conflicting registration has since
   expect(request.outcome).toBe("NO_SUCH_NAME");
 });
 
-test("a conflict coordinator does not pass the resolver a contender that has already exited", () => {
+test("the resolver of a name conflict is not called with a process that has already exited", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   cluster.isolate(a);
@@ -154,7 +154,7 @@ test("a conflict coordinator does not pass the resolver a contender that has alr
   expect([a.table.visible("x").length, a.clashes]).toEqual([2, []]);
 });
 
-test("an arbiter keeps a grant while the claiming node confirms it is still needed", () => {
+test("name arbiter keeps a name reserved while the requesting node confirms that it still wants it", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);

@@ -48,7 +48,7 @@ test("concurrent registrations cannot exceed namesPerNode together", () => {
   b.hold(cluster.nameAt(b, "y"));
 });
 
-test("limits.tableBytes counts the names of all nodes, and refuses only writes that add bytes", () => {
+test("the tableBytes memory limit counts the names of all nodes", () => {
   using cluster = new NameCluster({ tableBytes: TWO_NAMES_BYTES });
   const { a, b } = cluster;
   const pid = a.hold("x", { meta: META });
@@ -72,7 +72,7 @@ test("a name table over its limit still accepts an update of the same size", () 
   expect(a.update("x", META.toUpperCase()).outcome).toBe("registration");
 });
 
-test("the internal names of object shards do not count against the tableBytes limit", () => {
+test("names that the library registers for object shards do not count against the tableBytes limit", () => {
   using cluster = new NameCluster({ tableBytes: 1, scope: SHARD_SCOPE });
   for (const name of ["x", "y"]) cluster.a.hold(name);
 });
@@ -96,7 +96,7 @@ test("commands from other nodes count against limits.inboundBytes while they run
   expect([a.budgets.served.used, register("z").outcome]).toEqual([0, "registration"]);
 });
 
-test("the command queue of a name is bounded, and drains without recursion", () => {
+test("the queue of pending operations on one name is bounded", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const [name, pid] = [cluster.nameAt(b), a.spawn()];
@@ -109,7 +109,7 @@ test("the command queue of a name is bounded, and drains without recursion", () 
   expect(new Set(queued.map(({ outcome }) => outcome))).toEqual(new Set(["registration"]));
 });
 
-test("an arbiter's claim queue is bounded, and has room again when claims finish", () => {
+test("name arbiter limits how many requests it queues", () => {
   const context = new FakeNameContext();
   const arbiter = new Arbiter(context, OPEN_CLAIMS);
   const [from, unread] = [nodeNamed("a"), { owner: nodeNamed("b"), id: 1 }];

@@ -94,7 +94,7 @@ function withUnreachableNode(isReleased = false) {
 }
 
 test.each([false, true])(
-  "a joining node waits for a node that only its peers have met (older release: %s)",
+  "a joining node waits for a node that only its peers know (older release: %s)",
   (isReleased) => {
     const { mesh, hidden, joiner } = withUnreachableNode(isReleased);
     expect(joiner.membership.joined).toBe(false);
@@ -104,13 +104,13 @@ test.each([false, true])(
   },
 );
 
-test("a joining node fetches one node list for all peers with the same digest", () => {
+test("a joining node fetches the node list only once from peers that report the same checksum", () => {
   const { mesh, others } = withUnreachableNode();
   // The peers fetch the joining node's list too, but that one is shorter.
   expect(mesh.lists.filter((length) => length === others.length)).toHaveLength(1);
 });
 
-test("a join continues within one tick once all peers suspect the unreachable node", () => {
+test("a joining node stops waiting for an unreachable node once all its peers suspect that node", () => {
   const { mesh, hidden, others, joiner } = withUnreachableNode();
   for (const { context, membership } of others) {
     expect(joiner.membership.joined).toBe(false);
@@ -138,7 +138,7 @@ test.each([
   { claimers: 1, lists: Array.from({ length: 9 }, () => 1) },
   { claimers: 8, lists: [] },
 ])(
-  "a leaving node lists its name requesters to peers only if they are few ($claimers requesters)",
+  "a leaving node lists the nodes that requested names from it only if they are few ($claimers nodes)",
   ({ claimers, lists }) => {
     const { mesh, leaver } = beforeLeave(claimers);
     leaver.membership.leave(400);
@@ -168,7 +168,7 @@ test.each([false, true])(
   },
 );
 
-test("a leaving node sends no log positions to a peer that is already ahead of it", () => {
+test("a leaving node does not send its replication offsets to a peer that is already ahead", () => {
   const { mesh, leaver, behind: ahead, writer } = beforeLeave(8);
   ahead.context.recorded.positions.set(writer.id, 6);
   ahead.membership.logAdvanced(writer.id, 400);
@@ -178,7 +178,7 @@ test("a leaving node sends no log positions to a peer that is already ahead of i
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node waits for a peer that lags on one log, and sends only that log's position", () => {
+test("a leaving node sends a lagging peer only the offset of the log that the peer is behind on", () => {
   const { mesh, leaver, behind, writer } = beforeLeave(8);
   behind.context.recorded.positions.set(writer.id, 4);
   behind.membership.logAdvanced(writer.id, 400);
@@ -191,7 +191,7 @@ test("a leaving node waits for a peer that lags on one log, and sends only that 
   expect(leaver.membership.left).toBe(true);
 });
 
-test("nodes that leave together send no lists of log positions", () => {
+test("nodes that leave together do not exchange lists of replication offsets", () => {
   const { mesh, leaver } = beforeLeave(8);
   const leavers = [leaver, ...mesh.members.slice(2, 6)];
   for (const { membership } of leavers) membership.leave(400);
@@ -200,7 +200,7 @@ test("nodes that leave together send no lists of log positions", () => {
   expect(mesh.lists).toEqual([]);
 });
 
-test("a leaving node sends a peer only the log position of a node that just went down", () => {
+test("a leaving node sends a peer only the replication offset of a node that just went down", () => {
   const { mesh, leaver, behind: peer, writer } = beforeLeave(8);
   peer.context.nowMs = 400;
   peer.context.recorded.positions.delete(writer.id);
@@ -211,7 +211,7 @@ test("a leaving node sends a peer only the log position of a node that just went
   expect(mesh.lists).toEqual([1]);
 });
 
-test("a suspected node does not make a leaving node send lists of log positions", () => {
+test("a leaving node does not send lists of replication offsets just because a peer is suspected", () => {
   const { mesh, leaver, writer } = beforeLeave(8);
   mesh.members.splice(mesh.members.indexOf(writer), 1);
   for (const { context } of mesh.members) context.suspects.add(writer.id);
@@ -221,7 +221,7 @@ test("a suspected node does not make a leaving node send lists of log positions"
   expect(mesh.lists).toEqual([]);
 });
 
-test("a joining node is notified once when several nodes go down in a row", () => {
+test("a peer sends a joining node one update when several nodes go down in a row", () => {
   const { mesh, others, joiner } = withUnreachableNode();
   const [peer, ...lost] = others;
   for (const [index, { id }] of lost.entries()) {

@@ -38,7 +38,7 @@ function won(name: string, node: NodeId): NamePut {
 test.each<[string, (machine: NameMachine) => void]>([
   ["goes down", (machine) => machine.peerDown(b, { kind: "normal" }, 0)],
   ["reconnects after it declared this node down", (machine) => machine.peerRejoined(b, 0)],
-])("a conflicting registration is unlocked when its coordinator %s", (_how, end) => {
+])("a registration locked during a name conflict is unlocked when the coordinating node %s", (_how, end) => {
   const { ask, machine } = setUp();
   ask(b, { kind: "promise", clash: "first" });
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "busy" } });
@@ -46,7 +46,7 @@ test.each<[string, (machine: NameMachine) => void]>([
   expect(ask(c, { kind: "promise", clash: "other" })).toMatchObject({ status: { kind: "promised" } });
 });
 
-test("a node confirms to an arbiter that a name is in use only while it holds or requests it", () => {
+test("a node confirms that it uses a name only while it holds or requests that name", () => {
   const { ask } = setUp();
   const answers = [{}, { id: 2 }, { claim: 3 }].map((fields) =>
     ask(b, { kind: "confirm", claim: 0, ...fields }),
@@ -54,7 +54,7 @@ test("a node confirms to an arbiter that a name is in use only while it holds or
   expect(answers).toMatchObject([{ stands: true }, { stands: false }, { stands: false }]);
 });
 
-test("a snapshot includes a conflict verdict for as long as the winning registration exists", () => {
+test("a snapshot includes a name conflict's result for as long as the winning registration exists", () => {
   const { machine } = setUp(won("x", a));
   machine.apply(b, 1, won("x", b));
   expect(machine.ownEntries()[0]?.operation.settled).toEqual(won("x", a).settled);

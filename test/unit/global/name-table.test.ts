@@ -19,7 +19,7 @@ const SUCCESSOR = {
 } as const;
 
 describe("name table", () => {
-  test("name table shows the older of two live registrations, in either arrival order", () => {
+  test("name table shows the older of two competing registrations, whichever arrives first", () => {
     const one = new RecordedTable();
     one.apply(a, 1, put("x", { atMs: 5 }));
     one.apply(b, 1, put("x", { atMs: 3 }));
@@ -31,7 +31,7 @@ describe("name table", () => {
     expect(one.table.visible("x").map((entry) => entry.owner)).toEqual([b, a]);
   });
 
-  test("name table hides a replaced registration, in either arrival order", () => {
+  test("name table hides a replaced registration, whether it arrives before or after its replacement", () => {
     const taken = put("x", { atMs: 9, supersedes: [{ owner: a, id: 1, how: "takenOver" }] });
     const inOrder = new RecordedTable();
     inOrder.apply(a, 1, put("x"));
@@ -52,7 +52,7 @@ describe("name table", () => {
     expect([...recorded.table.list()]).toHaveLength(1);
   });
 
-  test("mutating a looked-up registration does not affect other readers", () => {
+  test("mutating the result of a name lookup does not affect other readers", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { meta: { size: 1 } }));
     recorded.apply(a, 2, put("y", { meta: new Map([["size", 1]]) }));
@@ -77,7 +77,7 @@ describe("name table", () => {
     expect(recorded.table.whereis("x")).toBe(undefined);
   });
 
-  test("name table also hides a node's registrations that are older than a replaced one", () => {
+  test("when a registration is replaced, name table also hides that node's older registrations of the name", () => {
     const recorded = new RecordedTable();
     recorded.apply(b, 1, put("x", { atMs: 9, supersedes: [{ owner: a, id: 2, how: "takenOver" }] }));
     recorded.apply(a, 1, put("x", { atMs: 1 }));
@@ -87,7 +87,7 @@ describe("name table", () => {
     expect(recorded.holder("x")).toBe(makePid(a, 1));
   });
 
-  test("name table keeps a replaced registration hidden after its successor becomes a tombstone", () => {
+  test("name table keeps a replaced registration hidden after its replacement has ended too", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
     recorded.apply(b, 1, put("x", { supersedes }));
@@ -101,7 +101,7 @@ describe("name table", () => {
   });
 
   describe("recently ended registrations", () => {
-    test("name table remembers each node's last ended registration, based only on that node's log", () => {
+    test("name table remembers the last registration of a name that each node has ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(a, 2, put("x"));
@@ -137,7 +137,7 @@ describe("name table", () => {
     const ref = { owner: a, id: 1 };
     const takeover = put("x", { atMs: 9, supersedes: [{ ...ref, how: "takenOver" }] });
 
-    test("a registration reported as ended is never shown again, in either arrival order", () => {
+    test("name table never shows a registration again once it is reported as ended", () => {
       const known = new RecordedTable();
       known.apply(a, 1, put("x"));
       known.apply(b, 1, takeover);
@@ -153,7 +153,7 @@ describe("name table", () => {
       }
     });
 
-    test("a stale snapshot does not bring back a registration reported as ended", () => {
+    test("a stale snapshot does not restore a name registration that was reported as ended", () => {
       const recorded = new RecordedTable();
       recorded.apply(b, 1, put("x", { ended: [ref] }));
       recorded.positions.set(a, 5);
@@ -163,7 +163,7 @@ describe("name table", () => {
       expect(recorded.changes).toEqual(["x: ->b"]);
     });
 
-    test("a registration that a third node reports as ended stays visible until its own node confirms", () => {
+    test("a name stays visible until the holder's own node confirms a third node's report of its release", () => {
       const recorded = new RecordedTable();
       recorded.apply(a, 1, put("x"));
       recorded.apply(b, 1, put("x", { atMs: 9, ended: [ref] }));
@@ -175,7 +175,7 @@ describe("name table", () => {
     // 1. c announces a's registration before a's log does, and then reports it as ended.
     // 2. b announces a later registration of a, which replaces it.
     // 3. a's log delivers the first registration.
-    test("a registration known only through other nodes stays hidden once reported as ended", () => {
+    test("a name registration known only from third nodes stays hidden once it is reported as ended", () => {
       const recorded = new RecordedTable();
       const announced = { serial: 1, meta: Value.undefined, supersedes: [] };
       recorded.apply(c, 1, drop("x", { ...announced, ...ref, sequence: 1, stamp: stampAt(1) }));
@@ -195,7 +195,7 @@ describe("name table", () => {
       expect(recorded.table.endedAhead).toBe(0);
     });
 
-    test("name table forgets a peer's report of an ended registration once the owner catches up or dies", () => {
+    test("name table drops a third node's report of a release once the holder's node confirms it or dies", () => {
       const end = drop("x", undefined, [ref]);
       const byDrop = new RecordedTable();
       byDrop.apply(a, 1, put("x"));
@@ -240,7 +240,7 @@ describe("name table", () => {
     });
   });
 
-  test("name table shows the new holder without a gap when the former holder's entry arrives first", () => {
+  test("name table never shows a name as free during a handover if the former holder's update arrives first", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -256,7 +256,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver"]);
   });
 
-  test("name table emits each metadata change of a new holder that a peer announced early", () => {
+  test("name table emits every metadata change of a holder that it first learned of from a third node", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -269,7 +269,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b takenOver", "x: b>b", "x: b>b"]);
   });
 
-  test("name table keeps the later of two registrations that peers announce before the owner does", () => {
+  test("name table keeps the later of two registrations that it knows only from third nodes", () => {
     const recorded = new RecordedTable();
     const announced = { owner: b, serial: 7, meta: metaOf(1), stamp: stampAt(9), supersedes: [] };
     recorded.apply(a, 2, drop("x", { ...announced, id: 8, sequence: 8 }));
@@ -277,7 +277,7 @@ describe("name table", () => {
     expect(recorded.table.holder("x")?.id).toBe(8);
   });
 
-  test("name table reports a release as the reason when a newer registration becomes visible", () => {
+  test("name table reports the old holder as released when a newer registration becomes visible", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 2 }));
@@ -285,7 +285,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("name table reports a release when the holder becomes a tombstone and a newer one appears", () => {
+  test("name table reports a release when a registration ends and a newer one appears", () => {
     const recorded = new RecordedTable();
     const supersedes = [{ owner: c, id: 1, how: "clashExit" }] as const;
     recorded.apply(a, 1, put("x", { atMs: 1, supersedes }));
@@ -294,7 +294,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>b released"]);
   });
 
-  test("name table does not report a conflict loss as a takeover by an unrelated third holder", () => {
+  test("name table does not report a lost name conflict as a takeover by an unrelated process", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x", { atMs: 1 }));
     recorded.apply(b, 1, put("x", { atMs: 3 }));
@@ -304,7 +304,7 @@ describe("name table", () => {
     expect(recorded.changes).toEqual(["x: ->a", "x: a>c ended"]);
   });
 
-  test("name table counts a registration once if a peer announces it before its owner does", () => {
+  test("name table counts a registration once if both a third node and the holder's node report it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     const supersedes = [{ owner: a, id: 1, how: "takenOver" }] as const;
@@ -326,7 +326,7 @@ describe("name table", () => {
     expect([table.count(), table.count(b), table.namesOf(makePid(b, 7))]).toEqual([0, 0, []]);
   });
 
-  test("name table drops a holder announced by a peer if the owner's log does not confirm it", () => {
+  test("name table drops a holder reported by a third node if the holder's node does not confirm it", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, drop("x", SUCCESSOR));
@@ -334,7 +334,7 @@ describe("name table", () => {
     expect(recorded.holder("x")).toBe(undefined);
   });
 
-  test("a late handover entry does not bring back a registration that was already released", () => {
+  test("a delayed record of a name handover does not restore a registration that was already released", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(
@@ -347,7 +347,7 @@ describe("name table", () => {
     expect(recorded.holder("x")).toBe(undefined);
   });
 
-  test("removing a down node emits no event for a registration that had already ended", () => {
+  test("removing a down node emits no event for a name that was already released", () => {
     const recorded = new RecordedTable();
     recorded.apply(c, 1, put("x"));
     recorded.apply(b, 1, put("x", { supersedes: [{ owner: c, id: 1, how: "takenOver" }] }));
@@ -359,7 +359,7 @@ describe("name table", () => {
     expect(recorded.table.count(c)).toBe(0);
   });
 
-  test("removing a down node drops all its names, including announced ones, with the reason", () => {
+  test("removing a down node drops all its names and reports the reason", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, put("y"));
@@ -388,7 +388,7 @@ describe("name table", () => {
     expect([recorded.table.count(), recorded.table.digestOf(a)]).toEqual([0, 0]);
   });
 
-  test("a snapshot replaces all of a node's names, and emits events only for differences", () => {
+  test("applying a snapshot of a node's names emits events only for the names that changed", () => {
     const recorded = new RecordedTable();
     recorded.apply(a, 1, put("x"));
     recorded.apply(a, 2, put("y"));

@@ -22,7 +22,7 @@ test("a joining node does not wait for short-lived nodes", () => {
   expect(afterReports(["first"], undefined, ["second"]).isComplete).toBe(true);
 });
 
-test("a joining node waits for a node that a peer keeps listing, and reports which one", () => {
+test("a joining node reports which node it is still waiting for", () => {
   const check = afterReports(["first", "unreachable"], ["second", "unreachable"], undefined);
   expect([check.isComplete, check.waitingFor()]).toEqual([false, [nodeNamed("unreachable")]]);
 });

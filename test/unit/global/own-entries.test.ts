@@ -18,7 +18,7 @@ const COMMON = {
 };
 const numbers = (entries: readonly NameEntry[]) => entries.map(({ sequence }) => sequence);
 
-test("a process's name entries stay in write order when any of them are removed", () => {
+test("a process's names stay in registration order when some of them are removed", () => {
   const random = new SeededRandom("own entries");
   const own = new EntriesByProcess(new ByteBudget("tableBytes", Number.POSITIVE_INFINITY));
   const live: NameEntry[] = [];

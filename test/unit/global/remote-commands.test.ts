@@ -34,7 +34,7 @@ function setUp() {
   return { owner, remote, send, sent, receive, tick };
 }
 
-test("a remote name command is resent until the target node replies", () => {
+test("a name request to another node is resent until that node replies", () => {
   const { remote, receive, tick } = setUp();
   const done = vi.fn();
   remote.request(b, register(b), 0, done);
@@ -45,7 +45,7 @@ test("a remote name command is resent until the target node replies", () => {
   expect([done.mock.calls, tick(9 * MIN_RETRY_MS)]).toEqual([[["first"]], []]);
 });
 
-test("a cancellation is resent until the target node confirms it", () => {
+test("the cancellation of a name request is resent until the target node confirms it", () => {
   const { remote, receive, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   receive(c, "requestWithdrawn");
@@ -59,7 +59,7 @@ test("a cancellation is resent until the target node confirms it", () => {
   expect(tick(9 * MIN_RETRY_MS)).toEqual([]);
 });
 
-test("cancelled and failed remote registrations are undone once when the target node returns", () => {
+test("cancelled or failed name registrations on another node are undone when that node reconnects", () => {
   const { remote, receive, tick } = setUp();
   remote.request(b, register(b), 0, vi.fn())();
   remote.request(b, register(b), 0, vi.fn());
@@ -73,7 +73,7 @@ test("cancelled and failed remote registrations are undone once when the target 
   expect(tick(MIN_RETRY_MS)).toEqual([]);
 });
 
-test("pending cancellations are kept only for the most recently down nodes", () => {
+test("undelivered cancellations of name requests are kept only for the nodes that went down most recently", () => {
   const { remote, tick } = setUp();
   const nodes = Array.from({ length: MAX_DOWN_NODES + 1 }, (_, index) => nodeNamed(`n${index}`));
   for (const node of nodes) {
@@ -84,7 +84,7 @@ test("pending cancellations are kept only for the most recently down nodes", () 
   expect(tick(0)).toEqual(["requestAbandoned 2"]);
 });
 
-test("a returning node can cancel a registration it requested before it went down", () => {
+test("a reconnected node can cancel a name registration that it requested before it went down", () => {
   const { owner, remote, sent, receive } = setUp();
   receive(b, "request", { command: register(a) });
   owner.execute.mock.lastCall?.[2]({ kind: "registered", id: 7 });
@@ -97,7 +97,7 @@ test("a returning node can cancel a registration it requested before it went dow
 });
 
 test.each(["register", "adopt"])(
-  "the name command %s is refused if it targets a process of another node",
+  "a node refuses a name request (%s) for a process that runs on another node",
   (kind) => {
     const { send, receive } = setUp();
     receive(b, "request", { command: { ...register(c), kind } });

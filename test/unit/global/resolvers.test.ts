@@ -13,7 +13,7 @@ function resolverInClash(cluster: NameCluster): number | undefined {
 }
 
 test.each(["a", "c"] as const)(
-  "registering a name again from node %s keeps its conflict resolver",
+  "a name keeps its conflict resolver when node %s registers it again",
   (caller) => {
     using cluster = new NameCluster();
     const pid = cluster.a.hold("x", { resolver: OWN });
@@ -38,7 +38,7 @@ test("registering a name again with another conflict resolver replaces the first
   expect(resolverInClash(cluster)).toBe(OWN);
 });
 
-test("a name's conflict resolver takes priority over the scope's latest resolver", () => {
+test("a conflict resolver set for one name takes priority over the scope-wide resolver", () => {
   for (const [resolver, expected] of [
     [OWN, OWN],
     [0, 2],
@@ -61,14 +61,14 @@ test.each<[string, (cluster: NameCluster) => unknown]>([
   ["a remote takeover", ({ b }) => b.hold("x", { takeover: true })],
   ["a local transfer", ({ a }) => a.transfer("x", a.spawn())],
   ["a remote transfer", ({ a, b }) => a.transfer("x", b.spawn())],
-])("%s removes the conflict resolver together with its registration", (_how, end) => {
+])("a name's conflict resolver is removed with its registration after %s", (_how, end) => {
   using cluster = new NameCluster();
   cluster.a.hold("x", { resolver: OWN });
   end(cluster);
   expect([...cluster.a.resolvers]).toEqual([]);
 });
 
-test("a refused or cancelled registration drops its own conflict resolver, not the holder's", () => {
+test("a refused or cancelled register request leaves the current holder's conflict resolver in place", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   a.hold("x", { resolver: OWN });

@@ -6,7 +6,7 @@ import { ARBITER_TIMEOUT_MS } from "./name-node.ts";
 
 describe("lost messages", () => {
   test.each(["request", "claim", "granted", "response"] as const)(
-    "a lost %s message is resent, and the name is registered once",
+    "a name is registered exactly once even if a protocol message (%s) is lost",
     (kind) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -20,7 +20,7 @@ describe("lost messages", () => {
   );
 
   test.each(["confirm", "confirmed", "refused"] as const)(
-    "a lost %s message only delays the refusal of a taken name",
+    "a request for a taken name is still refused if a protocol message (%s) is lost",
     (kind) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -33,7 +33,7 @@ describe("lost messages", () => {
     },
   );
 
-  test("a duplicate name command gets the original reply and does not run again", () => {
+  test("a duplicate name request gets the original reply and does not run again", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     a.hold("x");
@@ -44,7 +44,7 @@ describe("lost messages", () => {
     expect([request.outcome, a.holder("x")]).toEqual([true, next]);
   });
 
-  test("a name can still be registered if the message that returns an unused grant is lost", () => {
+  test("a name can still be registered if the message that cancels an earlier reservation is lost", () => {
     using cluster = new NameCluster();
     const { a, b, c } = cluster;
     const name = cluster.nameAt(c);
@@ -57,7 +57,7 @@ describe("lost messages", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("an arbiter drops an unused grant even if no other claim arrives", () => {
+  test("name arbiter drops an unused reservation even if no other request arrives", () => {
     using cluster = new NameCluster();
     const { a, c } = cluster;
     cluster.loses = ({ message }) => message.kind === "granted" || message.kind === "claimReleased";
@@ -86,7 +86,7 @@ describe("lost messages", () => {
 });
 
 describe("an unresponsive arbiter", () => {
-  test("an unresponsive arbiter is skipped after one arbiterTimeoutMs for all queued commands", () => {
+  test("queued name operations wait only one timeout in total for an unresponsive name arbiter", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -100,7 +100,7 @@ describe("an unresponsive arbiter", () => {
     expect(a.register(name, a.spawn(), { takeover: true }).outcome).toBe("pending");
   });
 
-  test("an arbiter is replaced immediately when its node goes down", () => {
+  test("a name arbiter is replaced immediately when its node goes down", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     cluster.pause(b);
@@ -110,7 +110,7 @@ describe("an unresponsive arbiter", () => {
   });
 
   test.each(["suspected", "unreachable"])(
-    "a registration skips an unresponsive arbiter and all %s nodes after one timeout",
+    "a register request skips an unresponsive name arbiter and all %s nodes after one timeout",
     (how) => {
       using cluster = new NameCluster();
       const { a, b, c } = cluster;
@@ -123,7 +123,7 @@ describe("an unresponsive arbiter", () => {
     },
   );
 
-  test("an unresponsive arbiter that also holds the name delays the refusal only once", () => {
+  test("a request for a taken name waits only one timeout if one hung node is both name arbiter and holder", () => {
     using cluster = new NameCluster();
     const { a, b } = cluster;
     const name = cluster.nameAt(b);
@@ -143,7 +143,7 @@ describe("an unresponsive arbiter", () => {
   });
 });
 
-test("an arbiter with an outdated table does not grant a name that is held", () => {
+test("a name arbiter with an outdated table does not grant a name that is held", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -158,7 +158,7 @@ test("an arbiter with an outdated table does not grant a name that is held", () 
   expect(request.answer).toMatchObject({ error: { holder } });
 });
 
-test("a just-released name is granted even if the release reaches the arbiter late", () => {
+test("a just-released name can be registered even if the release reaches the name arbiter late", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const name = cluster.nameAt(c);
@@ -170,7 +170,7 @@ test("a just-released name is granted even if the release reaches the arbiter la
   expect(request.outcome).toBe("registration");
 });
 
-test("when a peer rejoins, pending name requests are resent to it and its grants are dropped", () => {
+test("pending name requests are resent to a peer that rejoins", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   const [asked, granted] = [cluster.nameAt(b), cluster.nameAt(a)];
@@ -195,7 +195,7 @@ describe("arbiter replies", () => {
     return { name, request: a.register(name, a.spawn()), reply: { scope: "default", claim: 1 } };
   }
 
-  test("a name claim is retried if the refusal names no holder", () => {
+  test("a name request is retried if the refusal does not say which process holds the name", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.loses = () => false;
@@ -204,7 +204,7 @@ describe("arbiter replies", () => {
     expect(request.outcome).toBe("registration");
   });
 
-  test("a claim's timeout is extended when the arbiter reports it as queued", () => {
+  test("a name request's timeout is extended when the name arbiter reports it as queued", () => {
     using cluster = new NameCluster();
     const { request, reply } = claiming(cluster);
     cluster.run(ARBITER_TIMEOUT_MS - 1);
@@ -213,7 +213,7 @@ describe("arbiter replies", () => {
     expect(request.outcome).toBe("pending");
   });
 
-  test("a cancelled name claim is released immediately, and again if a late grant arrives", () => {
+  test("a node gives a name back if it is granted after the request was cancelled", () => {
     using cluster = new NameCluster();
     const { name, request, reply } = claiming(cluster);
     request.abandon();
@@ -231,7 +231,7 @@ describe("arbiter replies", () => {
   });
 });
 
-test("a name command that is resent while it runs is executed once", () => {
+test("a name request that is resent while it runs is executed once", () => {
   using cluster = new NameCluster();
   const { a, b, c } = cluster;
   cluster.pause(c);
@@ -241,7 +241,7 @@ test("a name command that is resent while it runs is executed once", () => {
   expect([cluster.count("request"), cluster.count("response")]).toEqual([3, 1]);
 });
 
-test("only the latest replies are cached for duplicate name commands", () => {
+test("the cache of replies for duplicate name requests keeps only the latest replies", () => {
   using cluster = new NameCluster();
   const { a, b } = cluster;
   const command = { kind: "unregister", name: "x", pid: undefined } as const;

@@ -24,7 +24,7 @@ test("a name conflict is reported only once, until it is evicted from the cache"
   expect(heard.addIfNew(settled(0)), "one more").toBe(true);
 });
 
-test("a conflict verdict is kept for as long as the winning registration exists", () => {
+test("a name conflict's result is kept for as long as the winning registration exists", () => {
   const verdicts = new OwnVerdicts();
   verdicts.record("x", { id: 3 }, settled(3));
   verdicts.dropIfEnded("x", { id: 3 });
@@ -34,20 +34,20 @@ test("a conflict verdict is kept for as long as the winning registration exists"
   expect(verdicts.isEmpty).toBe(true);
 });
 
-test("the oldest conflict verdicts are evicted when the limit is exceeded", () => {
+test("the oldest results of name conflicts are evicted when their cache is full", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id <= MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   expect([0, 1].map((id) => verdicts.of({ name: `n${id}`, id })?.contenders.length)).toEqual([undefined, 1]);
 });
 
-test("a conflict verdict that is recorded again counts as the newest", () => {
+test("a name conflict's result that is cached again counts as the newest entry", () => {
   const verdicts = new OwnVerdicts();
   for (let id = 0; id < MAX_REMEMBERED_CLASHES; id += 1) verdicts.record(`n${id}`, { id }, settled(id));
   for (const name of ["n0", "new"]) verdicts.record(name, { id: 0 }, settled(0));
   expect(verdicts.of({ name: "n0", id: 0 })).toEqual(settled(0));
 });
 
-test("a name conflict is identified by its winner, or by its oldest contender if none won", () => {
+test("a name conflict is identified by its winner, or by its oldest registration if none won", () => {
   const seen = new SeenClashes();
   const isNew = (nodes: string[], winner?: string) => {
     const contenders = nodes.map((node) => ({

@@ -43,7 +43,7 @@ const change = fc.record({
   meta: fc.constantFrom<unknown>(undefined, "short", "long".repeat(20), { nested: [1] }),
 });
 
-test("group queries match the log after each change, and no state is left at the end", () => {
+test("group queries agree with the replication log after each change", () => {
   const check = fc.property(fc.array(change, { minLength: 60, maxLength: 120 }), (changes) => {
     const { budget, table, write } = setUp();
     const model = new Map<string, Map<Pid, Member>>(GROUPS.map((group) => [group, new Map()]));
@@ -81,7 +81,7 @@ test("group queries match the log after each change, and no state is left at the
   fc.assert(check, { numRuns: 25, seed: 1 });
 });
 
-test("growthOf predicts how many bytes a group join adds", () => {
+test("the estimated memory cost of a group join equals the bytes that the join adds", () => {
   const { budget, table, write } = setUp();
   const [first, second, third] = [makePid(here, 1), makePid(here, 2), makePid(here, 3)];
   const joins: [string, Pid[], unknown][] = [
@@ -140,7 +140,7 @@ test("each reader of a group gets its own copies of members and binary metadata"
   expect([plainAgain?.joins, binaryAgain?.meta]).toEqual([1, new Uint8Array([1])]);
 });
 
-test("the cache of member lists is cleared only when it is full", () => {
+test("the cache of group member lists is cleared only when it is full", () => {
   const member: Member = { pid: makePid(here, 1), meta: undefined, node: here, joins: 1 };
   const reads: string[] = [];
   const cache = new MemberListCache((group) => {

@@ -81,7 +81,7 @@ const step: fc.Arbitrary<Step> = fc.oneof(
   fc.record({ kind: fc.constant("purge" as const), ...pair }),
 );
 
-test("a group replica matches each node's members at its log position, in any delivery order", () => {
+test("a replica of the groups matches the log entries it has applied, in any delivery order", () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 1, maxLength: 60, size: "max" }), (steps) => {
       const world = new ReplicatedGroups();

@@ -26,7 +26,7 @@ describe("joining and leaving", () => {
     expect(table.list()).toStrictEqual([]);
   });
 
-  test("a snapshot has all memberships of a process while it leaves many groups", () => {
+  test("a snapshot taken while a process is leaving many groups includes all its memberships", () => {
     const { table, join, leave } = own();
     const groups = Array.from({ length: 20 }, (_, index) => `g${index}`);
     for (const group of groups) join(group, [p1]);
@@ -102,7 +102,7 @@ describe("joining and leaving", () => {
     expect(table.members("g")).toMatchObject([{ joins: 3, meta: { role: "reader" } }]);
   });
 
-  test("updating a non-member, or with equal metadata, writes no log entry", () => {
+  test("a group metadata update that changes nothing writes no log entry", () => {
     const { table, join } = own();
     join("g", [p1], { role: "writer" });
     expect(table.planUpdate("g", p1, metaOf({ role: "writer" }))).toStrictEqual([]);
@@ -110,7 +110,7 @@ describe("joining and leaving", () => {
     expect(table.planUpdate("g", p1, metaOf({ role: "reader" }))).toHaveLength(1);
   });
 
-  test("planning a join, leave or update does not modify the group table", () => {
+  test("preparing a group join, leave or update does not modify the group table", () => {
     const { table, join } = own();
     join("g", [p1]);
     const before = table.snapshot();
@@ -345,7 +345,7 @@ describe("group events", () => {
     ]);
   });
 
-  test("a group snapshot emits events only for differences", () => {
+  test("applying a snapshot of groups emits events only for the members that changed", () => {
     const { table } = own();
     table.watched = true;
     for (const [index, group] of ["same", "goes", "changes"].entries())

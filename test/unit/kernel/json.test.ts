@@ -43,7 +43,7 @@ describe("readJson", () => {
     ['{"a":{"b":1,"c":2,"b":3}}', "a.b appears twice"],
     ['{"a":1,"\\u0061":1}', "a appears twice"],
     ['{"__proto__":1,"__proto__":2}', "__proto__ appears twice"],
-  ])("readJson refuses %.60s and reports the path", (text, why) => {
+  ])("the strict JSON parser refuses %.60s and reports the path", (text, why) => {
     expect(() => readJson(text)).toThrow(why);
   });
 
@@ -56,7 +56,7 @@ describe("readJson", () => {
     ['[{"a":1},{"a":{"a":1}}]', [{ a: 1 }, { a: { a: 1 } }]],
     ['{"\\\\":"\\",\\"id\\":12345678901234567890"}', { "\\": '","id":12345678901234567890' }],
     ['{"a":"1","b":["a","a"]}', { a: "1", b: ["a", "a"] }],
-  ])("readJson accepts %s", (text, value) => {
+  ])("the strict JSON parser accepts %s", (text, value) => {
     expect(readJson(text)).toStrictEqual(value);
   });
 

@@ -31,6 +31,6 @@ test.each([
     { role: "reviewer" },
     'expected "reviewer"',
   ],
-])("error redaction %s", (_what, message, value, surroundings, expected) => {
+])("redacting an error message %s", (_what, message, value, surroundings, expected) => {
   expect(redact(message, value, surroundings)).toBe(expected);
 });

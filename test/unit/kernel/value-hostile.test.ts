@@ -23,7 +23,7 @@ describe("decoding malicious bytes", () => {
     fc.assert(fc.property(fc.uint8Array({ maxLength: 100 }), readOrRefuse), { numRuns: repeated(2_000) });
   });
 
-  test("value decoder reads random bytes after a graph marker or refuses them as malformed", () => {
+  test("value decoder reads random bytes tagged as an object graph or refuses them as malformed", () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 100 }), (bytes) => readOrRefuse(Uint8Array.of(0xc1, ...bytes))),
       { numRuns: repeated(2_000) },

@@ -193,7 +193,7 @@ describe("values are copied when encoded and read-only when decoded", () => {
     expect(encode(input).get()).toEqual({ count: "once" });
   });
 
-  test("an owned copy of a value does not share memory with its network frame", () => {
+  test("a copy of a received value does not share memory with its network frame", () => {
     const frame = Buffer.concat([encode({ a: "text" }).bytes]);
     const kept = Value.fromBytes(frame).ownedCopy();
     frame.fill(0);

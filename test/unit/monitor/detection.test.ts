@@ -83,7 +83,7 @@ describe("a closed connection", () => {
     expect(cluster.of("probe", at(nodes, 0))[0]?.effect.node).toBe(at(nodes, 1).id);
   });
 
-  test("neighbours in the probe ring that die together are detected together", () => {
+  test("nodes that probe each other and die together are detected together", () => {
     const { cluster, nodes } = settled(6);
     mark(cluster);
     for (const index of [2, 3, 4]) cluster.kill(at(nodes, index));
@@ -115,7 +115,7 @@ describe("a closed connection", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a NATS disconnect advisory starts the grace period, but a connected node stays up", () => {
+  test("a NATS disconnect notice alone does not mark a node down while it is still connected", () => {
     const { cluster, nodes } = settled(3);
     mark(cluster);
     cluster.kill(at(nodes, 2));
@@ -129,7 +129,7 @@ describe("a closed connection", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a silent node that still passes probes is declared down only by the heartbeat timeout", () => {
+  test("a node that is connected but silent is declared down only by the heartbeat timeout", () => {
     const { cluster, nodes } = settled(2);
     const [first, second] = [at(nodes, 0), at(nodes, 1)];
     // The node's messages are lost, but probes of it still succeed.
@@ -143,7 +143,7 @@ describe("a closed connection", () => {
   });
 });
 
-test("a node is not declared down after the grace period without a recent failed probe", () => {
+test("a disconnected node is declared down only if a recent liveness probe has failed", () => {
   const { cluster, nodes } = settled(2);
   const [first, second] = [at(nodes, 0), at(nodes, 1)];
   cluster.reportsCuts = false;
@@ -158,7 +158,7 @@ test("a node is not declared down after the grace period without a recent failed
   expect(cluster.of("down").length).toBe(1);
 });
 
-test("a probe that failed before the observer stalled does not count after the stall", () => {
+test("a node that resumes from a stall ignores liveness probes that failed before the stall", () => {
   const cluster = new Cluster();
   const times = { probeEveryMs: 500, disconnectGraceMs: 1_500 };
   const [observer, gone] = [cluster.start("a", { times }), cluster.start("b", { times })];
@@ -179,7 +179,7 @@ test("a probe that failed before the observer stalled does not count after the s
 });
 
 describe("missing heartbeats", () => {
-  test("a suspected node is pinged directly, and replies with a heartbeat to all", () => {
+  test("a node suspected of failure answers a direct ping by broadcasting a heartbeat", () => {
     const { cluster, nodes } = settled(3);
     const quiet = at(nodes, 1);
     // The node's heartbeats are lost for a while, but it still receives pings.
@@ -373,7 +373,7 @@ describe("bus outages", () => {
     expect(downs(cluster, at(nodes, 0)).map(({ afterMs }) => afterMs)).toEqual(Array(3).fill(10_000));
   });
 
-  test("after a bus restart, a disconnect advisory marks a peer down without waiting for busGraceMs", () => {
+  test("after a bus restart, a NATS disconnect notice marks a peer down without the longer grace period", () => {
     const { cluster, nodes } = settled(4);
     for (const node of nodes) cluster.disconnect(node);
     cluster.run(50);
@@ -387,7 +387,7 @@ describe("bus outages", () => {
     );
   });
 
-  test("nodes that all disappear from another bus server at once are down only after busGraceMs", () => {
+  test("nodes that all disappear from another bus server at once get a grace period before they are down", () => {
     const cluster = new Cluster();
     for (const index of [1, 2, 3]) cluster.start(`here${index}`, { server: "s1" });
     const there = [1, 2, 3].map((index) => cluster.start(`there${index}`, { server: "s2" }));
@@ -408,7 +408,7 @@ describe("bus outages", () => {
     }
   });
 
-  test("busGraceMs does not apply to peers on the same server or with a disconnect advisory", () => {
+  test("a killed peer on the same bus server is declared down without the grace period for bus outages", () => {
     const cluster = new Cluster();
     const observer = cluster.start("a-observer", { server: "s1" });
     const near = ["b", "c"].map((name) => cluster.start(name, { server: "s1" }));
@@ -436,7 +436,7 @@ describe("bus outages", () => {
     expect(observer.up).toEqual([]);
   });
 
-  test("after reconnecting, a node gives peers it has not heard from yet the full busGraceMs", () => {
+  test("after reconnecting, a node gives peers that it has not heard from yet the full grace period", () => {
     const { cluster, nodes } = settled(3);
     const [back, other] = [at(nodes, 0), at(nodes, 1)];
     cluster.disconnect(back);
@@ -450,7 +450,7 @@ describe("bus outages", () => {
     expect(back.up).not.toContain(other.id);
   });
 
-  test("membership sends nothing while the bus is disconnected", () => {
+  test("the membership protocol sends nothing while the bus is disconnected", () => {
     const { cluster, nodes } = settled(3);
     cluster.disconnect(at(nodes, 0));
     cluster.recorded.length = 0;

@@ -39,7 +39,7 @@ describe("a node that restarts", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a restarted node replaces its suspected predecessor at once: down event first, then up", () => {
+  test("when a node restarts, peers report its old incarnation down before they report the new one up", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -52,7 +52,7 @@ describe("a node that restarts", () => {
     expect(seen.map(({ effect }) => effect.kind)).toEqual(["down", "up"]);
   });
 
-  test("a node that has not verified its name is free does not replace its predecessor", () => {
+  test("a restarted node that skipped the duplicate-name check does not replace its old incarnation early", () => {
     const { cluster, other, old } = startTwoNodes();
     cluster.freeze(old);
     cluster.run(5_000);
@@ -112,7 +112,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a briefly disconnected node that was replaced is up again once the duplicate closes", () => {
+  test("a briefly disconnected node is up again once a duplicate that took its name shuts down", () => {
     for (let seed = 0; seed < 30; seed += 1) {
       const cluster = new Cluster(`gone for a moment ${seed}`);
       cluster.link = { delayMs: [1, 20], loss: 0 };
@@ -132,7 +132,7 @@ describe("two live nodes with the same name", () => {
     }
   });
 
-  test("a node that was replaced while frozen closes in favour of its successor", () => {
+  test("a frozen node shuts down on resuming if a new node has taken its name", () => {
     const cluster = new Cluster();
     const others = cluster.startMany(2);
     const old = cluster.start("web");
@@ -154,7 +154,7 @@ describe("two live nodes with the same name", () => {
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a node that was replaced while frozen keeps running if its successor has died", () => {
+  test("a frozen node keeps running on resuming if the node that took its name has died", () => {
     const cluster = new Cluster();
     cluster.startMany(2);
     const old = cluster.start("web");
@@ -226,7 +226,7 @@ describe("checking that a node name is free", () => {
     }
   }
 
-  test("a node name is free after two probes find no responders", () => {
+  test("a node name counts as free after NATS twice reports no subscriber for it", () => {
     const seen = run(
       new NodeNameClaim(DEFAULT_TIMES),
       [
@@ -239,7 +239,7 @@ describe("checking that a node name is free", () => {
     expect(seen).toEqual(["0 ask", "0 probeName", "2 probeName", "4 free"]);
   });
 
-  test("a node name is taken if another node replies to the check", () => {
+  test("a node name counts as taken if another node replies to the duplicate-name check", () => {
     const claim = new NodeNameClaim(DEFAULT_TIMES);
     claim.step({ kind: "start" }, { monotonicMs: 0, wallMs: 0 });
     const effects = claim.step({ kind: "answer", from: other }, { monotonicMs: 3, wallMs: 0 });
@@ -248,13 +248,13 @@ describe("checking that a node name is free", () => {
     expect(claim.deadlineMs).toBeUndefined();
   });
 
-  test("a node name counts as free after deadAfterMs if its current owner never replies", () => {
+  test("a node name counts as free after the heartbeat timeout if the node using it never replies", () => {
     const seen = run(new NodeNameClaim(DEFAULT_TIMES), [[0, { kind: "start" }]], 20_000);
     expect(seen.at(-1)).toBe("8000 free");
     expect(seen.filter((line) => line.endsWith("ask")).length).toBe(80);
   });
 
-  test("the node name check does not count time while disconnected or stalled", () => {
+  test("the duplicate-name check does not count disconnected or stalled time towards its timeout", () => {
     const cut = run(
       new NodeNameClaim(DEFAULT_TIMES),
       [
@@ -273,7 +273,7 @@ describe("checking that a node name is free", () => {
     expect(late.map(({ kind }) => kind)).not.toContain("free");
   });
 
-  test("a running node replies to checks of its own name only", () => {
+  test("a running node replies to duplicate-name checks only for its own name", () => {
     const cluster = new Cluster();
     const node = cluster.start("web");
     const ask = { kind: "nodeNameAsk" } as const;

@@ -164,7 +164,7 @@ describe("handshake", () => {
     expect(single.machine.isUp(peer)).toBe(false);
   });
 
-  test("old nonces stay invalid for a down node after its tombstone is evicted", () => {
+  test("a down node's old handshake nonces stay invalid after the record of its failure is evicted", () => {
     const tombstones = new Tombstones();
     tombstones.add(peer, "silent", 70);
     for (let index = 0; index < MAX_TOMBSTONES; index += 1) tombstones.add(ids.newId(`t${index}`), "left", 3);
@@ -173,7 +173,7 @@ describe("handshake", () => {
     expect(tombstones.floorOf(peer)).toBe(70);
   });
 
-  test("the nonce of a broadcast hello is invalid for a peer that went down since", () => {
+  test("a peer that was declared down cannot rejoin by replaying its reply to a discovery broadcast", () => {
     const single = new SingleNode();
     single.hear(peer, hello({ echo: single.broadcastNonce }));
     for (let time = 0; time < 2; time += 1) single.step({ kind: "noResponders", node: peer });
@@ -213,7 +213,7 @@ describe("handshake", () => {
     expect(single.machine.gauges().strangers).toBe(0);
   });
 
-  test("pending handshakes beyond the limit are counted and not stored", () => {
+  test("a node counts and drops new handshakes when too many are pending", () => {
     const single = new SingleNode();
     for (let index = 0; index < MAX_PENDING_HANDSHAKES + 50; index += 1) single.hear(ids.newId(`x${index}`));
     expect(single.machine.gauges().strangers).toBe(MAX_PENDING_HANDSHAKES);
@@ -230,7 +230,7 @@ describe("handshake", () => {
   });
 });
 
-test("a replaced node cannot rejoin while its successor with the same name is up", () => {
+test("a node cannot rejoin while a newer node with the same name is up", () => {
   const single = new SingleNode();
   const old = ids.newId("web");
   const young = ids.newId("web");
@@ -243,7 +243,7 @@ test("a replaced node cannot rejoin while its successor with the same name is up
 });
 
 describe("reconnecting after a partition", () => {
-  test("a node that was declared down without noticing gets a rejoined event for that peer", () => {
+  test("a node emits a rejoined event when it learns that a peer had declared it down", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);
@@ -263,7 +263,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("down", second)).toEqual([]);
   });
 
-  test("when the last handshake message is lost, the sender is asked to resend its state", () => {
+  test("a node resends its state to a peer if their last handshake message was lost", () => {
     const cluster = new Cluster();
     const first = cluster.start("first");
     cluster.run(1_000);
@@ -293,7 +293,7 @@ describe("reconnecting after a partition", () => {
     expect(cluster.of("rejoined")).toEqual([]);
   });
 
-  test("peers that already know a node do not reply to its hello after a reconnect", () => {
+  test("peers do not reply to the discovery broadcast of a reconnected node that they already know", () => {
     const cluster = new Cluster();
     const nodes = cluster.startMany(6);
     cluster.run(1_000);
@@ -317,14 +317,14 @@ describe("discovery", () => {
     expect(hellosIn(single.run(2_000))).toEqual([]);
   });
 
-  test("discovery repeats its hello with the same nonce, so a late reply still counts", () => {
+  test("a starting node accepts a late reply to an earlier discovery broadcast", () => {
     const single = new SingleNode();
     const hellos = [...hellosIn(single.start), ...hellosIn(single.run(299))];
     expect(hellos.length).toBeGreaterThanOrEqual(2);
     expect(new Set(hellos.map(({ nonce }) => nonce)).size).toBe(1);
   });
 
-  test("discovery does not end while a handshake is in progress", () => {
+  test("peer discovery does not end while a handshake is in progress", () => {
     const single = new SingleNode();
     single.run(290);
     const [challenge] = hellosIn(single.hear(peer, hello({ nonce: 5, wantReply: true })));
@@ -333,7 +333,7 @@ describe("discovery", () => {
     expect(single.run(100)).toContainEqual({ kind: "discovered", alone: false });
   });
 
-  test("discovery ends within three seconds if a peer never completes its handshake", () => {
+  test("peer discovery ends within three seconds if a peer never completes its handshake", () => {
     const single = new SingleNode();
     single.run(290);
     const effects: MembershipEffect[] = [];
@@ -344,7 +344,7 @@ describe("discovery", () => {
     expect(effects).toContainEqual({ kind: "discovered", alone: true });
   });
 
-  test("discovery does not wait for nodes first heard after its deadline", () => {
+  test("peer discovery does not wait for nodes that appear after its deadline", () => {
     const single = new SingleNode();
     single.run(250);
     single.hear(peer);
@@ -356,7 +356,7 @@ describe("discovery", () => {
     expect(kindsOf(effects).filter((kind) => kind === "discovered").length).toBe(1);
   });
 
-  test("discovery restarts after the bus reconnects", () => {
+  test("peer discovery restarts after the bus reconnects", () => {
     const single = new SingleNode();
     single.run(200);
     single.step({ kind: "busDisconnected" });
@@ -366,7 +366,7 @@ describe("discovery", () => {
     expect(kindsOf(single.run(1))).toContain("discovered");
   });
 
-  test("a stall at startup does not count as discovery time", () => {
+  test("a stall at startup does not count towards the time for peer discovery", () => {
     const single = new SingleNode();
     single.nowMs += 5_000;
     expect(kindsOf(single.step({ kind: "tick" }))).not.toContain("discovered");
@@ -412,7 +412,7 @@ describe("protocol versions", () => {
 });
 
 describe("scopes", () => {
-  test("a change of open scopes is broadcast, and resent to a peer that missed it", () => {
+  test("a node resends its list of open scopes to a peer that missed a change", () => {
     const cluster = new Cluster();
     const [first, second] = [cluster.start("first"), cluster.start("second")];
     cluster.run(1_000);

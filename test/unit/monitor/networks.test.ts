@@ -29,7 +29,7 @@ function timesToDown(cluster: Cluster, peer: SimulatedNode, ms: number): number[
 const discovered = (cluster: Cluster, node: SimulatedNode) => cluster.of("discovered", node)[0];
 
 describe("discovery", () => {
-  test("a node without peers starts after discoveryMs", () => {
+  test("a node without peers starts once the discovery period has passed", () => {
     const cluster = new Cluster();
     const node = cluster.start("alone");
     cluster.run(5_000);
@@ -53,7 +53,7 @@ describe("discovery", () => {
     expect(discovered(cluster, second)?.effect.alone).toBe(false);
   });
 
-  test("nodes that start together in a remote region both wait for the first region", () => {
+  test("two nodes that start together in a distant region both discover the existing node before starting", () => {
     const { cluster, node } = onServers({ near: 1 }, 400);
     const starters = ["x", "y"].map((name) => cluster.start(name, { server: "far" }));
     cluster.run(4_000);
@@ -76,7 +76,7 @@ describe("discovery", () => {
     expect([first, second].map((node) => discovered(cluster, node)?.effect.alone)).toEqual([false, false]);
   });
 
-  test("starting nodes stop waiting for a hung subscriber, log a warning and find each other", () => {
+  test("starting nodes stop waiting for a hung bus client and still find each other", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const startMs = cluster.nowMs;
@@ -98,7 +98,7 @@ describe("discovery", () => {
     expect(starter.up).toEqual([node("s1").id]);
   });
 
-  test("a starting node stops waiting for a silent subscriber when that is killed", () => {
+  test("a starting node stops waiting for a frozen peer when that peer is killed", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
@@ -124,7 +124,7 @@ describe("long round trips", () => {
       expect(from.membership.roundTripMs(to.id)).toBeCloseTo(2_004, -1);
   });
 
-  test("a round-trip time inflated by a stall is measured again", () => {
+  test("a node measures a peer's round-trip time again if a stall inflated the first measurement", () => {
     const { cluster, node } = onServers({ s1: 1 });
     cluster.freeze(node("s1"));
     const second = cluster.start("second");
@@ -136,7 +136,7 @@ describe("long round trips", () => {
     expect(second.membership.roundTripMs(node("s1").id)).toBeLessThan(10);
   });
 
-  test("after a server change, round-trip times are measured again, one per heartbeat", () => {
+  test("after moving to another bus server, a node measures its peers' round-trip times again", () => {
     const { cluster, nodes, node } = onServers({ near: 10 }, 200);
     const mover = node("near");
     const others = nodes.filter((each) => each !== mover);
@@ -150,7 +150,7 @@ describe("long round trips", () => {
     expect(measuredByMover()).toHaveLength(others.length);
   });
 
-  test("a node with high latency to its server still detects a killed peer by probes", () => {
+  test("a node with high latency to its bus server still detects a killed peer by probing it", () => {
     const cluster = new Cluster();
     cluster.link = { delayMs: [700, 700], loss: 0 };
     const [, victim] = [cluster.start("a"), cluster.start("b")];
@@ -161,17 +161,20 @@ describe("long round trips", () => {
 });
 
 describe("links between bus servers", () => {
-  test.each([1, 3])("a 9 s outage of a server link marks none of the %i nodes behind it down", (count) => {
-    const { cluster } = onServers({ hub: count, leaf: count });
-    cluster.reaches = (from, to) => from.server === to.server;
-    cluster.run(9_000);
-    cluster.reaches = () => true;
-    cluster.run(12_000);
-    expect(cluster.of("down")).toEqual([]);
-  });
+  test.each([1, 3])(
+    "a 9 s outage of the link between two bus servers marks none of the %i remote nodes down",
+    (count) => {
+      const { cluster } = onServers({ hub: count, leaf: count });
+      cluster.reaches = (from, to) => from.server === to.server;
+      cluster.run(9_000);
+      cluster.reaches = () => true;
+      cluster.run(12_000);
+      expect(cluster.of("down")).toEqual([]);
+    },
+  );
 
   test.each([8_300, 8_900, 9_500, 9_900])(
-    "a server link that breaks or stalls for %i ms marks no node down",
+    "a link between bus servers that breaks or stalls for %i ms marks no node down",
     (ms) => {
       for (const reportsCuts of [true, false]) {
         const { cluster } = onServers({ hub: 2, leaf: reportsCuts ? 1 : 2 });
@@ -206,7 +209,7 @@ describe("links between bus servers", () => {
     },
   );
 
-  test("a server link that breaks in only one direction marks no node down", () => {
+  test("a link between bus servers that breaks in only one direction marks no node down", () => {
     const { cluster } = onServers({ a: 3, b: 3 }, 75);
     cluster.reaches = (from, to) => from.server === to.server || from.server === "b";
     cluster.run(5_000);
@@ -216,7 +219,7 @@ describe("links between bus servers", () => {
   });
 
   test.each([8_300, 9_000, 9_900])(
-    "one peer's heartbeat after a %i ms outage does not end the other peers' grace period",
+    "after a %i ms outage, hearing from one peer does not shorten the other peers' time to reconnect",
     (ms) => {
       const { cluster } = onServers({ a: 2, b: 4 }, 75);
       cluster.reportsCuts = false;
@@ -228,7 +231,7 @@ describe("links between bus servers", () => {
     },
   );
 
-  test("nodes disconnected by a stopping bus server get busGraceMs to reconnect", () => {
+  test("nodes get a grace period to reconnect when their bus server shuts down", () => {
     const { cluster, nodes: all, node } = onServers({ s1: 5, other: 1 });
     const nodes = all.filter(({ server }) => server === "s1");
     for (const each of nodes) cluster.feed(each, { kind: "busStopping" });
@@ -251,7 +254,7 @@ describe("links between bus servers", () => {
     expect(timesToDown(cluster, node("b"), 1_200)).toHaveLength(2);
   });
 
-  test("a peer keeps its busGraceMs if the server link breaks again after a brief recovery", () => {
+  test("a peer still gets its grace period if the link between bus servers breaks a second time", () => {
     const { cluster, node } = onServers({ a: 1, b: 2 });
     cluster.disconnect(node("b"));
     cluster.run(400);
@@ -260,21 +263,21 @@ describe("links between bus servers", () => {
     expect(cluster.of("down", node("a"))).toEqual([]);
   });
 
-  test("nodes behind a broken server link are declared down after busGraceMs", () => {
+  test("nodes behind a broken link between bus servers are declared down after the grace period", () => {
     const { cluster, node } = onServers({ hub: 2, leaf: 2 });
     cluster.reaches = (from, to) => from.server === to.server;
     const times = timesToDown(cluster, node("leaf"), 12_000);
     expect(times.map((ms) => Math.floor(ms / 1_000))).toEqual([10, 10]);
   });
 
-  test("killed nodes are detected within a second if another node on their server still replies", () => {
+  test("killed nodes are detected within a second if another node on their bus server still replies", () => {
     const { cluster, node } = onServers({ a: 2, b: 4 }, 75);
     for (const index of [1, 2, 3]) cluster.kill(node("b", index));
     cluster.run(1_100);
     expect(cluster.disagreements()).toEqual([]);
   });
 
-  test("a disconnect advisory for a replaced connection marks no node down, even with no grace period", () => {
+  test("a NATS disconnect notice about a node that is still connected does not mark the node down", () => {
     const cluster = new Cluster();
     const times = { disconnectGraceMs: 0 };
     const [observer, moved] = [cluster.start("a", { times }), cluster.start("b", { times })];
@@ -284,7 +287,7 @@ describe("links between bus servers", () => {
     expect(cluster.of("down")).toEqual([]);
   });
 
-  test("a node checks a remote server through a second peer if the first peer hangs", () => {
+  test("a node checks a remote bus server through a second peer if the first peer hangs", () => {
     const { cluster, node } = onServers({ a: 1, b: 4 });
     for (const index of [1, 2]) cluster.freeze(node("b", index));
     cluster.kill(node("b", 0));
@@ -334,7 +337,7 @@ describe("a congested link between bus servers", () => {
   });
 
   test.each([0, 1_000])(
-    "a hung node %i ms away is down after deadAfterMs if no link is congested",
+    "a hung node %i ms away is declared down after the heartbeat timeout if no link is congested",
     (delayMs) => {
       const { cluster, node } = onServers({ a: 2, b: 2, c: 1 }, delayMs);
       for (const server of ["b", "c"]) cluster.freeze(node(server));
@@ -355,7 +358,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
   }
 
   test.each([1, 5])(
-    "%i hung neighbours in the probe ring are declared down everywhere after deadAfterMs",
+    "all nodes declare %i hung peers down after the heartbeat timeout, even if those probe each other",
     (count) => {
       const { cluster, nodes } = large();
       for (const node of nodes.slice(3, 3 + count)) cluster.freeze(node);
@@ -366,7 +369,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     },
   );
 
-  test("a stall shorter than deadAfterMs marks no node down", () => {
+  test("a stall shorter than the heartbeat timeout marks no node down", () => {
     const { cluster, nodes } = large();
     for (const node of nodes.slice(3, 5)) cluster.freeze(node);
     cluster.run(1_400);
@@ -384,7 +387,7 @@ describe("hung nodes in a cluster with infrequent heartbeats", () => {
     expect(cluster.of("suspect").map(({ on }) => on)).toEqual([nodes[3]?.id]);
   });
 
-  test("a briefly stalled node is pinged only by its neighbour in the probe ring", () => {
+  test("a briefly stalled node is pinged only by the one peer assigned to probe it", () => {
     const { cluster, nodes } = large();
     for (const node of nodes.slice(3, 4)) cluster.freeze(node);
     cluster.run(1_200);

@@ -52,7 +52,7 @@ test("a node drops a peer's old monitors when that peer rejoins", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(0);
 });
 
-test("a monitor checksum must match in count, digest and number of exits seen", () => {
+test("the check that two nodes agree on their monitors detects a wrong count, hash or number of exits", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   record.add(1);
   const digest = addToDigest(0, 1);
@@ -70,7 +70,7 @@ test("a monitor checksum must match in count, digest and number of exits seen", 
   ]);
 });
 
-test("a watcher that missed more exits than are retained must resend its full monitor list", () => {
+test("a monitoring node must resend all its monitors if it missed more exits than its peer retains", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 0 });
   const serials = Array.from({ length: 2 * MAX_EXITS_IN_FLIGHT + 1 }, (_, index) => index + 1);
   record.recordExits(serials);
@@ -103,7 +103,7 @@ test("requests for a peer's monitor list back off until the list arrives", () =>
   expect(watched.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("a burst of exits in flight to a high-latency watcher causes no monitor resync", () => {
+test("a burst of process exits on a high-latency link does not cause the monitor list to be resent", () => {
   const record = new WatcherRecord({ nowMs: () => 0, roundTripMs: () => 2_000 });
   const serials = Array.from({ length: 5 * MAX_EXITS_IN_FLIGHT }, (_, index) => index + 1);
   record.recordExits(serials);

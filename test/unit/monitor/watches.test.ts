@@ -109,7 +109,7 @@ describe("a monitor", () => {
 });
 
 describe("monitors recover from lost messages", () => {
-  test("a monitor still fires if its watch message was lost", () => {
+  test("a monitor still fires if the message that set it up was lost", () => {
     const { network, here, there } = setUp();
     const pid = network.spawn(there);
     network.loses = (message) => message.kind === "watch";
@@ -120,7 +120,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(1);
   });
 
-  test("a monitor checksum with the right count but a wrong digest triggers a resync", () => {
+  test("a node resends its monitor list if the peer has the right number of monitors but the wrong ones", () => {
     const { network, here, there } = setUp();
     const [former, next] = [network.spawn(there), network.spawn(there)];
     const monitor = network.watch(here, former);
@@ -151,7 +151,7 @@ describe("monitors recover from lost messages", () => {
     expect(here.fired.length).toBe(10);
   });
 
-  test("a lost final exit message is resent without a full monitor resync", () => {
+  test("a lost notification of the last process exit is resent without resending the whole monitor list", () => {
     const { network, here, there } = setUp();
     const pid = network.spawn(there);
     network.watch(here, pid);
@@ -165,7 +165,7 @@ describe("monitors recover from lost messages", () => {
     expect(there.monitors.counts.repairs).toBe(0);
   });
 
-  test("remote monitors are removed even if all unwatch messages are lost", () => {
+  test("cancelled monitors are removed from the remote node even if all cancellation messages are lost", () => {
     const { network, here, there } = setUp();
     const monitors = [network.watch(here, network.spawn(there)), network.watch(here, network.spawn(there))];
     network.deliver();
@@ -230,7 +230,7 @@ describe("monitors recover from lost messages", () => {
   });
 });
 
-test("exit messages in flight cause no monitor checksum mismatch", () => {
+test("process exit notifications in flight do not make two nodes' monitor lists appear different", () => {
   const { network, here, there } = setUp();
   const pids = Array.from({ length: 100 }, () => network.spawn(there));
   for (const pid of pids) network.watch(here, pid);
@@ -248,7 +248,7 @@ test("exit messages in flight cause no monitor checksum mismatch", () => {
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("after one monitor resync, later checksums match and cause no further resync", () => {
+test("a monitor list that was resent after a mismatch is not resent again", () => {
   const { network, here, there } = setUp();
   const pids = Array.from({ length: 10 }, () => network.spawn(there));
   for (const pid of pids) network.watch(here, pid);
@@ -276,7 +276,7 @@ test("after one monitor resync, later checksums match and cause no further resyn
   expect(here.fired.length).toBe(6);
 });
 
-test("cancelling a monitor while its process exits causes no checksum mismatch", () => {
+test("cancelling a monitor while its process exits does not make two nodes' monitor lists differ", () => {
   const { network, here, there } = setUp();
   const [ended, lives] = [network.spawn(there), network.spawn(there)];
   const monitor = network.watch(here, ended);
@@ -297,7 +297,7 @@ test("cancelling a monitor while its process exits causes no checksum mismatch",
   expect(there.monitors.gauges().watchesHeld).toBe(1);
 });
 
-test("monitors never resync when no message is lost", () => {
+test("a node never resends its monitor list when no message is lost", () => {
   const { network, here, there } = setUp();
   for (let turn = 0; turn < 20; turn += 1) {
     const pids = [network.spawn(there), network.spawn(there), network.spawn(there)] as const;
@@ -313,7 +313,7 @@ test("monitors never resync when no message is lost", () => {
   expect(there.monitors.gauges().watchesHeld).toBe(20);
 });
 
-test("a new monitor long after the previous one ended causes no resync", () => {
+test("creating a monitor long after the previous one ended does not cause the monitor list to be resent", () => {
   const { network, here, there } = setUp();
   for (let turn = 0; turn < 3; turn += 1) {
     const pid = network.spawn(there);
@@ -328,7 +328,7 @@ test("a new monitor long after the previous one ended causes no resync", () => {
   expect(there.monitors.counts.repairs).toBe(0);
 });
 
-test("one monitor checksum per interval goes to each watched node, and none to others", () => {
+test("a node sends a periodic checksum of its monitors only to the nodes that it monitors", () => {
   const network = new MonitorNetwork(4);
   const [here, there, other] = [network.side(0), network.side(1), network.side(2)];
   for (let count = 0; count < 50; count += 1) network.watch(here, network.spawn(there));

@@ -51,16 +51,19 @@ async function onStallingServer() {
 test.each([
   [9_900, 0],
   [12_500, 1],
-])("after a stall of the bus server for %i ms, %i peers are down", async (stallMs, expected) => {
-  const { downs, shells } = await onStallingServer();
-  const resumes = ["a", "b"].map((name) => shells.network.stall(name));
-  await shells.run(stallMs);
-  for (const resume of resumes) resume();
-  await shells.run(5_000);
-  expect(downs()).toBe(expected);
-});
+])(
+  "the length of a bus server stall decides whether peers are declared down (%i ms: %i down)",
+  async (stallMs, expected) => {
+    const { downs, shells } = await onStallingServer();
+    const resumes = ["a", "b"].map((name) => shells.network.stall(name));
+    await shells.run(stallMs);
+    for (const resume of resumes) resume();
+    await shells.run(5_000);
+    expect(downs()).toBe(expected);
+  },
+);
 
-test("a peer that hangs while the bus server replies is down after deadAfterMs", async () => {
+test("a peer that hangs while the bus server still replies is down after the heartbeat timeout", async () => {
   const { downs, shells } = await onStallingServer();
   shells.network.partition([["b"]], { blackHole: true });
   await shells.run(8_100);

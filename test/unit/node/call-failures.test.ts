@@ -114,7 +114,7 @@ describe("errors of local and remote calls", () => {
 describe("error traces on the wire", () => {
   const reason = { kind: "error", error: new Error("x") } as const;
 
-  test("a failure message without a trace, as older versions send it, is accepted", () => {
+  test("a call failure message without a stack trace, as older versions send it, is accepted", () => {
     const encoded = userMessages.encode({
       kind: "failure",
       call: 1,
@@ -130,7 +130,7 @@ describe("error traces on the wire", () => {
     expect(attachTrace(reason.error, undefined)).toBe(reason.error);
   });
 
-  test("a failure message with more causes than the limit is malformed", () => {
+  test("a call failure message with too many nested causes is refused as malformed", () => {
     const cause = { error: new Error("c"), stack: undefined, fields: undefined };
     const trace = { stack: undefined, fields: undefined, causes: [cause, cause, cause, cause] };
     const encode = (causes: (typeof trace)["causes"]) =>

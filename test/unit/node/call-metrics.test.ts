@@ -32,7 +32,7 @@ async function start(seed: string, saveMs = 0) {
   return { shells, host, client, Cart, cart, stats: () => host.stats().objects.byType["cart"] };
 }
 
-test("an object host records counts and latency of calls, reads and hooks", async () => {
+test("metrics record the count and latency of object calls, reads and lifecycle hooks", async () => {
   const { shells, cart, client, stats } = await start("latency", 20);
   await shells.until(Promise.all([cart.wait(300), cart.add(), cart.items()]));
   const { add, items, onStart, wait } = stats()?.methods ?? {};
@@ -60,7 +60,7 @@ test("method names and error codes cannot create unlimited metric labels", async
   expect(client.stats().calls.object.failures).toEqual({ CALL_FAILED: 23, INVALID_ARGUMENT: 1 });
 });
 
-test("metrics count queued calls as mailbox bytes, and refused calls by limit", async () => {
+test("metrics report the bytes of queued calls and the limit behind each refused call", async () => {
   const { shells, cart, stats } = await start("refusals");
   const calls = [];
   for (let index = 0; index < 6; index += 1) {

@@ -268,7 +268,7 @@ describe("async context", () => {
     expect(await request.run("ann", () => shells.until(a.call(process, 1)))).toBeUndefined();
   });
 
-  test("a caller keeps its async context, and stores, loggers and abort listeners get none", async () => {
+  test("a caller's AsyncLocalStorage context does not leak into stores, loggers or abort listeners", async () => {
     const request = storage();
     const seen = new Map<string, Set<unknown>>();
     const note = (where: string): void =>
@@ -345,7 +345,7 @@ describe.each(["a", "b"] as const)(
       });
     });
 
-    test("a timeout error names the object read that is still running", async () => {
+    test("a timeout error names the object's read-only method that is still running", async () => {
       const fixture = await setUp("behind a read");
       host(fixture, { reads: { look: never } });
       const read = fixture[from].call({ object: "box", key: "k" }, { call: "look" });

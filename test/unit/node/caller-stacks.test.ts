@@ -50,7 +50,7 @@ async function start() {
   return { a, failure, logged, shells };
 }
 
-test("a nested call's error lists each hop once, and keeps the thrown error's plain fields", async () => {
+test("the error of a nested call lists each call in the chain once", async () => {
   const { a, failure, logged } = await start();
   const error = await failure(a.call({ name: "orders" }, 0));
   expect(error.message).toBe(
@@ -82,7 +82,7 @@ test("errors of calls, object calls and registrations include the caller's stack
   }
 });
 
-test("startNode rejects with its caller's frame", async () => {
+test("a startNode error includes the caller's stack frame", async () => {
   const bus = {
     kind: "memory" as const,
     connect: () => pause(realClock, 1).then(() => Promise.reject(new BusClosedError())),

@@ -70,7 +70,7 @@ describe("MemoryGauge", () => {
     expect(gauge.pressure).toBeGreaterThan(1);
   });
 
-  test("memory gauge tracks budgeted bytes between garbage collections", () => {
+  test("memory gauge estimates usage between garbage collections from the bytes that queues reserve", () => {
     const { budget, gauge, memory } = setUp();
     budget.used = 0.7 * LIMIT_BYTES;
     expect(gauge.pressure).toBeLessThan(0.1);
@@ -230,7 +230,7 @@ test("when memory is low, an oversized mailbox leaves less room for names and gr
   expect(join).not.toThrow();
 });
 
-test("name operations stop queueing before memory is full, while calls still work", async () => {
+test("queued name operations are refused before they use up the memory that calls need", async () => {
   const { memory, node, shells } = await start("pendingBytes");
   const holder = node.spawn(() => "answer");
   const register = (index: number) =>
@@ -265,7 +265,7 @@ test("idle objects do not reduce the mailbox limit, and are evicted when memory 
   expect(node.stats().objects.evictions).toBeGreaterThan(50);
 });
 
-test("by default, a slow watcher gets a resync only while memory is low", async () => {
+test("by default, a slow watcher loses queued events only while memory is low", async () => {
   const { memory, node, shells } = await start("watchBytes");
   const events = node.groups.watch("readers")[Symbol.asyncIterator]();
   await shells.until(events.next());

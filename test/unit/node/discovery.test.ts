@@ -13,7 +13,7 @@ test("a starting node waits for its only peer, which is stalled, and gets its na
   expect((await shells.until(starting)).names.whereis("billing")).toBeDefined();
 });
 
-test("a subscriber that never replies does not make a node's start time out", async () => {
+test("a bus client that never replies does not make a node's start time out", async () => {
   const shells = new Shells("hung peer");
   await shells.start("first");
   shells.network.partition([["first"]], { blackHole: true });
@@ -21,7 +21,7 @@ test("a subscriber that never replies does not make a node's start time out", as
   expect(second.nodes()).toHaveLength(1);
 });
 
-test("a node that replaces an unreachable node with the same name waits for it only once", async () => {
+test("a starting node waits only one timeout for an unreachable node with the same name", async () => {
   const shells = new Shells("half-open");
   await shells.start("web");
   shells.network.partition([["web"]], { blackHole: true });

@@ -45,7 +45,7 @@ describe("messages that arrive before the sender's handshake completes", () => {
   });
 
   test.each([0, 1, 1_000])(
-    "the handshake buffer is bounded by real memory use for segments of %i bytes",
+    "the buffer for messages that arrive during a handshake bounds its real memory use (%i bytes each)",
     (bytes) => {
       const fixture = new EarlyMessagesFixture();
       const offered = 200_000;

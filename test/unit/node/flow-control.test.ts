@@ -80,7 +80,7 @@ describe("a slow link", () => {
     expect(suspicions()).toEqual([0, 0, 0]);
   });
 
-  test("a slow receiver over its limit does not make publish fail while the uplink is busy", async () => {
+  test("publishing to a group keeps working while one receiver is slow and the sender's uplink is busy", async () => {
     const { a, next, onC, shells } = await setUp({ a: { up: 4 * MB }, b: { down: MB } }, LIMITED);
     for (const _ of upTo(600)) {
       a.groups.publish("g", next());
@@ -90,14 +90,14 @@ describe("a slow link", () => {
     expect(onC.got).toEqual(upTo(600));
   });
 
-  test("a slow receiver that loses messages keeps a short queue, so it recovers quickly", async () => {
+  test("the send queue for a slow receiver stays short once its messages are being dropped", async () => {
     const { a, onC, publishFor } = await setUp({ b: { down: MB } }, LIMITED);
     await publishFor(6_000);
     expect(a.stats().outbound.queuedBytes).toBeLessThan(1.5 * MB);
     expect(onC.got).toEqual(upTo(1_200));
   });
 
-  test("a receiver without flow control gets all messages, and its backlog marks no peer down", async () => {
+  test("a receiver that does not support flow control still gets all messages", async () => {
     const { a, onB, publishFor, shells, suspicions } = await setUp({ b: { down: 500 * KB, isOld: true } });
     await publishFor(1_000);
     await shells.run(200);
@@ -109,7 +109,7 @@ describe("a slow link", () => {
 });
 
 describe("a receiver that does not read", () => {
-  test("a paused receiver gets a whole burst in order after resuming, and flushed() waits for it", async () => {
+  test("a paused receiver gets a whole burst of messages in order after resuming", async () => {
     const { a, b, next, onB, shells } = await setUp();
     const known: number[] = [];
     const looker = b.spawn(() => void known.push(b.groups.count("late"), onB.got.length));
@@ -130,7 +130,7 @@ describe("a receiver that does not read", () => {
     expect(known).toEqual([1, 5_000]);
   });
 
-  test("only the stalled receiver loses messages beyond the limit, and calls to it are refused", async () => {
+  test("when the send queue is full, only the stalled receiver loses messages", async () => {
     const { a, onB, onC, publishFor, shells } = await setUp({}, LIMITED);
     shells.network.pause("b");
     await publishFor(1_500);
@@ -145,7 +145,7 @@ describe("a receiver that does not read", () => {
     expect(onB.got.length + a.stats().messages.undelivered).toBe(300);
   });
 
-  test("sending only to a stalled receiver is refused, but local group members still get the message", async () => {
+  test("local group members still get a message that is refused for a stalled remote receiver", async () => {
     const { a, c, member, next, onC, publishFor, shells } = await setUp({}, LIMITED);
     c.groups.leave("g", onC.pid);
     await shells.run(100);
@@ -158,7 +158,7 @@ describe("a receiver that does not read", () => {
     expect(got).toHaveLength(1);
   });
 
-  test("flushed() skips a stalled receiver after suspectAfterMs, and its queue is freed when it is down", async () => {
+  test("waiting for messages to be flushed skips a stalled receiver once it is suspected of failure", async () => {
     const { a, msOf, onB, publishFor, shells } = await setUp();
     shells.network.pause("b");
     await publishFor(200);

@@ -42,7 +42,7 @@ describe("groups and messages", () => {
     expect(extra.reduce((sum, count) => sum + count, 0)).toBe(9);
   });
 
-  test("with onRefused, an unsendable message is dropped, counted and reported instead of throwing", async () => {
+  test("an unsendable message is reported to the onRefused callback instead of throwing", async () => {
     const shells = new Shells("refused");
     const refused: string[] = [];
     const onRefused = ({ code }: { readonly code: string }): void => {
@@ -381,7 +381,7 @@ describe("groups and messages", () => {
     expect(a.stats().outbound.queuedBytes).toBe(0);
   });
 
-  test("while disconnected, sends beyond the buffer limit throw, and flushed() waits for room", async () => {
+  test("while disconnected, sending throws once the buffer limit is reached", async () => {
     const shells = new Shells("outbound limit");
     const a = await shells.start("a", { limits: { outboundBytes: 10_000 } });
     const b = await shells.start("b");

@@ -145,7 +145,7 @@ describe("a call whose caller has stopped waiting", () => {
 
 describe("a delayed call whose caller is still waiting", () => {
   for (const [why, hinder] of Object.entries(obstacles)) {
-    test(`delayed calls still run, in order, when ${why} for a while`, async () => {
+    test(`calls that are delayed because ${why} for a while still run, in order`, async () => {
       const { a, begun, callee, shells } = await setUp(why);
       const goOn = hinder(shells);
       a.send(callee, 1);

@@ -127,7 +127,7 @@ describe.each([
   ["a process", processes(1)],
   ["an object", objects(1)],
 ])("load shedding in %s", (_name, callee) => {
-  test("load shedding answers as much of a burst as fits, and never starts the rest", async () => {
+  test("load shedding answers the calls of a burst that can finish in time, and never starts the rest", async () => {
     const { begun, ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(300, 5_000));
     await shells.run(1_000);
@@ -172,7 +172,7 @@ describe.each([
     ["a shutdown signal", () => shutdown, false],
     ["a new signal from another node", () => new AbortController().signal, true],
   ])(
-    "under overload, calls with %s are all answered while other calls are aborted late",
+    "under overload, calls with %s are all answered while other callers keep aborting",
     async (_what, signalOf, isElsewhere) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       const isPatient = (number: number) => number % 25 === 0;
@@ -190,7 +190,7 @@ describe.each([
     },
   );
 
-  test("an overloaded server keeps answering calls that have a signal but end by timeout", async () => {
+  test("an overloaded server keeps answering calls whose abort signals never fire", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     const { signal } = new AbortController();
     for (let tick = 0; tick < 150; tick += 1) {
@@ -206,7 +206,7 @@ describe.each([
     ["without", undefined],
     ["with", new AbortController().signal],
   ])(
-    "load shedding refuses no waiting call %s a signal when many other calls abort late",
+    "load shedding refuses no queued call %s an abort signal just because other callers abort",
     async (_how, signal) => {
       const { ended, send, shells } = await setUp(callee, () => 40);
       void send(20, 1_000, signal);
@@ -291,7 +291,7 @@ describe.each([
     expect(ended.filter(({ error }) => isRefusal(error))).toEqual([]);
   });
 
-  test("after a burst timed out, the next burst can still use its full timeout", async () => {
+  test("load shedding accepts a burst that fits its timeout right after another burst timed out", async () => {
     const { ended, send, shells } = await setUp(callee, () => 40);
     await shells.until(send(50, 1_000));
     await shells.run(300);
@@ -434,7 +434,7 @@ describe.each([
   );
 });
 
-test("calls behind a long queue of plain messages are refused at once", async () => {
+test("load shedding refuses calls at once if they would wait behind a long queue of messages", async () => {
   const flooded: Callee = (server, job) => {
     const { pid } = server.spawn(job);
     for (let sent = 0; sent < 1_000; sent += 1) server.send(pid, -1);

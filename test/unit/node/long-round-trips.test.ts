@@ -57,7 +57,7 @@ test("a name conflict between high-latency nodes is resolved", () =>
     expect(nodes.filter((node) => node.names.whereis("name")?.node === node.id)).toHaveLength(1);
   }));
 
-test("exactly one racing registration wins even if the round trip exceeds arbiterTimeoutMs", () =>
+test("exactly one concurrent registration of a name wins even if the round trip exceeds the request timeout", () =>
   run(
     async (sim, nodes) => {
       const stagger = () => sim.sleep(2_500 * sim.random());
@@ -67,7 +67,7 @@ test("exactly one racing registration wins even if the round trip exceeds arbite
     { options: { failureDetection: { heartbeatMs: 300, suspectAfterMs: 1_500, arbiterTimeoutMs: 1_500 } } },
   ));
 
-test("stop() waits for high-latency peers to take over", () =>
+test("a stopping node waits for high-latency peers to take over its work", () =>
   run(async (sim, [a, ...others]) => {
     const startMs = sim.nowMs;
     await sim.stop(a);
@@ -76,7 +76,7 @@ test("stop() waits for high-latency peers to take over", () =>
     expect(await race(others, "name")).toBe(1);
   }));
 
-test("a name command is resent promptly once its node has reconnected", () =>
+test("a pending name request is resent promptly once its node has reconnected", () =>
   run(
     async (sim, [a, b]) => {
       sim.deafen(a, b);
@@ -91,7 +91,7 @@ test("a name command is resent promptly once its node has reconnected", () =>
     { delayMs: NEAR },
   ));
 
-test("settled() resolves as soon as a lagging peer has caught up", () =>
+test("waiting for replication ends as soon as a lagging peer has caught up", () =>
   run(
     async (sim, [a, b, c]) => {
       await a.names.register("name", b.spawn().pid);

@@ -12,7 +12,7 @@ async function setUp(limits: Partial<Limits>) {
   return { shells, a: await shells.start("a", { limits }), b: await shells.start("b", { limits }) };
 }
 
-test("a mailbox drops messages beyond mailboxBytes, and reports them as missed", async () => {
+test("a mailbox drops messages beyond its byte limit, and reports them as missed", async () => {
   const { a, b, shells } = await setUp({ mailboxBytes: 55_000 });
   const [open, missed] = [deferred<void>(), [] as number[]];
   const { pid } = a.spawn((_message, context) => {
@@ -39,7 +39,7 @@ test("a message counts against the mailbox limit with its decoded size", async (
   expect(a.stats().inboundBytes).toBeGreaterThan(600_000);
 });
 
-test("slow processes stay within the inboundBytes limit, and leave room for a fast process", async () => {
+test("slow processes cannot use up the node's inbound byte limit and starve a fast process", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 1_000_000 });
   const slow = Array.from({ length: 10 }, (_, index) =>
     a.spawn(never, { concurrency: 1 + 1_000 * (index % 2) }),
@@ -57,20 +57,23 @@ test.each([
   ["text", KB_10],
   ["bytes", new Uint8Array(10_000)],
   ["a Map", new Map([[1, KB_10]])],
-])("%s delivered to many subscribers counts once against the byte limit", async (_what, message) => {
-  const { a, b, shells } = await setUp({ inboundBytes: 100_000 });
-  const received: unknown[] = [];
-  for (let count = 0; count < 200; count += 1)
-    createPubSub(a).subscribe("t", (each) => void received.push(each));
-  await shells.until(a.settled());
-  createPubSub(b).broadcast("t", message);
-  await shells.run(100);
-  expect([received.length, received[199], a.stats().inboundBytes]).toEqual([200, message, 0]);
-});
+])(
+  "a message with %s counts once against the byte limit, however many subscribers get it",
+  async (_what, message) => {
+    const { a, b, shells } = await setUp({ inboundBytes: 100_000 });
+    const received: unknown[] = [];
+    for (let count = 0; count < 200; count += 1)
+      createPubSub(a).subscribe("t", (each) => void received.push(each));
+    await shells.until(a.settled());
+    createPubSub(b).broadcast("t", message);
+    await shells.run(100);
+    expect([received.length, received[199], a.stats().inboundBytes]).toEqual([200, message, 0]);
+  },
+);
 
 const Stuck = defineObject("stuck", { state: () => 0, calls: { wait: (_self, _text: string) => never() } });
 
-test("the queue of an object refuses calls beyond mailboxBytes", async () => {
+test("an object refuses calls when its queue exceeds the mailbox byte limit", async () => {
   const { a, b, shells } = await setUp({ mailboxBytes: 55_000 });
   a.host(Stuck);
   const calls = [];
@@ -84,7 +87,7 @@ test("the queue of an object refuses calls beyond mailboxBytes", async () => {
 });
 
 test.each(["a process", "an object without a host"])(
-  "calls to %s are refused beyond pendingBytes",
+  "calls to %s are refused when pending requests exceed their byte limit",
   async (to) => {
     const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
     const { pid } = a.spawn(never);
@@ -116,7 +119,7 @@ const Notes = defineObject("notes", {
   reads: { count: (state) => state },
 });
 
-test("calls waiting for an object's owner count once against pendingBytes", async () => {
+test("calls that wait for an object's host count only once against the byte limit for pending requests", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 60_000 });
   const calls = Promise.all(Array.from({ length: 5 }, () => b.object(Notes, "x").add(KB_10)));
   await shells.run(100);
@@ -125,7 +128,7 @@ test("calls waiting for an object's owner count once against pendingBytes", asyn
   expect(b.stats().pendingBytes).toBe(0);
 });
 
-test("calls waiting for a hung store leave room for reads", async () => {
+test("calls that wait for a hung object store do not use up the memory that read-only calls need", async () => {
   const { a, b, shells } = await setUp({ inboundBytes: 60_000 });
   const inner = memoryObjects();
   const save: typeof inner.save = (id, ...rest) => (id.key === "stuck" ? never() : inner.save(id, ...rest));
@@ -141,7 +144,7 @@ test("calls waiting for a hung store leave room for reads", async () => {
   expect(await shells.until(b.object(Notes, "other").count())).toBe(1);
 });
 
-test("in-memory object states received in a handover leave room for persistent objects", async () => {
+test("in-memory objects received from another host do not use up the memory that persistent objects need", async () => {
   const { a, b, shells } = await setUp({ objectBytes: 1_000_000 });
   const Cache = defineObject("cache", {
     state: () => "",
@@ -157,7 +160,7 @@ test("in-memory object states received in a handover leave room for persistent o
   expect(await shells.until(b.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("shards still reach their next owner while pendingBytes is exhausted", async () => {
+test("objects still move to a new host while the byte limit for pending requests is exhausted", async () => {
   const { a, b, shells } = await setUp({ pendingBytes: 100_000 });
   const [store, over] = [memoryObjects(), new AbortController()];
   const addAll = async (node: typeof a) => {
@@ -187,7 +190,7 @@ test("objects can start while the name and group tables are full", async () => {
   expect(await shells.until(a.object(Notes, "x").add(""))).toBe(1);
 });
 
-test("a saved change is not reported as unsaved when its reply exceeds the queue limit", async () => {
+test("an object call whose reply does not fit the outbound queue is not reported as a failed save", async () => {
   const { a, b, shells } = await setUp({ outboundBytes: 20_000 });
   const { pid } = b.spawn();
   const Echo = defineObject("echo", {

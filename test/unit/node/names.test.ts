@@ -12,7 +12,7 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import { Shells } from "../../support/shells.ts";
 
 describe("names", () => {
-  test("a registered name is visible locally at once, replicates, and refuses a second registration", async () => {
+  test("a registered name is visible locally at once and then replicates to other nodes", async () => {
     const shells = new Shells("register");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();
@@ -44,7 +44,7 @@ describe("names", () => {
     await expect(a.names.update("nobody", () => 1)).rejects.toThrow(NoSuchNameError);
   });
 
-  test("update, transfer and unregister see a remote name once a message from its node has arrived", async () => {
+  test("name operations see another node's new name once a later message from that node has arrived", async () => {
     const shells = new Shells("what a node knows");
     const [a, b] = await shells.startAll("a", "b");
     const holder = a.spawn();
@@ -113,7 +113,7 @@ describe("names", () => {
     expect(b.stats()).toMatchObject({ watches: 0, pendingRequests: 0, awaitingNames: 0 });
   });
 
-  test("waitFor is limited by limits.pendingRequests, not by limits.watches", async () => {
+  test("the number of callers waiting for a name is bounded by the limit on pending requests", async () => {
     const shells = new Shells("many waits");
     const a = await shells.start("a", { limits: { watches: 1, pendingRequests: 3 } });
     const waiting = ["x", "x", "y"].map((name) => a.names.waitFor(name));
@@ -195,7 +195,7 @@ describe("names", () => {
     await expect(registered).rejects.toThrow(NotLocalError);
   });
 
-  test("after a partition, the oldest holder's resolver decides and the losers are notified", async () => {
+  test("after a partition, the oldest registration's conflict resolver decides which process keeps the name", async () => {
     const shells = new Shells("clash");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.partition([["a"], ["b"]]);

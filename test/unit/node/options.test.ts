@@ -50,7 +50,7 @@ describe("defaults", () => {
     });
   });
 
-  test("default timeouts scale together, so arbiterTimeoutMs is never below suspectAfterMs", () => {
+  test("default timeouts scale together, so name requests never time out before a hung node is suspected", () => {
     const times = parseOptions({
       cluster: "c",
       failureDetection: { suspectAfterMs: 6_000 },
@@ -63,7 +63,7 @@ describe("defaults", () => {
     ).toBeDefined();
   });
 
-  test("a single secret is treated as a list of one", () => {
+  test("a single cluster secret is treated as a list with one secret", () => {
     expect(parseOptions({ cluster: "c", secret: "long enough" }).secrets).toEqual(["long enough"]);
     expect(parseOptions({ cluster: "c", secret: ["long enough", "old enough"] }).secrets).toHaveLength(2);
   });

@@ -68,7 +68,7 @@ describe("processes and monitors", () => {
     await expect(shells.until(a.call(stays, 1))).rejects.toThrow(CallFailedError);
   });
 
-  test("operations inside a notice or exit callback take effect immediately", async () => {
+  test("operations called from a process's notification or exit callback take effect immediately", async () => {
     const shells = new Shells("reentrancy");
     const [a, b] = await shells.startAll("a", "b");
     const seen: unknown[] = [];

@@ -240,7 +240,7 @@ test("mutating metadata that was read does not affect a later update", async () 
   for (const node of [a, b]) expect(tagsAt(node)).toEqual(new Map([["k", 1]]));
 });
 
-test("freezable metadata is shared by all readers, and other metadata prints like a normal property", async () => {
+test("metadata that can be frozen is shared by all readers instead of being copied", async () => {
   const shells = new Shells("read-only:shared");
   const [a] = await shells.startAll("a");
   const process = a.spawn();

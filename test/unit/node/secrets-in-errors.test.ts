@@ -17,7 +17,7 @@ test.each<[string, () => unknown]>([
     async () => startService(await new Shells("secrets").start("a"), { token: "hunter2" } as never),
   ],
   ["options as the node", () => startService({ port: 0 } as never)],
-])("%s is refused without showing a password", async (_name, run) => {
+])("the error for invalid options does not show a password: %s", async (_name, run) => {
   const error = await Promise.resolve()
     .then(run)
     .catch((thrown: unknown) => thrown);

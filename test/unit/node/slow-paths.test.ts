@@ -42,7 +42,7 @@ describe("distant lease servers with the default ttlMs", () => {
     { roundTripMs: 3_000, ask: (node: ClusterNode) => node.strictNames.lookup("name") },
     { roundTripMs: 5_000, ask: (node: ClusterNode) => node.strictNames.register("name", node.spawn()) },
   ])(
-    "the lease error says that a round trip of $roundTripMs ms is too slow",
+    "a lease request's error explains that a round trip of $roundTripMs ms is too slow",
     async ({ ask, roundTripMs }) => {
       const { shells, start } = await setUp(roundTripMs);
       const node = await start("node");
@@ -87,7 +87,7 @@ test.each([250, 1_000, 1_250])(
 );
 
 test.each([250, 500, 1_000])(
-  "a caller %d ms away learns that the object it called has not started",
+  "the timeout error of a caller %d ms away says that the called object has not started yet",
   async (delayMs) => {
     const { east, shells, west } = await startApart({ delayMs });
     const Slow = defineObject("slow", {
@@ -134,11 +134,11 @@ describe("a drain that moves in-memory object states at 500 KB/s", () => {
     return { lost: filled.filter((isFilled) => !isFilled).length, reported };
   }
 
-  test("a drain hands over 10 MB of object state within 30 s at 500 KB/s", async () => {
+  test("a draining node hands over 10 MB of object state within 30 s at 500 KB/s", async () => {
     expect(await drain(100, 100_000, 30_000)).toEqual({ lost: 0, reported: 0 });
   });
 
-  test("a drain warns about all object states that miss its deadline", async () => {
+  test("a draining node warns about all object states that it cannot hand over before its deadline", async () => {
     const { lost, reported } = await drain(400, 10_000, 4_000);
     expect(lost).toBeGreaterThan(0);
     expect(reported).toBeGreaterThanOrEqual(lost);

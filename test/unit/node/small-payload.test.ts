@@ -6,7 +6,7 @@ import { MAX_SPLIT_MESSAGE_BYTES, type Piece } from "../../../src/wire/pieces.ts
 import { Shells } from "../../support/shells.ts";
 
 describe("a bus whose payload limit shrinks", () => {
-  test("large entries replicate without repeated repairs while the bus payload limit shrinks", async () => {
+  test("large log entries replicate without repeated resends while the bus payload limit shrinks", async () => {
     const shells = new Shells("less and less");
     const limits = { metadataBytes: 1_048_576 };
     const a = await shells.start("a", { limits });
@@ -29,7 +29,7 @@ describe("a bus whose payload limit shrinks", () => {
     expect(shells.log.filter(({ level }) => level === "warn" || level === "error")).toEqual([]);
   });
 
-  test("a large entry replicates even if the connection drops between its fragments", async () => {
+  test("a large log entry replicates even if the connection drops between its fragments", async () => {
     const shells = new Shells("in the middle");
     const [a, b] = await shells.startAll("a", "b");
     shells.network.maxPayload = 2_048;
@@ -71,7 +71,7 @@ describe("message fragments", () => {
     clusterMessages.encode(settled).slice(1),
   ];
 
-  test("fragments are reassembled per sender, and only when none is missing", () => {
+  test("message fragments are reassembled per sender, and only when none is missing", () => {
     const table = new PieceAssembler();
     const [a, b] = [node("a"), node("b")];
     expect(table.take(a, piece(0, 2, first))).toEqual([]);
@@ -82,7 +82,7 @@ describe("message fragments", () => {
     expect(table.counts).toEqual({ unfinished: 0, bytes: 0, malformed: 0 });
   });
 
-  test("fragments that reassemble into garbage or into another fragment are dropped", () => {
+  test("message fragments that reassemble into garbage or into another fragment are dropped", () => {
     const table = new PieceAssembler();
     expect(table.take(node("a"), piece(0, 1, Uint8Array.of(0xc1)))).toEqual([]);
     expect(table.counts).toMatchObject({ malformed: 1 });

@@ -137,7 +137,7 @@ describe("stopping a node", () => {
     await a[Symbol.asyncDispose]();
   });
 
-  test("drain() notifies processes, refuses new names, lets processes finish, and stops", async () => {
+  test("a draining node lets its processes finish before it stops", async () => {
     const shells = new Shells("drain");
     const [a, b] = await shells.startAll("a", "b");
     const notices: unknown[] = [];

@@ -34,7 +34,7 @@ const times = <T>(length: number, make: (index: number) => T): T[] =>
   Array.from({ length }, (_, index) => make(index));
 
 describe("logBytes", () => {
-  test("the logs of all scopes share limits.logBytes", async () => {
+  test("the replication logs of all scopes share one byte limit", async () => {
     const { shells, a } = await cluster({ logBytes: 200 * KIB });
     const member = a.spawn();
     for (const { groups } of [a, await shells.until(a.scope("other"))])
@@ -45,7 +45,7 @@ describe("logBytes", () => {
 });
 
 describe("tableBytes", () => {
-  test("other nodes' names count against tableBytes until they are removed", async () => {
+  test("other nodes' names count against the table memory limit until they are removed", async () => {
     const { shells, a, b } = await cluster({ tableBytes: 90 * KIB });
     const holder = a.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, holder, { meta: large(index) }));
@@ -84,7 +84,7 @@ describe("tableBytes", () => {
     expect(used(b, "tableBytes")).toBe(0);
   });
 
-  test("metadata counts against tableBytes at its decoded size, and once if members share it", async () => {
+  test("metadata counts against the table memory limit at its decoded size", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     a.groups.join(
       "g",
@@ -94,7 +94,7 @@ describe("tableBytes", () => {
     expect(() => a.groups.join("h", a.spawn(), { meta: times(2_000, () => ({})) })).toThrow("tableBytes");
   });
 
-  test("subscriptions count against tableBytes until they end", async () => {
+  test("subscriptions count against the table memory limit until they end", async () => {
     const { a } = await cluster({ tableBytes: 20 * KIB });
     const [pubsub, subscriber] = [createPubSub(a), a.spawn()];
     expect(() => times(30, (index) => pubsub.subscribe(`t${index}`, subscriber))).toThrow("tableBytes");
@@ -102,7 +102,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(0);
   });
 
-  test("the HTTP service's copy of the tables counts against tableBytes until it stops", async () => {
+  test("the HTTP service's copy of names and groups counts against the table memory limit until it stops", async () => {
     const { shells, a } = await cluster();
     a.groups.join("g", a.spawn());
     const before = used(a, "tableBytes") ?? 0;
@@ -122,7 +122,7 @@ describe("tableBytes", () => {
     expect(used(a, "tableBytes")).toBe(before);
   });
 
-  test("strict names count against tableBytes until they are released", async () => {
+  test("lease-backed names count against the table memory limit until they are released", async () => {
     await simulate({
       seeds: 1,
       nodes: 1,
@@ -136,7 +136,7 @@ describe("tableBytes", () => {
     });
   });
 
-  test("monitors beyond the first 10,000 are refused when tableBytes is exhausted", async () => {
+  test("monitors beyond the first 10,000 are refused when the table memory limit is reached", async () => {
     const { a } = await cluster({ tableBytes: 100 * KIB });
     const { pid } = a.spawn();
     const monitors = times(10_000, () => a.monitor(pid));
@@ -147,7 +147,7 @@ describe("tableBytes", () => {
 });
 
 describe("watchBytes", () => {
-  test("when watchBytes is exceeded, only the slowest watcher gets a resync", async () => {
+  test("when watches exceed their memory limit, only the slowest watcher loses its queued events", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();
     const [slow, quiet] = [a.groups.watch("busy"), a.groups.watch("quiet")];
@@ -157,7 +157,7 @@ describe("watchBytes", () => {
     expect([(await quiet.next()).value?.kind, (await quiet.next()).value?.kind]).toEqual(["state", "joined"]);
   });
 
-  test("an event counts once against watchBytes, until all watchers have read it", async () => {
+  test("an event queued for several watchers counts once against their memory limit", async () => {
     const { a } = await cluster({ watchBytes: 100 * KIB });
     const member = a.spawn();
     const watches = times(50, () => a.groups.watch());
@@ -169,7 +169,7 @@ describe("watchBytes", () => {
 });
 
 describe("bursts of name operations", () => {
-  test("queued name requests count their metadata against the limit, and refusals share one error", async () => {
+  test("the metadata of queued name requests counts against the byte limit for pending requests", async () => {
     const { shells, a, b } = await cluster({ pendingBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(20, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
@@ -178,7 +178,7 @@ describe("bursts of name operations", () => {
     await shells.until(a.names.register("later", pid, { meta: large(0) }));
   });
 
-  test("a burst of name operations runs in order over several event-loop turns, and settled() waits", async () => {
+  test("a burst of name operations runs in order over several event-loop iterations", async () => {
     const shells = new Shells("overload");
     const a = await shells.start("a");
     const holder = a.spawn();
@@ -197,7 +197,7 @@ describe("bursts of name operations", () => {
     expect((await ended)["ok"]).toBe(2 * AT_ONCE + 1);
   });
 
-  test("another node's commands count against inboundBytes until they end", async () => {
+  test("another node's name requests count against the inbound byte limit until they finish", async () => {
     const { shells, a, b } = await cluster({ inboundBytes: 100 * KIB });
     const { pid } = b.spawn();
     const burst = times(100, (index) => a.names.register(`n${index}`, pid, { meta: large(index) }));
@@ -206,7 +206,7 @@ describe("bursts of name operations", () => {
       await shells.until(a.names.register(`later ${index}`, pid, { meta: large(index) }));
   });
 
-  test("queued name requests proceed past a hung node, and fail fast after one has timed out", async () => {
+  test("name requests to a hung node do not block other queued name requests forever", async () => {
     const { shells, a, b } = await cluster();
     const [there, here] = [b.spawn().pid, a.spawn().pid];
     shells.network.pause("b");

@@ -76,7 +76,7 @@ test.each<[line: string, span: string, Act]>([
   ["A self.after() callback", "cart/effect", (...args) => cartOf(...args).effect()],
   ["An object could not be loaded", "load cart", (...args) => cartOf(...args, "claim").add()],
   ["An object could not be saved", "save cart", (...args) => cartOf(...args, "save").add()],
-])('the log message "%s" is written in the span %s, and in no other context', async (line, span, act) => {
+])('the log message "%s" is written only inside the trace span "%s"', async (line, span, act) => {
   const spans = new RecordedSpans();
   const transaction = new AsyncLocalStorage<string>();
   const lines: [spanId: string | undefined, transaction: string | undefined][] = [];

@@ -75,7 +75,7 @@ const METHODS: Readonly<Record<string, Begin>> = {
 describe.each(Object.entries(METHODS))("%s", (method, begin) => {
   // A multicall reports timeouts in its result.
   if (method !== "multicall")
-    test(`${method} times out with its caller's stack`, async () => {
+    test(`a timeout error from ${method} includes the caller's stack trace`, async () => {
       const { node, resume, shells } = await startStalled();
       const usersFunction = () => begin(node, { timeoutMs: 50 });
       const error = await shells.until(
@@ -90,7 +90,7 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
     });
 
   if (method !== "multicall")
-    test(`${method} gives each caller its own stack when the node stops`, async () => {
+    test(`when the node stops, each pending ${method} call fails with its own stack trace`, async () => {
       const { node, resume, shells } = await startStalled();
       const firstCaller = () => begin(node, {});
       const secondCaller = () => begin(node, {});
@@ -111,7 +111,7 @@ describe.each(Object.entries(METHODS))("%s", (method, begin) => {
       );
     });
 
-  test(`${method} shares one abort listener, and rejects with the signal's reason`, async () => {
+  test(`concurrent calls of ${method} share one listener on their abort signal`, async () => {
     const { node, resume, shells } = await startStalled();
     const controller = new AbortController();
     const { signal } = controller;
@@ -132,7 +132,7 @@ test.each([
   ["names.register", "registerMs"],
   ["names.update", "registerMs"],
   ["names.waitFor", "registerMs"],
-] as const)("%s without timeoutMs times out after limits.%s", async (method, limit) => {
+] as const)("the method %s times out after limits.%s when no timeout is given", async (method, limit) => {
   const limits = { callMs: 300, registerMs: 700, startMs: 3_000 };
   const { node, resume, shells } = await startStalled(limits);
   const error = await shells.until(Promise.resolve(METHODS[method]?.(node, {})).catch((thrown) => thrown));
@@ -140,7 +140,7 @@ test.each([
   expect(error).toMatchObject({ code: "TIMEOUT", message: expect.stringContaining(` ${limits[limit]} ms`) });
 });
 
-test("nodes, watches and subscriptions share one listener on their signal", async () => {
+test("nodes, watches and subscriptions share one listener on a common abort signal", async () => {
   const shells = new Shells("signal");
   const controller = new AbortController();
   const { signal } = controller;

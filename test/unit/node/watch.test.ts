@@ -52,7 +52,7 @@ describe("a watch", () => {
     expect((await Promise.all(readers)).map(({ value }) => value)).toEqual(["state 0", "to 1", "to 2"]);
   });
 
-  test("a slow watcher gets one resync instead of the missed events, then continues", async () => {
+  test("a slow watcher gets the current state once instead of the events that it missed", async () => {
     const { change, streams, quota } = setUp({ watchQueue: 3 });
     const watch = streams.open(undefined, undefined);
     for (let count = 0; count < 3; count += 1) change();
@@ -84,7 +84,7 @@ describe("a watch", () => {
 });
 
 describe("closing a watch", () => {
-  test("a watch ends on return, break, abort or disposal, and frees its slot", async () => {
+  test("a watch ends when its iterator is closed, aborted or disposed", async () => {
     const { streams, interest, quota } = setUp();
     const controller = new AbortController();
     const watches = [
@@ -120,7 +120,7 @@ describe("closing a watch", () => {
     expect(await watch.next()).toEqual({ value: undefined, done: true });
   });
 
-  test("when the node closes with an error, exactly one read of each watch rejects", async () => {
+  test("when a node closes with an error, each watch throws that error exactly once", async () => {
     const { streams } = setUp();
     const watch = streams.open(undefined, undefined);
     await watch.next();
@@ -136,7 +136,7 @@ describe("closing a watch", () => {
     expect(await later.next()).toEqual({ value: undefined, done: true });
   });
 
-  test("watches beyond limits.watches are refused, and a failed watch uses no slot", () => {
+  test("opening more watches than the configured limit is refused", () => {
     const { streams, interest, quota } = setUp({ watches: 2 });
     const fails = (): Watcher<string> => {
       throw new Error("no");

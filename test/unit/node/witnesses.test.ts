@@ -19,7 +19,7 @@ async function withPeers(...names: string[]) {
   return { hang, ping, shells };
 }
 
-test("during a server switch, a hung peer is replaced by another peer on its server", async () => {
+test("a node moving to another NATS server pings a different peer if the first one hangs", async () => {
   const { hang, ping } = await withPeers("a", "b");
   const [witness = "", ...others] = (await ping()) ?? [];
   expect(others).toEqual([]);
@@ -28,7 +28,7 @@ test("during a server switch, a hung peer is replaced by another peer on its ser
   expect(await ping()).toEqual([witness === "a" ? "b" : "a"]);
 });
 
-test("a server switch waits for a hung peer that is the only one on its server", async () => {
+test("a node moving to another NATS server waits for a hung peer that is alone on its server", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   expect([await ping(), await ping()]).toEqual([undefined, undefined]);
@@ -36,14 +36,14 @@ test("a server switch waits for a hung peer that is the only one on its server",
   expect(await ping()).toEqual(["a"]);
 });
 
-test("during a server switch, a hung peer that goes down is not counted or pinged again", async () => {
+test("a node moving to another NATS server stops pinging a hung peer once that peer is down", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   await shells.run(DEFAULT_TIMES.deadAfterMs - 1_500);
   expect([await ping(), await ping()]).toEqual([undefined, []]);
 });
 
-test("ending a server switch stops the wait for a hung peer", async () => {
+test("a node stops waiting for a hung peer when its move to another NATS server ends", async () => {
   const { hang, ping, shells } = await withPeers("a");
   hang("a");
   const beganMs = shells.clock.now().monotonicMs;

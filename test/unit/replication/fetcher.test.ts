@@ -75,7 +75,7 @@ describe("requests for missing log data", () => {
 describe("resending replies with log data", () => {
   const SECOND_OF_BYTES = 1_000 * SLOW_LINK_BYTES_PER_MS;
 
-  test("resends of a small replication reply back off", () => {
+  test("a node resends a small replication reply at growing intervals", () => {
     const reply = new SentReply(0, 0);
     const waits = intervals(6, 50, (nowMs) => reply.takeRepeat(0, 1, nowMs));
     expect(waits).toEqual([150, 300, 600, 1_200, 2_400, 2_400]);
@@ -87,7 +87,7 @@ describe("resending replies with log data", () => {
     expect(waits).toEqual([11_000, 21_000, 41_000, 82_000, 83_000]);
   });
 
-  test("the resend backoff resets when the log's reader makes progress", () => {
+  test("the backoff for resending log entries resets when the receiving node makes progress", () => {
     const reply = new SentReply(0, 0);
     intervals(4, 50, (nowMs) => reply.takeRepeat(0, 1, nowMs));
     reply.confirm(1, 10_000);

@@ -129,7 +129,7 @@ test.each(PATHS)("a long run of missed log entries is sent only once over a %s l
 test.each([
   [10, 1],
   [200, 5],
-])("fetching 300 tables of %i entries takes %i round trips", (entries, roundTrips) => {
+])("replicating the tables of 300 nodes with %i entries each takes %i round trips", (entries, roundTrips) => {
   expect(Math.round(joining(300, entries, FAR).catchUp() / FAR.roundTripMs)).toBe(roundTrips);
 });
 
@@ -140,7 +140,7 @@ test("a hung peer does not keep one of the limited slots for log transfers", () 
   expect(link.catchUp()).toBeLessThan(5_000);
 });
 
-test("a node does not resend queued log data when the reader retries too early", () => {
+test("a node does not resend queued log data when the replica retries too early", () => {
   const link = joining(1, 9_000, NARROW);
   const [owner] = link.owners as [Replica];
   const askWithRetry = () => {
@@ -174,7 +174,7 @@ test("a snapshot that was not requested is ignored", () => {
   expect(link.reader.table(owner.id).size).toBe(10);
 });
 
-test("a node retries once, after a delay, when a peer on an older release restarts its snapshot", () => {
+test("a replica waits before requesting more data when an older-release peer keeps restarting its snapshot", () => {
   const { owners, reader } = joining(1, 0, FAR);
   const [owner] = owners as [Replica];
   for (const id of [1, 2, 3]) {
@@ -202,7 +202,7 @@ test("log requests to a silent peer on an older release repeat every 3 s without
   expect(askedAtMs).toEqual([0, 3_000, 6_000, 9_000, 12_000]);
 });
 
-test("only one snapshot transfer continues after peers on an older release restart theirs", () => {
+test("a replica resumes only one snapshot transfer when several older-release peers restart theirs", () => {
   const { owners, reader } = joining(2, 0, RELEASED);
   for (const id of [1, 2]) {
     reader.sent.length = 0;

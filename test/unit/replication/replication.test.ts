@@ -51,14 +51,14 @@ describe("a replicated log", () => {
     expect(reader.table(owner.id)).toEqual(owner.table(owner.id));
   }
 
-  test("a replicated log sends all writes of one step in one message", () => {
+  test("a replicated log sends all writes of one processing step in one message", () => {
     owner.write(1, 2, 3);
     expect(owner.sent.map(([to, message]) => [to, message.kind])).toEqual([["all", "operations"]]);
     exchange();
     same();
   });
 
-  test("a peer that misses more than logBytes gets a snapshot", () => {
+  test("a peer that has missed more log entries than are retained gets a snapshot", () => {
     owner.write(1);
     exchange();
     for (let value = LARGE; value < LARGE + 11; value += 1) owner.write(value);
@@ -69,7 +69,7 @@ describe("a replicated log", () => {
     expect(reader.replication.counts).toMatchObject({ repairs: 0, snapshots: 1 });
   });
 
-  test("log entries buffered after a gap are bounded in bytes, and freed when their node goes down", () => {
+  test("the buffer for log entries that arrive out of order is bounded in bytes", () => {
     owner.write(1);
     owner.sent.length = 0;
     for (let value = LARGE; value < LARGE + 12; value += 1) owner.write(value);
@@ -110,7 +110,7 @@ describe("a replicated log", () => {
     same();
   });
 
-  test("a reader with no log entries gets a snapshot instead of the full history", () => {
+  test("a replica with no log entries gets a snapshot instead of the full history", () => {
     owner.write(1, 11, 21);
     owner.sent.length = 0;
     beat();
@@ -180,7 +180,7 @@ describe("a replicated log", () => {
     expect(newcomer.table(owner.id)).toEqual(owner.table(owner.id));
   });
 
-  test("a replicated log asks for a snapshot when the digests differ at the same position", () => {
+  test("a replica asks for a snapshot when its checksum differs from the source's at the same log position", () => {
     owner.write(1, 2, 3);
     exchange();
     reader.table(owner.id).delete("k2");
@@ -195,7 +195,7 @@ describe("a replicated log", () => {
     ["for a snapshot", { kind: "need", scope: "default", after: 0, snapshot: true }],
     ["for the same part of a snapshot", { kind: "snapshotMore", scope: "default", id: 1, next: 1 }],
     ["for an unknown snapshot", { kind: "snapshotMore", scope: "default", id: 99, next: 3 }],
-  ] as const)("repeated requests %s are rate-limited per peer", (_, question) => {
+  ] as const)("repeated replication requests %s are rate-limited per peer", (_, question) => {
     const other = makeNodeId("other", makeIncarnation(1, [0, 3]));
     owner.replication.peerUp(other, 0);
     for (let value = 0; value < 40 * OPERATIONS_PER_MESSAGE; value += 1)
@@ -215,7 +215,7 @@ describe("a replicated log", () => {
     expect(owner.sent.length).toBeGreaterThan(0);
   });
 
-  test("two log gaps are filled one after the other, and the buffer is freed", () => {
+  test("a replica fills two gaps in a log one after the other", () => {
     owner.write(0);
     exchange();
     for (const value of [1, 2, 3, 4]) owner.write(value);

@@ -37,7 +37,7 @@ describe("built-in conflict resolvers", () => {
     expect(resolver(three)).toStrictEqual(verdict);
   });
 
-  test("randomExit and randomNotify pick the same winner, but only randomExit ends the losers", () => {
+  test("the conflict resolvers randomExit and randomNotify pick the same winner", () => {
     expect(randomExit(three)).toMatchObject({ losers: "exit" });
     expect(randomNotify(three)).toMatchObject({ losers: "notify" });
     expect(keptBy(randomExit, three)).toBe(keptBy(randomNotify, three));
@@ -73,12 +73,12 @@ describe("keepBy", () => {
     ["NaN", Number.NaN],
     ["a string", "9"],
     ["undefined", undefined],
-  ])("keepBy throws if a score is not a number: %s", (_title, score) => {
+  ])("the keepBy conflict resolver throws if a score is not a number: %s", (_title, score) => {
     const resolver = keepBy(() => score as number);
     expect(() => resolver(three)).toThrow(/score is .*\. It must be a number for the contender n1@/);
   });
 
-  test("keepBy propagates an error thrown by the score function", () => {
+  test("the keepBy conflict resolver propagates an error thrown by the score function", () => {
     const resolver = keepBy(({ meta }) => (meta as { version: { major: number } }).version.major);
     expect(() => resolver(three)).toThrow(TypeError);
   });

@@ -20,12 +20,12 @@ describe("valid resolver results", () => {
     expect(checkVerdict(verdict, clash)).toStrictEqual(verdict);
   });
 
-  test("validating a resolver result drops undefined metadata and unknown fields", () => {
+  test("validating a conflict resolver's result drops undefined metadata and unknown fields", () => {
     const given = { keep: older, meta: undefined, losers: "exit", comment: "because" };
     expect(checkVerdict(given, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("a validated resolver result is a copy, unaffected by later mutation", () => {
+  test("mutating a conflict resolver's result after validation has no effect", () => {
     const given = { keep: older, losers: "exit" };
     const checked = checkVerdict(given, clash);
     given.losers = "nonsense";
@@ -51,11 +51,11 @@ describe("invalid resolver results", () => {
     ["a verdict with a registration instead of its pid", { keep: clash.contenders[0], losers: "exit" }],
     ["an array", [older, "exit"]],
     ["a function", () => ({ keep: older, losers: "exit" })],
-  ])("a resolver result is rejected if it is %s", (_title, value) => {
+  ])("a conflict resolver's result is rejected if it is %s", (_title, value) => {
     expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("a resolver result is rejected if reading its properties throws", () => {
+  test("a conflict resolver's result is rejected if reading its properties throws", () => {
     const trap = (): never => {
       throw new Error("trap");
     };
@@ -72,7 +72,7 @@ describe("invalid resolver results", () => {
     for (const value of hostile) expect(checkVerdict(value, clash)).toBeUndefined();
   });
 
-  test("a getter in a resolver result cannot change the winner after validation", () => {
+  test("a getter in a conflict resolver's result cannot change the winner after validation", () => {
     const shown = [older, stranger, stranger];
     const value = {
       losers: "exit",
@@ -83,7 +83,7 @@ describe("invalid resolver results", () => {
     expect(checkVerdict(value, clash)).toStrictEqual({ keep: older, losers: "exit" });
   });
 
-  test("validating any resolver result returns a valid verdict or undefined, and never throws", () => {
+  test("validating a conflict resolver's result never throws, whatever the result is", () => {
     const nearly = fc.record(
       {
         keep: fc.oneof(fc.constantFrom(older, newer, stranger, "none"), fc.anything()),

@@ -4,7 +4,7 @@ import { PeerClocks } from "../../../src/runtime/peer-clocks.ts";
 
 const node = makeNodeId("n", makeIncarnation(1_700_000_000_000, [1, 2]));
 
-test("a message's lateness is measured against the fastest message, regardless of clock offset", () => {
+test("a message's delay is estimated correctly regardless of the clock offset between nodes", () => {
   const clocks = new PeerClocks();
   // Our clock is 5,000 ms ahead of theirs; messages take 3, 1 and 401 ms.
   expect(clocks.observe(node, 100, 5_103)).toBeUndefined();
@@ -18,7 +18,7 @@ test("slight clock drift between nodes does not make messages count as late", ()
     expect(clocks.observe(node, ms * 0.9991, ms) ?? 0).toBeLessThan(0.001);
 });
 
-test("after a peer's clock pauses, its messages count as late until its offset is reset", () => {
+test("after a peer's clock pauses, its messages count as late until the clock offset is measured again", () => {
   const clocks = new PeerClocks();
   clocks.observe(node, 1_000, 1_000);
   expect(clocks.observe(node, 1_000, 3_000)).toBeGreaterThan(1_900);

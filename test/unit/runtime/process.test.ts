@@ -100,7 +100,7 @@ const settled = () => new Promise((resolve) => setImmediate(resolve));
 const THEN = "then";
 
 describe("message order in a process", () => {
-  test("synchronous handlers run in order in one event-loop turn, and reply without a promise", () => {
+  test("synchronous message handlers run in order within one event-loop iteration", () => {
     const { clock, send, spawn } = setUp();
     const seen: unknown[] = [];
     const process = spawn((message) => {
@@ -153,7 +153,7 @@ describe("message order in a process", () => {
     expect(most).toBe(3);
   });
 
-  test("two processes with long queues take turns", () => {
+  test("the scheduler alternates between two processes with long message queues", () => {
     const { clock, send, spawn } = setUp();
     const order: string[] = [];
     const [a, b] = ["a", "b"].map((name) => spawn(() => order.push(name), { mailbox: 1_000 })) as [
@@ -258,7 +258,7 @@ describe("limits and errors", () => {
 });
 
 describe("process exit", () => {
-  test("a process exit fails pending calls, counts queued messages and aborts the signal", async () => {
+  test("a process that exits fails its pending calls", async () => {
     const { clock, counts, ends, send, spawn } = setUp();
     let signal: AbortSignal | undefined;
     const process = spawn((_message, context) => {

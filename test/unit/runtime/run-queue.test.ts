@@ -65,7 +65,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     return { took, looks: clock.looks };
   }
 
-  test("a message that exceeds the time budget is the only one handled in its event-loop turn", () => {
+  test("a message that exceeds the scheduler's time budget is the only one handled in that event-loop iteration", () => {
     expect(runAll([5, () => 200]).took).toEqual([200, 200, 200, 200, 200]);
   });
 
@@ -77,7 +77,7 @@ describe("the time budget of handlers per event-loop turn", () => {
   );
 
   test.each([500, 501, 502, 503, 640])(
-    "at most two slow messages run after %i fast ones in one event-loop turn",
+    "the scheduler yields after at most two slow messages, even if %i fast ones came first",
     (fast) => {
       const mixed = runAll([1_000, (message) => (message < fast ? 0.001 : 200)]);
       const apart = runAll([fast, () => 0.001], [100, () => 200]);
@@ -91,7 +91,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     expect(took.length).toBe(1);
   });
 
-  test("messages that arrive one by one share the time budget of their event-loop turn", () => {
+  test("messages that arrive one by one share the scheduler's time budget for one event-loop iteration", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const workers = Array.from({ length: 60 }, () => new Worker(clock, 1, () => 200));
@@ -109,7 +109,7 @@ describe("the time budget of handlers per event-loop turn", () => {
   test.each([
     [0.1, 500],
     [50, 150],
-  ])("a growing backlog of %d ms messages extends the time budget to %d ms", (ms, turnMs) => {
+  ])("a growing backlog of %d ms messages extends the scheduler's time budget to %d ms", (ms, turnMs) => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     queue.add(new Worker(clock, 10_000, () => ms));
@@ -118,7 +118,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     expect(clock.ms).toBeCloseTo(turnMs, 0);
   });
 
-  test("work that async callbacks do after their first await counts against the time budget", async () => {
+  test("work that async callbacks do after their first await counts against the scheduler's time budget", async () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     for (let count = 0; count < 100; count += 1)
@@ -144,7 +144,7 @@ describe("the time budget of handlers per event-loop turn", () => {
     expect((worker.handled * 5) / clock.ms).toBeCloseTo(0.5, 1);
   });
 
-  test("tasks wait in order for the next event-loop turn when the time budget is spent", () => {
+  test("tasks wait in order for the next event-loop iteration when the scheduler's time budget is spent", () => {
     const clock = new WorkClock();
     const queue = new RunQueue(clock, () => {});
     const ran: number[] = [];

@@ -85,7 +85,7 @@ describe("deadlines", () => {
 });
 
 describe("an alarm", () => {
-  test("an alarm delayed by a blocked event loop fires only after sockets are read", () => {
+  test("a timer delayed by a blocked event loop fires only after sockets are read", () => {
     const clock = new VirtualClock();
     const events: string[] = [];
     let nowMs = 0;
@@ -111,7 +111,7 @@ describe("an alarm", () => {
     expect(alarm.worstLatenessMs).toBe(3_000);
   });
 
-  test("a rescheduled alarm fires at its new time, whether earlier or later", () => {
+  test("a rescheduled timer fires at its new time, whether earlier or later", () => {
     const clock = new VirtualClock();
     const rings: number[] = [];
     const alarm = new Alarm(clock, () => rings.push(clock.now().monotonicMs));

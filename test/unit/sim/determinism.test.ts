@@ -78,7 +78,7 @@ describe("independent random streams in the simulator", () => {
     { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 },
     { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 },
     { kind: "drift", atMs: 1_000, forMs: 2_000, node: 1, rate: 1.05 },
-  ])("simulated $kind fault does not change message delays on unrelated links", (fault) => {
+  ])("a simulated fault ($kind) does not change message delays on unrelated links", (fault) => {
     const joins = [1_200, 1_500, 1_900].map((atMs) => ({
       ...({ kind: "join", node: 2, group: "g", process: 0, meta: 1 } as const),
       atMs,
@@ -104,7 +104,7 @@ describe("determinism guard", () => {
     ["crypto.getRandomValues", () => crypto.getRandomValues(new Uint8Array(1))],
     ["AbortSignal.timeout", () => AbortSignal.timeout(1)],
     ["fetch", () => fetch("http://127.0.0.1:1")],
-  ])("determinism guard makes %s throw, and restores the globals afterwards", (_name, leak) => {
+  ])("calling %s throws during a deterministic simulation, and works again afterwards", (_name, leak) => {
     expect(() => withDeterminismGuard(leak)).toThrow(NondeterminismError);
     const before = globalThis.setTimeout;
     withDeterminismGuard(() => undefined);
@@ -113,7 +113,7 @@ describe("determinism guard", () => {
     expect(crypto.randomUUID()).toHaveLength(36);
   });
 
-  test("determinism guard makes Math.random throw, and restores it afterwards", () => {
+  test("calling Math.random throws during a deterministic simulation, and works again afterwards", () => {
     const random: () => number = Reflect.get(Math, "random");
     expect(() => withDeterminismGuard(() => (Reflect.get(Math, "random") as typeof random)())).toThrow(
       NondeterminismError,

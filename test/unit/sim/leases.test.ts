@@ -62,7 +62,7 @@ const SLOW_CLOCK_PLAN: LeasePlan = {
 };
 
 describe("lease simulation", () => {
-  test("lease simulation violates no invariant and reaches its main coverage points", () => {
+  test("lease simulation violates no invariant while exercising the main code paths", () => {
     const coveragePoints = new Set<string>();
     for (let seed = 0; seed < SEEDS; seed += 1) {
       const result = runLeasePlan(generateLeasePlan(`unit ${seed}`));
@@ -118,23 +118,26 @@ describe("scripted lease scenarios", () => {
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
     ["a slow final reply", slowLastReplyScenario, ["granted", "lost"]],
-  ])("lease scenario with %s reaches its coverage points for any seed", (_what, scenario, coveragePoints) => {
-    const draw = new RandomPicker(new SeededRandom("stories"));
-    for (let count = 0; count < repeated(8); count += 1) {
-      const servers = draw.pick([3, 5]);
-      const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
-      const plan: LeasePlan = {
-        ...FAULT_FREE_PLAN,
-        ...shape,
-        ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
-        seed: `${count}`,
-      };
-      expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
-      const result = runLeasePlan(plan);
-      expect(result.violation).toBeUndefined();
-      expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
-    }
-  });
+  ])(
+    "the simulated lease scenario with %s exercises its intended code paths for any seed",
+    (_what, scenario, coveragePoints) => {
+      const draw = new RandomPicker(new SeededRandom("stories"));
+      for (let count = 0; count < repeated(8); count += 1) {
+        const servers = draw.pick([3, 5]);
+        const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
+        const plan: LeasePlan = {
+          ...FAULT_FREE_PLAN,
+          ...shape,
+          ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
+          seed: `${count}`,
+        };
+        expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
+        const result = runLeasePlan(plan);
+        expect(result.violation).toBeUndefined();
+        expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
+      }
+    },
+  );
 });
 
 describe("fault statistics of the lease simulation", () => {
@@ -177,7 +180,7 @@ describe("fault statistics of the lease simulation", () => {
       { kind: "late", atMs: 1_000, forMs: 2, node: 0, server: 0 },
     ],
   ])(
-    "lease simulation counts a $kind fault as effective only if it affects the run",
+    "lease simulation counts an injected fault ($kind) only if it affects the run",
     (effectiveFault, ineffectiveFault) => {
       // A dropped link between nodes matters only if they communicate. A node contacts the holder when only two servers
       // report the name as taken, so cut off the third.
@@ -227,11 +230,11 @@ describe("parsing lease plans", () => {
       { ...FAULT_FREE_PLAN, settings: { ttlMs: 1_000, clockRateBound: 0.9, serverStepMs: 40 } },
       /leases\.clockRateBound[\s\S]*at settings/,
     ],
-  ])("lease plan parser rejects %s with a specific error", (_what, plan, message) => {
+  ])("the parser for lease simulation plans rejects %s with a specific error", (_what, plan, message) => {
     expect(() => parseLeasePlan(JSON.stringify(plan))).toThrow(message);
   });
 
-  test("cluster plan parser rejects a lease plan and names the right workload", () => {
+  test("the parser for cluster simulation plans rejects a lease plan and says which workload to use", () => {
     expect(() => parsePlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
       "it was written for --workload leases, and this is --workload cluster",
     );
@@ -246,7 +249,7 @@ describe("failure reports of the lease simulation", () => {
     text = report === undefined ? "" : formatReport(report);
   });
 
-  test("failing lease plan shrinks to the nodes, operations and faults that it needs", () => {
+  test("a failing lease simulation is shrunk to the nodes, operations and faults that cause the failure", () => {
     expect(report?.invariant).toBe("a name has at most one holder");
     expect(report?.plan).toMatchObject({ servers: 3, nodes: 2, delayMs: [1, 1] });
     expect(report?.plan.operations.map(({ kind, name }) => `${kind} ${name}`)).toEqual([
@@ -257,7 +260,7 @@ describe("failure reports of the lease simulation", () => {
     expect([...kinds].sort()).toEqual(["cut", "drift"]);
   });
 
-  test("failing lease plan shrinks to fewer servers if it still fails with them", async () => {
+  test("a failing lease simulation is shrunk to fewer servers if it still fails with them", async () => {
     const canaryViolation = { invariant: "canary", seen: "it sings", atMs: 4_000 };
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
@@ -271,7 +274,7 @@ describe("failure reports of the lease simulation", () => {
     expect(shrunk?.plan.faults).toMatchObject([{ kind: "pause", node: 0 }]);
   });
 
-  test("lease failure report shows the invariant, the plan and the replay command", () => {
+  test("a failed lease simulation reports the invariant, the plan and the replay command", () => {
     expect(text).toContain("breaks a rule: a name has at most one holder");
     expect(text).toContain("npm run sim -- --workload leases --seed calm\n");
     expect(report && formatReport(report, "found.json")).toContain(
@@ -280,7 +283,7 @@ describe("failure reports of the lease simulation", () => {
     expect(report && parseLeasePlan(formatPlan(report.plan))).toEqual(report?.plan);
   });
 
-  test("lease failure report has a diagram column for each node and server", () => {
+  test("the diagram of a failed lease simulation has a column for each node and server", () => {
     expect(text).toMatch(/^ +ms {2}n0 +n1 +s0 +s1 +s2$/m);
     expect(text).toMatch(/fault: cut n\d – s\d, for \d+ ms$/m);
     expect(text).toMatch(/▶ .* n\d → s\d {2}acquire x \(claim \d+\)$/m);
@@ -291,12 +294,12 @@ describe("failure reports of the lease simulation", () => {
     expect(text).not.toMatch(/^ +-\d.*(takes part|keeps out)/m);
   });
 
-  test("lease failure diagram renders as SVG", () => {
+  test("the diagram of a failed lease simulation renders as SVG", () => {
     const svg = report === undefined ? "" : diagramToSvg(report.diagram);
     expect(svg).toMatch(/^<svg [\s\S]*>s2<\/text>[\s\S]*<\/svg>$/);
   });
 
-  test("lease failure diagram marks paused nodes and unavailable servers", async () => {
+  test("the diagram of a failed lease simulation marks paused nodes and unavailable servers", async () => {
     const tier: Tier<LeasePlan> = {
       ...TIERS.leases,
       shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },

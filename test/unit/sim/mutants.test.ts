@@ -18,21 +18,21 @@ describe("planted bugs", () => {
   });
   afterAll(() => rm(folder, { recursive: true }));
 
-  test("planting a bug fails if the text to replace is missing from the source", async () => {
+  test("mutation testing fails if the text to replace is missing from the source", async () => {
     const edit = { file: "src/machine/node-machine.ts", find: "there is no such line", replace: "" };
     await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow(
       MutantDoesNotApplyError,
     );
   });
 
-  test("planting a bug fails if the text to replace occurs more than once", async () => {
+  test("mutation testing fails if the text to replace occurs more than once", async () => {
     const edit = { file: "src/machine/node-machine.ts", find: "this.#now", replace: "" };
     await expect(bundleMutant({ ...CANARY, edits: [edit] }, "child", folder)).rejects.toThrow(
       MutantDoesNotApplyError,
     );
   });
 
-  test("planting a bug fails if the simulator does not load the target file", async () => {
+  test("mutation testing fails if the simulator does not load the mutated file", async () => {
     const file = "tools/demo/main.ts";
     // Search for the file's entire content, which always occurs exactly once.
     const find = await readFile(new URL(`../../../${file}`, import.meta.url), "utf8");
@@ -41,21 +41,21 @@ describe("planted bugs", () => {
     ).rejects.toThrow(`${file} is no part of the simulator`);
   });
 
-  test("every planted bug applies to the source and lists the invariants that detect it", async () => {
+  test("every bug injected for mutation testing still applies to the source", async () => {
     for (const mutant of [...MUTANTS, ...SURVIVORS]) {
       expect(mutant.detectedBy).not.toEqual([]);
       expect((await mutate(mutant)).size).toBeGreaterThan(0);
     }
   });
 
-  test("simulator detects a planted bug that always throws with the first seed", async () => {
+  test("simulator needs only one seed to detect an injected bug that always throws", async () => {
     const finding = await detectMutant(CANARY, folder, { seeds: 1, untilFound: true });
     expect(finding.found).toMatchObject({ seed: expect.any(Number), invariant: "no machine throws" });
     expect(errorsOf(finding)).toEqual([]);
   });
 
   test.each(MUTANTS.filter(({ plan }) => plan !== undefined).map((mutant) => [mutant.name, mutant] as const))(
-    "saved simulation plan detects the planted bug: %s",
+    "a saved simulation plan detects the injected bug: %s",
     async (_name, mutant) => {
       const plan = await readFile(new URL(`../../sim/regressions/${mutant.plan}`, import.meta.url), "utf8");
       const bundle = await bundleMutant(mutant, "simulate", folder);
@@ -64,7 +64,7 @@ describe("planted bugs", () => {
     },
   );
 
-  test("mutation test report gives the replay command for a seed that fails without a planted bug", () => {
+  test("mutation test report gives the replay command for a seed that fails on unmodified code", () => {
     const finding: DetectionResult = {
       mutant: CANARY,
       found: undefined,
@@ -77,7 +77,7 @@ describe("planted bugs", () => {
     expect(errorsOf(leaseFinding).at(-1)).toContain("npm run sim -- --workload leases --seed mutants:7");
   });
 
-  test("mutation test summary counts the planted bugs that are known to go undetected", () => {
+  test("mutation test summary counts the injected bugs that are known to go undetected", () => {
     const missed: DetectionResult = {
       mutant: CANARY,
       found: undefined,

@@ -53,7 +53,7 @@ async function violatedInvariant(plan: Plan): Promise<string | undefined> {
 }
 
 describe("full-node simulation", () => {
-  test("full-node simulation violates no invariant on generated plans", async () => {
+  test("simulating complete nodes violates no invariant in randomly generated scenarios", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
       const { violation, coveragePoints } = await runShellSeed(generateShellPlan(`shell ${seed}`));
@@ -65,7 +65,7 @@ describe("full-node simulation", () => {
       expect(reached.get(point), point).toBeGreaterThanOrEqual(SEEDS / 6);
   });
 
-  test("full-node plans contain the state machine plan of the same seed and stay lossless if it is", () => {
+  test("a simulation of complete nodes includes the operations and faults of the protocol-only one with the same seed", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
       const [plan, more] = [generate(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
@@ -80,14 +80,14 @@ describe("full-node simulation", () => {
     }
   });
 
-  test("generated full-node plans are unchanged after formatting and parsing", () => {
+  test("generated simulation plans for complete nodes are unchanged after formatting and parsing", () => {
     for (let seed = 1; seed <= repeated(50); seed += 1) {
       const plan = generateShellPlan(`short ${seed}`);
       expect(parsePlan(formatPlan(plan))).toEqual(plan);
     }
   });
 
-  test("full-node simulation runs takeover, conditional unregister, update and bulk join operations", async () => {
+  test("simulating complete nodes exercises takeover, conditional unregister, update and bulk join", async () => {
     const operations: Plan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },
@@ -114,14 +114,14 @@ describe("full-node simulation", () => {
   });
 
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
-    "full-node simulation passes the regression plan %s",
+    "simulating complete nodes passes the saved regression scenario %s",
     async (file) => {
       const { violation } = await runShellSeed(parsePlan(readFileSync(join(regressions, file), "utf8")));
       expect(violation).toBe(undefined);
     },
   );
 
-  test("full-node simulation gives the same result for a seed with and without tracing", async () => {
+  test("simulating complete nodes gives the same result for a seed with and without tracing", async () => {
     const hashes = new Set<string>();
     for (const seed of ["a", "b", "c"]) {
       const plan = generate(seed);
@@ -234,7 +234,7 @@ describe("failure reports of the full-node simulation", () => {
     });
   });
 
-  test("full-node failure report shows the minimal plan, the replay command and a diagram", async () => {
+  test("a failed simulation of complete nodes reports the minimal plan, the replay command and a diagram", async () => {
     const report = await buildFailureReport(largePlan, TIERS.shell);
     if (report === undefined) throw new Error("it does not fail");
     const { plan } = report;
@@ -252,7 +252,7 @@ describe("failure reports of the full-node simulation", () => {
   });
 });
 
-test("full-node simulation trace shows received and lost frames, faults, operations and events", async () => {
+test("the trace of a simulation of complete nodes shows frames, faults, operations and events", async () => {
   const lines: TraceLine[] = [];
   const asked: Plan["operations"] = [
     { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },

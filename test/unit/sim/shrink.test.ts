@@ -81,12 +81,12 @@ describe("simulator reports violations", () => {
 });
 
 describe("shrinking a failing plan", () => {
-  test("shrinker removes all operations and faults if the failure needs none", async () => {
+  test("shrinking a failed simulation removes all operations and faults if the failure needs none", async () => {
     const shrunk = await shrink(generate("empty"), tierWith(ALWAYS_FAILS));
     expect(shrunk?.plan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
   });
 
-  test("shrinker keeps only the operation and fault that cause the failure", async () => {
+  test("shrinking a failed simulation keeps only the operation and fault that cause the failure", async () => {
     const shrunk = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(shrunk?.result.violation?.invariant).toBe("canary");
     expect(shrunk?.plan.operations).toEqual([
@@ -96,7 +96,7 @@ describe("shrinking a failing plan", () => {
     expect(shrunk?.plan.processes).toBe(1);
   });
 
-  test("shrinker removes unneeded nodes and renumbers the rest", async () => {
+  test("shrinking a failed simulation removes unneeded nodes and renumbers the rest", async () => {
     const needsBoth = {
       invariants: [
         (world: World): Invariant => ({
@@ -131,19 +131,19 @@ describe("shrinking a failing plan", () => {
     ]);
   });
 
-  test("shrinker produces the same plan every time", async () => {
+  test("shrinking a failed simulation produces the same plan every time", async () => {
     const first = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(first).toBeDefined();
     expect((await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.plan).toEqual(first?.plan);
   });
 
-  test("shrinker stays within maxRuns", async () => {
+  test("shrinking a failed simulation stays within its limit on runs", async () => {
     expect(
       (await shrink(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))?.runs,
     ).toBeLessThanOrEqual(10);
   });
 
-  test("shrinker keeps only plans that violate the original invariant", async () => {
+  test("shrinking a failed simulation keeps only plans that violate the original invariant", async () => {
     const other = {
       invariants: [
         (world: World): Invariant => ({
@@ -157,7 +157,7 @@ describe("shrinking a failing plan", () => {
     expect(shrunk?.plan.faults).toHaveLength(1);
   });
 
-  test("shrinker returns undefined for a plan that passes", async () => {
+  test("shrinking a simulation that passes returns undefined", async () => {
     expect(await shrink(largePlan(), tierWith({ invariants: [] }))).toBeUndefined();
   });
 });

@@ -32,7 +32,7 @@ test("merged summaries of a split seed range equal the summary of the whole rang
   expect(shares.summary(0)).toEqual(whole);
 });
 
-test("runMany runs no seeds when its signal is already aborted", async () => {
+test("a batch of simulations runs no seeds when its abort signal has already fired", async () => {
   const ended = new AbortController();
   ended.abort();
   const clock = new VirtualClock();
@@ -41,7 +41,7 @@ test("runMany runs no seeds when its signal is already aborted", async () => {
 });
 
 test.each(Object.values(TIERS))(
-  "simulator tier $name lists no coverage point twice",
+  "the $name simulation has no duplicates in its list of code paths to cover",
   ({ expectedCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
     if (name === "network") expect(expectedCoveragePoints).toHaveLength(2);
@@ -50,7 +50,7 @@ test.each(Object.values(TIERS))(
   },
 );
 
-test("simulator counts a fault as effective only if it affects the run", () => {
+test("simulator counts an injected fault only if it affects the run", () => {
   const of = (faults: Plan["faults"]) => runSeed({ ...generate("felt"), ...QUIET, faults }).effective;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);

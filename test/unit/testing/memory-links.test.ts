@@ -37,7 +37,7 @@ function connect(name: string, options: Parameters<MemoryNetwork["bus"]>[1], ...
 describe("a simulated link between servers", () => {
   const [EAST, WEST] = [{ serverId: "east" }, { serverId: "west" }];
 
-  test("a simulated server link queues each direction separately, and does not delay local frames", () => {
+  test("a simulated link between servers queues each direction separately", () => {
     network.linkServers("east", "west", { ...SLOW, delayMs: 500 });
     const [a, b, c] = [connect("a", EAST, "a"), connect("b", EAST, "b"), connect("c", WEST, "c")];
     a.publish("c", FRAME);
@@ -48,7 +48,7 @@ describe("a simulated link between servers", () => {
     expect(seen).toEqual(["b at 0", "c at 600", "a at 600", "c at 700"]);
   });
 
-  test("a simulated server link carries a broadcast once, and only if it has a subscriber", () => {
+  test("a simulated link between servers carries a broadcast once, and only if it has a subscriber", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     for (const name of ["b", "c"]) connect(name, WEST, "all");
@@ -59,7 +59,7 @@ describe("a simulated link between servers", () => {
     expect(link.sentBytes).toBe(100);
   });
 
-  test("a simulated server link holds frames until all its stalls have ended", () => {
+  test("a simulated link between servers holds frames until all overlapping stalls have ended", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     connect("b", WEST, "b");
@@ -73,7 +73,7 @@ describe("a simulated link between servers", () => {
     expect(seen).toEqual(["b at 1100", "b at 1200"]);
   });
 
-  test("a broken simulated server link drops frames, and probes find no responders", () => {
+  test("a simulated link between servers drops frames while it is broken", () => {
     const link = network.linkServers("east", "west", SLOW);
     const a = connect("a", EAST);
     connect("b", WEST, "b");
@@ -90,7 +90,7 @@ describe("a simulated link between servers", () => {
     expect(network.effects.lostToCut).toBe(2);
   });
 
-  test("a simulated server link reports a dead node only after delivering its last frames", () => {
+  test("a simulated link between servers reports a dead node only after delivering its last frames", () => {
     network.linkServers("east", "west", { delayMs: 500 });
     const [a, b] = [connect("a", { ...EAST, ...SLOW }, "a"), connect("b", WEST, "b")];
     a.publish("b", FRAME);

@@ -36,7 +36,7 @@ describe("the resolver-under-test example", () => {
 });
 
 describe("simulate", () => {
-  test("a simulated strict name never has two holders when its holder is killed, paused or cut off", async () => {
+  test("a lease-backed name never has two holders in a simulation that kills, pauses or isolates its holder", async () => {
     let handedOn = 0;
     await simulate({
       seeds: 8,
@@ -115,7 +115,7 @@ describe("simulate", () => {
     });
   });
 
-  test("simulation.settle ignores the retries of a singleton's standby nodes", async () => {
+  test("waiting for a simulation to become idle ignores the retries of a singleton's standby nodes", async () => {
     await simulate({
       seeds: 1,
       nodes: 5,
@@ -131,7 +131,7 @@ describe("simulate", () => {
     });
   });
 
-  test("simulation.settle waits for other requests of a singleton's standby node", async () => {
+  test("waiting for a simulation to become idle includes name requests made by a singleton's standby node", async () => {
     await simulate({
       seeds: 1,
       async workload(simulation) {
@@ -154,7 +154,7 @@ describe("simulate", () => {
   });
 
   test.each(["drain", "stop"] as const)(
-    "simulation.settle ignores a node that has called %s() itself",
+    "waiting for a simulation to become idle ignores a node that has called %s() itself",
     async (method) => {
       await simulate({
         seeds: 1,
@@ -309,7 +309,7 @@ describe("simulate", () => {
     });
   });
 
-  test("a node started during a simulated partition joins its listed side, or the unlisted nodes", async () => {
+  test("a node started during a simulated partition joins the side that lists it, or else the unlisted nodes", async () => {
     await simulate({
       seed: "newcomers",
       async workload(simulation) {

@@ -19,17 +19,20 @@ test.each([
   [undefined, true],
   ["a span", false],
   ["a span", true],
-])("call encoding preserves the trace span (%s) and the isImpatient flag (%s)", (span, isImpatient) => {
-  const encoded = userMessages.encode({ ...call, span, isImpatient });
-  expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
-});
+])(
+  "an encoded call keeps its optional trace span (%s) and its isImpatient flag (%s)",
+  (span, isImpatient) => {
+    const encoded = userMessages.encode({ ...call, span, isImpatient });
+    expect(userMessages.decodeAll(encoded)).toMatchObject([{ span, isImpatient }]);
+  },
+);
 
-test("call encoding preserves the isForOnStop flag when earlier optional fields are unset", () => {
+test("an encoded call keeps its last optional field when the earlier ones are unset", () => {
   const marked = { span: undefined, isImpatient: false, isForOnStop: true };
   expect(userMessages.decodeAll(userMessages.encode({ ...call, ...marked }))).toMatchObject([marked]);
 });
 
-test("a call without the isImpatient flag is encoded as in earlier versions", () => {
+test("a call without the newer optional fields is encoded as in earlier versions", () => {
   const encoded = userMessages.encode({ ...call, span: undefined, isImpatient: false });
   expect(Buffer.from(encoded).toString("hex")).toBe("995b010203c401c0c0c0c0c0");
 });

@@ -128,7 +128,7 @@ describe("invalid frames", () => {
     expect(drops).toEqual(["replayed", "replayed", "stale"]);
   });
 
-  test("replication frames may overtake user messages after a reconnect, but neither is accepted twice", () => {
+  test("replication frames are accepted even if they overtake user messages after a reconnect", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const user = sender.frame();
@@ -141,7 +141,7 @@ describe("invalid frames", () => {
     expect(drops).toEqual(["replayed", "replayed", "replayed"]);
   });
 
-  test("frames with a wrong cluster, version, recipient, sender or size are dropped with that cause", () => {
+  test("a frame with a wrong cluster, version, recipient, sender or size is dropped and the cause reported", () => {
     const { admit, drops } = makeGate();
     const sender = new Sender();
     const valid = sender.frame();
@@ -208,7 +208,7 @@ describe("invalid frames", () => {
 });
 
 describe("replay protection state per sender", () => {
-  test("a live peer's replay protection is never evicted by unknown senders", () => {
+  test("frames from unknown senders never evict the replay protection state of a live peer", () => {
     const up = new Set([other]);
     const { admit, drops, gate } = makeGate({ up, maxSenders: 10 });
     const sender = new Sender();

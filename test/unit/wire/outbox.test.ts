@@ -130,7 +130,7 @@ const bytes = (text: string): Uint8Array => Buffer.from(text);
 const repeated = (prelude: string): Stream => ({ family: 2, prelude: bytes(prelude) });
 
 describe("frames", () => {
-  test("outbox batches the messages of one event-loop turn into one frame per destination", () => {
+  test("outbox batches the messages of one event-loop iteration into one frame per destination", () => {
     const { counts, outbox, sent } = setUp();
     for (const text of ["1", "2", "3"]) {
       outbox.sendTo(b, USER, bytes(text));
@@ -169,7 +169,7 @@ describe("frames", () => {
     expect(sent()).toEqual(["b 1: 1", "c 2: 2", "all 3: 3 4", "scope 4: 5", "b 5: 6", "all 6: 7"]);
   });
 
-  test("outbox batches log entries per event-loop turn, but sends them before later user messages", () => {
+  test("outbox sends batched log entries before any later user message", () => {
     const { outbox, sent, write } = setUp();
     write("1");
     outbox.sendTo(b, STATE, bytes("2"));
@@ -230,7 +230,7 @@ describe("a bus with a small payload limit", () => {
     return { whole, largest: Math.max(...connection.published.map(({ data }) => data.length)) };
   };
 
-  test("outbox fragments a state message larger than the payload limit, and keeps its order", () => {
+  test("outbox splits a replication message that exceeds the payload limit into fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 2_048;
     for (const send of [
@@ -263,7 +263,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts.why).toEqual(["largeForOld"]);
   });
 
-  test("outbox still delivers buffered state when the payload limit shrinks before the flush", () => {
+  test("outbox still delivers buffered replication messages when the payload limit shrinks", () => {
     const { connection, outbox } = setUp();
     outbox.sendTo(b, STATE, clusterMessages.encode(scopeAnswer("before")));
     outbox.sendTo(b, STATE, large);
@@ -292,7 +292,7 @@ describe("a bus with a small payload limit", () => {
     expect(counts).toMatchObject({ userDropped: 1, why: ["large"] });
   });
 
-  test("outbox reports dropped state when the payload limit is too small even for fragments", () => {
+  test("outbox reports dropped replication messages when the payload limit is too small even for fragments", () => {
     const { connection, counts, outbox } = setUp();
     connection.maxPayload = 400;
     outbox.sendTo(b, STATE, large);
@@ -302,7 +302,7 @@ describe("a bus with a small payload limit", () => {
 });
 
 describe("while the bus is disconnected", () => {
-  test("while disconnected, outbox queues user messages in order, and drops and counts state messages", () => {
+  test("while disconnected, outbox queues user messages but drops replication messages", () => {
     const { connection, counts, outbox, sent } = setUp();
     outbox.sendTo(b, STATE, bytes("s1"));
     outbox.sendTo(b, USER, bytes("1"));
@@ -356,7 +356,7 @@ describe("while the bus is disconnected", () => {
     expect(sent()).toEqual(["b 2: 2", "b 4: 3", "b 5: 4", "b 6: 5"]);
   });
 
-  test("after a reconnect, outbox sends state at once, and user messages when peers are back", () => {
+  test("after a reconnect, outbox holds user messages until their target nodes are back", () => {
     const { connection, outbox, sent } = setUp();
     outbox.suspend();
     connection.epoch = 2;
@@ -385,7 +385,7 @@ describe("while the bus is disconnected", () => {
 });
 
 describe("limits.outboundBytes", () => {
-  test("outboundBytes counts buffered, queued and unconfirmed messages", async () => {
+  test("the outbound byte limit counts buffered, queued and unconfirmed messages", async () => {
     const { clock, connection, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(3_000));
     outbox.flush();
@@ -403,7 +403,7 @@ describe("limits.outboundBytes", () => {
     expect(() => outbox.checkRoom(USER, new Uint8Array(4_000), b)).not.toThrow();
   });
 
-  test("a full outbox keeps a bounded reserve for state messages", () => {
+  test("a full outbox keeps a bounded reserve for replication messages", () => {
     const { counts, outbox } = setUp(10_000);
     outbox.sendTo(b, USER, new Uint8Array(9_990));
     for (let index = 0; index < 3; index += 1) outbox.sendTo(b, STATE, new Uint8Array(1_000));
@@ -413,7 +413,7 @@ describe("limits.outboundBytes", () => {
     expect(counts.why).toEqual(["full"]);
   });
 
-  test("a nearly empty outbox accepts a state message larger than outboundBytes", () => {
+  test("a nearly empty outbox accepts a replication message larger than its byte limit", () => {
     const { connection, counts, outbox } = setUp(2_000);
     outbox.sendTo(b, STATE, new Uint8Array(5_000));
     outbox.flush();
@@ -436,7 +436,7 @@ describe("limits.outboundBytes", () => {
     await expect(outbox.confirm()).rejects.toThrow();
   });
 
-  test("outbox confirms light traffic periodically, and leaves no timer when closed", () => {
+  test("outbox periodically confirms delivery to the bus even when traffic is light", () => {
     const { clock, connection, outbox } = setUp();
     for (let index = 0; index < 5; index += 1) {
       outbox.sendTo(b, USER, bytes("x"));

@@ -5,7 +5,7 @@ import type { StrictNameEvent } from "../../../../src/node/strict/types.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("looking up the holder of a strict name", () => {
-  test("a lease lookup asks the holder's node if the servers' votes are inconclusive", async () => {
+  test("a lease lookup asks the holder's node if the lease servers' replies are inconclusive", async () => {
     const { failure, shells, start, store } = setUp("ask");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
@@ -22,7 +22,7 @@ describe("looking up the holder of a strict name", () => {
     expect(unclear).toMatchObject({ unclearName: "x" });
   });
 
-  test("a lease lookup finds no holder after a release, even if some servers still list one", async () => {
+  test("a lookup finds no holder for a released lease, even if some servers still list one", async () => {
     const { shells, start, store } = setUp("given back");
     const [a, b] = [await start("a"), await start("b")];
     store.cut(2, a.id);
@@ -34,7 +34,7 @@ describe("looking up the holder of a strict name", () => {
     expect(await shells.until(b.strictNames.lookup("x", { timeoutMs: 2 * TTL_MS }))).toBeUndefined();
   });
 
-  test("a refused lease request caches the current holder for whereis", async () => {
+  test("a refused lease request caches the current holder for later lookups", async () => {
     const { failure, shells, start } = setUp("hint of a refusal");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -42,7 +42,7 @@ describe("looking up the holder of a strict name", () => {
     expect(b.strictNames.whereis("x")).toMatchObject({ node: a.id, token: lease.token });
   });
 
-  test("strictNames.whereis returns the cached holder and the age of that entry", async () => {
+  test("looking up a lease-backed name returns the cached holder and the age of that entry", async () => {
     const { shells, start } = setUp("hint");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn(), { meta: new Map([[1, 2]]) }));
@@ -61,7 +61,7 @@ describe("looking up the holder of a strict name", () => {
     expect(b.strictNames.whereis("x")).toBeUndefined();
   });
 
-  test("a node always knows its own strict names, and emits an event when each ends", async () => {
+  test("a node always knows which lease-backed names it holds", async () => {
     const { shells, start } = setUp("own names");
     const a = await start("a", { limits: { watchQueue: 2 * MAX_CACHED_HOLDERS } });
     const process = a.spawn();
@@ -83,7 +83,7 @@ describe("looking up the holder of a strict name", () => {
     await watch.return();
   });
 
-  test("strictNames.watch yields the current state, then each change this node sees", async () => {
+  test("watching lease-backed names yields the current state, then each change that the node sees", async () => {
     const { shells, start } = setUp("watch");
     const [a, b] = [await start("a"), await start("b")];
     const first = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -114,7 +114,7 @@ describe("watching one strict name", () => {
     for await (const event of watch) events.push(event.kind);
   }
 
-  test("watchers of a strict name share three polls per TTL, and survive a lease server outage", async () => {
+  test("all watchers of a lease-backed name share three polls per lease TTL", async () => {
     const { cutAll, healAll, shells, start } = setUp("watches");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -152,7 +152,7 @@ describe("watching one strict name", () => {
     await another.return();
   });
 
-  test("a strict name watch keeps working while limits.pendingRequests is reached", async () => {
+  test("watching a lease-backed name keeps working while the limit on pending requests is reached", async () => {
     const { shells, start } = setUp("no room to look");
     const a = await start("a", { limits: { pendingRequests: 2 } });
     await shells.until(a.strictNames.register("x", a.spawn()));
@@ -175,7 +175,7 @@ describe("watching one strict name", () => {
 });
 
 describe("a message to a strict name", () => {
-  test("a message to a strict name reaches its holder, together with the fencing token", async () => {
+  test("a message to a lease-backed name reaches its holder, together with the fencing token", async () => {
     const { shells, start } = setUp("messages");
     const [a, b] = [await start("a"), await start("b")];
     const got: unknown[] = [];
@@ -204,7 +204,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([...each, ...each]);
   });
 
-  test("messages to a strict name stay in order, whether or not the holder is cached", async () => {
+  test("messages to a lease-backed name stay in order, whether or not the holder is cached", async () => {
     const { shells, start } = setUp("order");
     const [a, b] = [await start("a"), await start("b")];
     const got: unknown[] = [];
@@ -223,7 +223,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual(sent);
   });
 
-  test("a former holder never handles messages to a strict name, and calls find the new holder", async () => {
+  test("a former holder never handles messages sent to a lease-backed name", async () => {
     const { failure, shells, start } = setUp("stale");
     const [a, b, c] = [await start("a"), await start("b"), await start("c")];
     const got: unknown[] = [];
@@ -241,7 +241,7 @@ describe("a message to a strict name", () => {
     expect(got).toEqual([["old", 1]]);
   });
 
-  test("a call to a strict name reaches the new holder on the same node as the old one", async () => {
+  test("a call to a lease-backed name reaches the new holder if it runs on the old holder's node", async () => {
     const { shells, start } = setUp("next door");
     const [a, c] = [await start("a"), await start("c")];
     const [old, next] = [a.spawn(() => "old"), a.spawn(() => "next")];
@@ -252,7 +252,7 @@ describe("a message to a strict name", () => {
     expect(await shells.until(c.call({ strictName: "x" }, 2))).toBe("next");
   });
 
-  test("a message to an unknown strict name or invalid address is refused or counted as undelivered", async () => {
+  test("a message to an unknown lease-backed name or an invalid address is refused or counted as undelivered", async () => {
     const { failure, shells, start } = setUp("unknown");
     const a = await start("a");
     expect(await failure(a.call({ strictName: "x" }, 1))).toMatchObject({ missingName: "x" });

@@ -19,7 +19,7 @@ function setUp() {
   return { known, events };
 }
 
-test("the lease holder cache emits one event per new holder, and two for a replacement", () => {
+test("the lease holder cache emits one event for a first holder, and two when the holder changes", () => {
   const { known, events } = setUp();
   known.record(X, holder(1), 10);
   known.record(X, holder(1), 20);

@@ -28,7 +28,7 @@ describe("a lease", () => {
     await shells.until(released, 3_000);
   });
 
-  test("releasing and re-registering strict names in one event-loop turn takes two requests per server", async () => {
+  test("releasing and reacquiring many leases at once takes two requests per lease server", async () => {
     const { shells, start } = setUp("in turn");
     const a = await start("a");
     const register = (name: string) => a.strictNames.register(name, a.spawn());
@@ -93,7 +93,7 @@ describe("a lease", () => {
     expect(await failure(a.call({ strictName: "x" }, 1))).toBeInstanceOf(NoSuchNameError);
   });
 
-  test("a lease that cannot be renewed aborts its signal, then ends its process, by its expiry", async () => {
+  test("a process whose lease cannot be renewed is ended by the time the lease expires", async () => {
     const { cutAll, shells, start } = setUp("lost");
     const a = await start("a");
     const process = a.spawn();
@@ -120,7 +120,7 @@ describe("a lease", () => {
     expect(a.stats().leases).toMatchObject({ held: 0, lost: 1 });
   });
 
-  test("leases lost together are all aborted before any of their processes ends", async () => {
+  test("when several leases are lost together, all their signals abort before any process is ended", async () => {
     const { cutAll, shells, start } = setUp("together");
     const a = await start("a");
     const processes = [a.spawn(), a.spawn(), a.spawn()];
@@ -155,7 +155,7 @@ describe("a lease", () => {
   });
 
   test.each(["signal", "isHeld"])(
-    "after a stall, a lease's %s shows the expiry before the next message is handled",
+    "a lease that expired during a stall shows this in its %s property before the next message is handled",
     async (what) => {
       const { shells, start } = setUp(`stall ${what}`);
       const [a, b] = [await start("a"), await start("b")];
@@ -257,7 +257,7 @@ describe("a lease", () => {
   });
 
   test.each(["exit", "drain"])(
-    "queued lease requests are dropped on %s, and only those in flight are undone",
+    "queued lease requests are dropped without reaching the servers on %s",
     async (end) => {
       const { shells, start } = setUp(`many at ${end}`);
       const a = await start("a");

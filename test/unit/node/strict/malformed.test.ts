@@ -42,7 +42,7 @@ describe("a lease record that no node wrote", () => {
   });
 
   test.each(wrongs)(
-    "a lease record with %s in place of its holder makes lookups fail as indeterminate",
+    "a lease lookup fails with an unknown outcome if the stored record has %s in place of its holder",
     async (what, value) => {
       const fixture = setUp(`vote with ${what}`);
       const a = await fixture.start("a");

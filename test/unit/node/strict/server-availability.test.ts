@@ -3,7 +3,7 @@ import { NoQuorumError } from "../../../../src/kernel/errors.ts";
 import type { LeaseOpenOptions } from "../../../../src/lease/port.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
-test("strict names become available with default timeouts after the lease servers were idle", async () => {
+test("lease-backed names become available with default timeouts after the lease servers were idle", async () => {
   const { shells, start } = setUp("left alone");
   const a = await start("a");
   await shells.until(a.strictNames.register("x", a.spawn()));
@@ -37,7 +37,7 @@ test.each([
   ["onConnected", undefined],
   ["onConnectFailed", "(2 needed). The node is still connecting to 1. 2 cannot be reached."],
 ] as const)(
-  "a lease request waits until slow lease server connections report %s",
+  "a lease request waits until slow connections to the lease servers succeed or fail (%s)",
   async (outcome, message) => {
     const { failure, shells, start, store } = setUp("slow connections");
     const open = (options: LeaseOpenOptions) => {
@@ -55,7 +55,7 @@ test.each([
   },
 );
 
-test("waiting for a strict name times out after three lease TTLs by default", async () => {
+test("waiting for a lease-backed name times out after three lease TTLs by default", async () => {
   const { cutAll, shells, start } = setUp("defaults");
   const [a, b] = [await start("a"), await start("b", { limits: { registerMs: 1_000 } })];
   await shells.until(a.strictNames.register("x", a.spawn()));

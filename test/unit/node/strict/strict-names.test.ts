@@ -14,7 +14,7 @@ import { Shells } from "../../../support/shells.ts";
 import { setUp, TTL_MS } from "./fixture.ts";
 
 describe("strict names", () => {
-  test("a strict name has one holder at a time, and each new holder gets a higher token", async () => {
+  test("each new holder of a lease-backed name gets a higher fencing token", async () => {
     const { failure, shells, start } = setUp("one at a time");
     const [a, b] = [await start("a"), await start("b")];
     const [one, two] = [a.spawn(), b.spawn()];
@@ -39,7 +39,7 @@ describe("strict names", () => {
     expect(next.token).toBeGreaterThan(lease.token);
   });
 
-  test("the same strict name can be held separately in different scopes", async () => {
+  test("the same lease-backed name can be held separately in different scopes", async () => {
     const { shells, start } = setUp("scopes");
     const a = await start("a");
     const other = await shells.until(a.scope("other"));
@@ -51,7 +51,7 @@ describe("strict names", () => {
     expect(other.strictNames.whereis("x")).toMatchObject({ pid: two.pid, ageMs: 0 });
   });
 
-  test("using strict names without the leases option throws NoLeasesError", async () => {
+  test("using lease-backed names without configured lease servers throws NoLeasesError", async () => {
     const shells = new Shells("none");
     const node = await shells.start("a");
     const { strictNames } = node;
@@ -65,7 +65,7 @@ describe("strict names", () => {
     expect(node.stats().leases).toMatchObject({ servers: 0, reached: 0, needed: 0 });
   });
 
-  test("strict names can be registered only for live local processes", async () => {
+  test("lease-backed names can be registered only for live local processes", async () => {
     const { failure, start } = setUp("local");
     const [a, b] = [await start("a"), await start("b")];
     const dead = a.spawn();
@@ -85,7 +85,7 @@ describe("strict names", () => {
     expect(await failure(big)).toMatchObject({ limit: "metadataBytes" });
   });
 
-  test("strict name operations fail with NoQuorumError while a majority of servers is unreachable", async () => {
+  test("lease operations fail with NoQuorumError while a majority of servers is unreachable", async () => {
     const { cutAll, failure, healAll, shells, start } = setUp("no quorum");
     cutAll();
     const a = await start("a");
@@ -104,7 +104,7 @@ describe("strict names", () => {
     expect(a.stats().leases).toMatchObject({ reached: 3, held: 1, noQuorum: 3 });
   });
 
-  test("waiters get a strict name in the order in which they asked", async () => {
+  test("waiting processes get a lease-backed name in the order in which they asked", async () => {
     const { shells, start } = setUp("line");
     const nodes = [await start("a"), await start("b"), await start("c")];
     const [first] = nodes as [ClusterNode];
@@ -133,7 +133,7 @@ describe("strict names", () => {
     expect(order).toEqual([0, 1, 2, 3, 4, 5]);
   });
 
-  test("waiting for a strict name ends on timeout or abort, and leaves no state", async () => {
+  test("waiting for a lease-backed name ends on timeout or abort, and leaves no state", async () => {
     const { failure, shells, start } = setUp("waits");
     const [a, b] = [await start("a"), await start("b")];
     const lease = await shells.until(a.strictNames.register("x", a.spawn()));
@@ -160,7 +160,7 @@ describe("strict names", () => {
     expect(await shells.until(a.strictNames.lookup("x"))).toBeUndefined();
   });
 
-  test("limits.leases and limits.leaseWaiters bound held and awaited strict names", async () => {
+  test("a node limits how many leases it holds and how many it waits for", async () => {
     const { failure, shells, start } = setUp("bounds");
     const a = await start("a", { limits: { leases: 2, leaseWaiters: 1 } });
     const wait = (name: string): Promise<Lease> => a.strictNames.register(name, a.spawn(), { wait: true });

@@ -6,7 +6,7 @@ const NODES = 12;
 const SETTLING_MS = 20_000;
 const MEASURED_MS = 200_000;
 
-test("a node in the benchmark's mirrored cluster receives as many frames as in a fully simulated cluster", () => {
+test("the benchmark's simplified cluster model sends a node as many frames as a full simulation", () => {
   const whole = new MachineCluster({ seed: "idle" });
   whole.startMany(Array.from({ length: NODES }, (_, index) => `n${index}`));
   whole.run(SETTLING_MS);

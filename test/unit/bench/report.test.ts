@@ -61,7 +61,7 @@ describe("the benchmark report", () => {
     expect(less).toMatch(/≤ 2,000 reached; ≤ 0\.30 × missed/);
   });
 
-  test("the benchmark report does not check targets after a quick run, and says so", () => {
+  test("the benchmark report does not check performance targets after a quick run", () => {
     const report = reportOf([row], true);
     expect(report).not.toMatch(/reached|missed/);
     expect(report).toContain("it shows that the bench works, and judges nothing");

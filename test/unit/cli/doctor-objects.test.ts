@@ -20,14 +20,14 @@ const judged = (type: Partial<ObjectTypeView>, host: Partial<ObjectHostView> = {
     ({ level, what }) => `${level}: ${what}`,
   );
 
-test("the doctor reports no problem for objects that are running or moving", () => {
+test("the doctor command reports no problem for objects that are running or moving", () => {
   expect(judged({})).toEqual([]);
   expect(judged({}, { awaited: { shards: 2, forMs: 4_000 } })).toEqual([]);
   expect(judged({ strict: true }, { awaited: { shards: 2, forMs: 12_000 } })).toEqual([]);
   expect(judged({}, { failing: [{ key: "home", times: 2, reason: "busy" }] })).toEqual([]);
 });
 
-test("the doctor reports a type without a host, shards without an owner, and objects that cannot start", () => {
+test("the doctor command reports unhosted object types, unowned shards and objects that cannot start", () => {
   expect(judged({ hosts: [], missedBy: [WEB] })).toEqual([
     'warn: No node hosts objects of type "list". They were called by web-1.',
   ]);

@@ -31,7 +31,7 @@ async function start(seed: string, overrides: Partial<ObjectStore> = {}) {
   };
 }
 
-test("the doctor reports an unreachable store once, until it recovers", async () => {
+test("the doctor command reports an unreachable store once, until it recovers", async () => {
   const { call, findings, shells, store } = await start("unreachable");
   expect(await findings()).toEqual([]);
   store.refuse();
@@ -48,7 +48,7 @@ test("the doctor reports an unreachable store once, until it recovers", async ()
   expect(await findings()).toEqual([]);
 });
 
-test("the doctor reports a hanging store even if no object was called", async () => {
+test("the doctor command reports a hanging store even if no object was called", async () => {
   const { findings, store } = await start("hanging");
   store.stall();
   expect(await findings()).toEqual([
@@ -60,7 +60,7 @@ test.each([
   ["save", "save of [ab]"],
   // The first host has never loaded an object, so it passes the call on to the second.
   ["claim", "load of a, b"],
-])("the doctor reports a store that fails only at %s", async (method, request) => {
+])("the doctor command reports a store whose only failing operation is %s", async (method, request) => {
   const { call, findings } = await start("partly", {
     [method]: () => Promise.reject(new Error("read-only")),
   });
@@ -70,7 +70,7 @@ test.each([
   ]);
 });
 
-test("the doctor does not report damaged data as a store failure", async () => {
+test("the doctor command does not report damaged data as a store failure", async () => {
   const fail = () => Promise.reject(damaged("The folder x", "it is empty"));
   const { call, findings } = await start("damaged", { claim: fail, due: fail });
   await call();

@@ -22,7 +22,7 @@ const badIn = (seen: readonly RedisProbe[]): readonly string[] =>
     .map(({ level, what }) => `${level}: ${what}`);
 
 describe("the doctor", () => {
-  test("the doctor finds no problem with three healthy lease servers", () => {
+  test("the doctor command finds no problem with three healthy lease servers", () => {
     const report = evaluateProbes(["a", "b", "c"].map((address) => well(address)));
     expect(report.isUsed).toBe(true);
     expect(report.findings.map(({ level }) => level)).toStrictEqual(Array(6).fill("ok"));
@@ -81,22 +81,22 @@ describe("the doctor", () => {
       [well("a", { clock: { aheadMs: 61_000, withinMs: 10 } })],
       /^fail: The clock of Redis a is 61000 ms ahead/,
     ],
-  ])("the doctor finds %s", (_what, seen, finding) => {
+  ])("the doctor command finds %s", (_what, seen, finding) => {
     const all = badIn(seen);
     expect(all.filter((line) => finding.test(line))).toHaveLength(1);
   });
 
-  test("the doctor does not report clock skew that network delay could explain", () => {
+  test("the doctor command does not report clock skew that network delay could explain", () => {
     expect(badIn([well("a", { clock: { aheadMs: 1_200, withinMs: 300 } })]).join()).not.toContain("clock");
   });
 
-  test("the doctor treats lease servers as in use only if a majority has been used", () => {
+  test("the doctor command reports lease servers as in use only if a majority has been used", () => {
     const none = (address: string) => well(address, { state: "none" });
     expect(evaluateProbes([well("a"), none("b"), none("c")]).isUsed).toBe(false);
     expect(evaluateProbes([well("a"), well("b"), none("c")]).isUsed).toBe(true);
   });
 
-  test("the doctor suggests a fix for every problem that it reports", () => {
+  test("the doctor command suggests a fix for every problem that it reports", () => {
     const findings = [
       checkNodeVersion("v18.0.0"),
       ...checkRedisEncryption({ redis: ["redis://10.0.0.1"] }),
@@ -110,7 +110,7 @@ describe("the doctor", () => {
     for (const { level, remedy } of findings) expect([level === "ok", remedy ?? ""]).not.toContainEqual("");
   });
 
-  test("the doctor reads a NATS server's properties from its greeting", () => {
+  test("the doctor command reads a NATS server's properties from its greeting", () => {
     const address = { host: "a", text: "a:4222", tls: false };
     const greeting = { version: "2.10.1", max_payload: 1_048_576 };
     const levels = (more: object, tls = false): string =>
@@ -133,7 +133,7 @@ describe("the doctor", () => {
     ["128.0.0.1", false],
     ["127.0.0.1.example.com", false],
     ["redis", false],
-  ])("the doctor treats %s as a local address: %s", (host, is) => {
+  ])("the doctor command treats %s as a local address: %s", (host, is) => {
     expect(isLoopback(host)).toBe(is);
   });
 });

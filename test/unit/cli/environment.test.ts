@@ -21,7 +21,7 @@ describe("environment variables", () => {
     expect(readEnvironment(empty)).toStrictEqual(nothing);
   });
 
-  test("trailing newlines are stripped from environment variables, except the cluster name for compatibility", () => {
+  test("trailing newlines are stripped from all environment variables except the cluster name", () => {
     const variables = {
       ROLLCALL_CLUSTER: "shop\n",
       ROLLCALL_NODE: "web-1\n",
@@ -145,7 +145,7 @@ describe("leases", () => {
     [nats, "jetstream"],
     [{ ...redis, ...nats }, "redis"],
     [{ ...redis, ...nats, ROLLCALL_LEASES: "jetstream" }, "jetstream"],
-  ])("with the environment %j, leases for strict names are stored in %s", async (variables, kind) => {
+  ])("the environment variables %j select the lease store %s", async (variables, kind) => {
     const environment = readEnvironment(variables);
     expect(leaseKindOf(environment)).toBe(kind);
     // The host of the embedded bus keeps the leases, so no store has to be opened.
@@ -154,7 +154,7 @@ describe("leases", () => {
     expect(await openLeases(environment, false)).toBeUndefined();
   });
 
-  test("JetStream is not used for leases unless they are requested", async () => {
+  test("the CLI uses JetStream for leases only when configured to", async () => {
     expect(await openLeases(readEnvironment(nats), undefined)).toBeUndefined();
     expect(await openLeases(readEnvironment(redis), undefined)).toMatchObject({ kind: "redis" });
     const asked = readEnvironment({ ...nats, ROLLCALL_LEASES: "jetstream" });

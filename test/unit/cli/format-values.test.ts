@@ -46,7 +46,7 @@ describe("terminal output", () => {
     });
   });
 
-  test("terminal output stays bounded for a value with many shared parts", () => {
+  test("terminal output stays bounded for a value with many repeated references", () => {
     let value: unknown = ["x"];
     for (let count = 0; count < 18; count += 1) value = [value, value];
     const shown = formatJson(value);

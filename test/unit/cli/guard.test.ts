@@ -35,14 +35,14 @@ describe("the command watchdog", () => {
     expect(step("tick", at(9_901))).toStrictEqual([]);
   });
 
-  test("the watchdog follows the latest deadline, however late it arrives", () => {
+  test("the watchdog uses the newest lease deadline, however late the update arrives", () => {
     const { step } = startGuard();
     expect(step({ kind: "deadline", deadline: at(15_000) }, at(12_000))).toStrictEqual([]);
     expect(step("tick", at(12_000))).toStrictEqual([]);
     expect(step("tick", at(14_900))).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
   });
 
-  test("a new deadline does not cancel the watchdog's SIGTERM, but the command gets its grace period", () => {
+  test("a command keeps its grace period if its lease is renewed after the watchdog sent SIGTERM", () => {
     const { step } = startGuard();
     expect(step("tick", at(8_000))).toStrictEqual([signal("SIGTERM")]);
     step({ kind: "deadline", deadline: at(60_000) }, at(8_001));
@@ -50,7 +50,7 @@ describe("the command watchdog", () => {
     expect(step("tick", at(13_000))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("the watchdog sends SIGTERM when the name is lost, and SIGKILL by the grace period or the deadline", () => {
+  test("the watchdog sends SIGTERM and later SIGKILL to a command whose lease is lost", () => {
     const early = startGuard();
     expect(early.step("lost", at(1_000))).toStrictEqual([signal("SIGTERM")]);
     expect(early.step("tick", at(5_999))).toStrictEqual([]);
@@ -60,7 +60,7 @@ describe("the command watchdog", () => {
     expect(late.step("tick", at(9_900))).toStrictEqual([signal("SIGKILL")]);
   });
 
-  test("the watchdog also kills by the wall clock, because the monotonic clock stops during suspend", () => {
+  test("the watchdog kills a command whose lease expired while the machine was suspended", () => {
     const { step } = startGuard();
     const woken = at(1_000, WALL_MS + 3_600_000);
     expect(step("tick", woken)).toStrictEqual([signal("SIGTERM"), signal("SIGKILL")]);
@@ -78,7 +78,7 @@ describe("the command watchdog", () => {
     expect(startGuard().guard.nextTickMs(at(0))).toBe(250);
   });
 
-  test("the watchdog kills the command at once when the runner process is gone", () => {
+  test("the watchdog kills the command at once when the supervising process is gone", () => {
     expect(startGuard().step("runnerGone", at(1))).toStrictEqual([signal("SIGKILL")]);
   });
 
@@ -86,7 +86,7 @@ describe("the command watchdog", () => {
     expect(startGuard().step({ kind: "pass", signal: "SIGINT" }, at(1))).toStrictEqual([signal("SIGINT")]);
   });
 
-  test("the watchdog ends the rest of the process group when the command exits, and reports no lost lease", () => {
+  test("the watchdog ends the remaining processes in the group when the command exits", () => {
     const { step, guard } = startGuard();
     expect(step({ kind: "ended", code: 3, signal: null }, at(1))).toStrictEqual([
       signal("SIGKILL"),
@@ -99,16 +99,19 @@ describe("the command watchdog", () => {
   test.each<[string, GuardInput["kind"], number]>([
     ["the deadline", "tick", 8_000],
     ["a lost name", "lost", 1],
-  ])("the watchdog reports that %s ended the command, whatever its exit code", (_what, input, ms) => {
-    const { step } = startGuard();
-    step(input, at(ms));
-    expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
-      kind: "report",
-      end: { code: 0, signal: null, isLost: true },
-    });
-  });
+  ])(
+    "the watchdog reports a lost lease if %s ended the command, whatever its exit code",
+    (_what, input, ms) => {
+      const { step } = startGuard();
+      step(input, at(ms));
+      expect(step({ kind: "ended", code: 0, signal: null }, at(ms + 1))).toContainEqual({
+        kind: "report",
+        end: { code: 0, signal: null, isLost: true },
+      });
+    },
+  );
 
-  test("the watchdog does not start a command whose name is lost or about to be lost", () => {
+  test("the watchdog does not start a command whose lease is lost or about to expire", () => {
     const late = new Guard(TIMES, at(10_000));
     expect(late.step({ kind: "go" }, at(8_000))).toStrictEqual([]);
     expect(late.step({ kind: "tick" }, at(8_000))).toStrictEqual([signal("SIGTERM")]);

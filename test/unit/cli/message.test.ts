@@ -43,7 +43,7 @@ test.each([
   expect(looksLikeJson(text)).toBe(false);
 });
 
-test("a byte order mark in a CLI message is ignored before JSON, and kept before text", async () => {
+test("the CLI strips a byte order mark from a JSON message, but not from a text message", async () => {
   expect(await readMessage('\ufeff{"add":5}')).toEqual({ add: 5 });
   expect(parseMeta('\ufeff{"shard":3}')).toEqual({ shard: 3 });
   expect(await readMessage("\ufeffname;price")).toBe("\ufeffname;price");

@@ -6,7 +6,7 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
 import { partitionableBus } from "../../../tools/demo/partitionable-bus.ts";
 
-test("a cut-off node drops messages only from the other side, until the cut is healed", async () => {
+test("a partitioned node drops messages only from the other side, until the partition heals", async () => {
   const { bus, wire, messages } = await connected();
   const [friend, foe] = [subjectsOf("web.1"), subjectsOf("web.2")];
   const subjects = [

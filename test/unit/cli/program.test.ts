@@ -26,13 +26,13 @@ test("the CLI has exactly the commands that its reference documents", () => {
 });
 
 describe.each(commands.map((command) => [command.name(), command] as const))("%s", (name, command) => {
-  test("the command has a description, and examples in its help", () => {
+  test("the CLI command has a description, and examples in its help", () => {
     const help = helpOf(command);
     expect(command.description()).not.toBe("");
     expect(help).toMatch(new RegExp(`Examples:\n  \\$ rollcall ${name}`));
   });
 
-  test("every option of the command is in the CLI reference", () => {
+  test("every option of the CLI command is documented in the reference", () => {
     // A command's entry in the reference ends at the next command or heading.
     const entry = new RegExp(`\n(?:- )?\`rollcall ${name}\\b([\\s\\S]*?)(?=\n(?:##|- \`rollcall ))`);
     const [, section = ""] = entry.exec(REFERENCE) ?? [];
@@ -53,7 +53,7 @@ test.each<[unknown, number]>([
   expect(exitCodeOf(error)).toBe(code);
 });
 
-test("a signal gives the conventional shell exit code", () => {
+test("the CLI exits with the conventional shell exit code for a signal", () => {
   expect([exitCodeOfSignal("SIGINT"), exitCodeOfSignal("SIGTERM")]).toStrictEqual([130, 143]);
 });
 

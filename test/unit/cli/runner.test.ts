@@ -68,18 +68,18 @@ describe("the singleton runner", () => {
     expect(harness.at(6, { kind: "withdrawn" })).toStrictEqual([exit(143)]);
   });
 
-  test("the singleton runner releases a name granted during cancellation, and starts nothing", () => {
+  test("the singleton runner releases a name that is granted while it is being cancelled", () => {
     const harness = new RunnerHarness();
     harness.at(5, { kind: "signal", signal: "SIGINT" });
     expect(harness.at(6, { kind: "granted", deadline })).toStrictEqual([{ kind: "release" }]);
     expect(harness.at(7, { kind: "released" })).toStrictEqual([exit(130)]);
   });
 
-  test("the singleton runner exits with the exit code of a refused registration", () => {
+  test("the singleton runner exits with the error's exit code when its name registration is refused", () => {
     expect(new RunnerHarness().at(1, { kind: "refused", exitCode: 5 })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner reports a lost name once, and exits with 5 after the command ends", () => {
+  test("the singleton runner exits with code 5 after it loses its name and its command ends", () => {
     const harness = new RunnerHarness().running();
     expect(harness.at(5, { kind: "lost" })).toStrictEqual([{ kind: "sayLost" }, tell({ kind: "lost" })]);
     expect(harness.at(6, { kind: "lost" })).toStrictEqual([]);
@@ -93,7 +93,7 @@ describe("the singleton runner", () => {
     expect(harness.at(8, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner waits for a lost name again if configured to, but not after a signal", () => {
+  test("the singleton runner can be configured to wait for its name again after losing it", () => {
     const goesBack = new RunnerHarness(true).running();
     goesBack.at(5, { kind: "lost" });
     goesBack.ended(6, 0);
@@ -138,7 +138,7 @@ describe("the singleton runner", () => {
     expect(harness.at(10_462, { kind: "released" })).toStrictEqual([exit(5)]);
   });
 
-  test("the singleton runner kills the process group if the watchdog misses the grace period after a lost name", () => {
+  test("the singleton runner kills the command itself if the watchdog fails to after the name is lost", () => {
     const harness = new RunnerHarness().running();
     harness.at(1_000, { kind: "lost" });
     expect(harness.at(6_499, { kind: "tick" })).toStrictEqual([]);

@@ -22,7 +22,7 @@ const FAILED: Summary = {
 };
 
 test.each(Object.values(TIERS))(
-  "simulator tier $name fails for missed coverage points only after enough seeds",
+  "the $name simulation fails for missing coverage only after enough seeds have run",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
     expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
@@ -36,7 +36,7 @@ test.each(Object.values(TIERS))(
 );
 
 test.each(Object.values(TIERS))(
-  "a failure in simulator tier $name is reported with the command that reproduces it",
+  "a failure in the $name simulation is reported with the command that reproduces it",
   (tier) => {
     expect(isFailure(FAILED, tier)).toBe(true);
     const text = summaryText(FAILED, tier);

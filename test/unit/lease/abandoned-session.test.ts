@@ -27,7 +27,7 @@ function isLostWithoutServer1(script: ScriptedQuorum): boolean {
 }
 
 test.each(["before", "after"])(
-  "a vote that arrives %s its session is abandoned does not grant the name",
+  "a server's vote that arrives %s the node abandons its session does not grant the lease",
   (when) => {
     const script = renewing();
     script.acquire("x");
@@ -42,7 +42,7 @@ test.each(["before", "after"])(
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a late vote %s", (_, isAbandoned) => {
+])("a lease server's late vote %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -55,7 +55,7 @@ test.each([
 test.each([
   ["does not keep a name held if its session was abandoned", true],
   ["keeps a name held if its session is alive", false],
-])("a vote added after the grant %s", (_, isAbandoned) => {
+])("a lease server's vote obtained after the name was granted %s", (_, isAbandoned) => {
   const script = renewing();
   script.acquire("x");
   script.grant(1, TOKEN);
@@ -82,7 +82,7 @@ test.each<[LeaseReply, boolean]>([
   [{ kind: "noSession" }, true],
   [{ kind: "failed", message: "busy" }, false],
 ])(
-  "a release in an abandoned session is confirmed only if the close succeeded (reply: %j)",
+  "a lease release in an abandoned session is confirmed only if closing the session succeeded (reply: %j)",
   (reply, confirmed) => {
     const script = renewing();
     script.acquire("x");
@@ -102,7 +102,7 @@ test.each<[LeaseReply, boolean]>([
   },
 );
 
-test("overdue releases do not end a session that a held name depends on", () => {
+test("unanswered lease releases do not end a session that another held lease depends on", () => {
   const script = new ScriptedQuorum(1);
   const inputs = Array.from({ length: MAX_PENDING_RELEASES + 3 }, (_, command) => {
     return {

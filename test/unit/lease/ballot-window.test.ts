@@ -2,7 +2,7 @@ import { expect, test } from "vitest";
 import { MAX_CONCURRENT_BALLOTS } from "../../../src/lease/limits.ts";
 import { type BallotSlot, BallotWindow } from "../../../src/lease/quorum/window.ts";
 
-test("ending a ballot slot twice frees only one slot", () => {
+test("finishing a lease vote twice frees only one concurrency slot", () => {
   const window = new BallotWindow();
   let running = 0;
   const enter = (): BallotSlot => window.enter(() => (running += 1), false);
@@ -19,7 +19,7 @@ test("ending a ballot slot twice frees only one slot", () => {
   expect(running).toBe(MAX_CONCURRENT_BALLOTS + 1);
 });
 
-test("urgent and prioritized ballots start first, and cancelled ballots never start", () => {
+test("urgent lease votes start before other queued votes", () => {
   const window = new BallotWindow();
   const started: number[] = [];
   const slots = [false, false, true, true, false].map((isUrgent, index) =>

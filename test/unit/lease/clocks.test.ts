@@ -60,7 +60,7 @@ describe("clocks", () => {
     expect(world.lost(a)).toEqual(["x"]);
   });
 
-  test("a holder loses its lease after a suspend even if its wall clock was set back before", () => {
+  test("a lease expires after a system suspend even if the holder's wall clock was set back earlier", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -92,7 +92,7 @@ describe("clocks", () => {
     expect(core.elapsedMs - before).toBeGreaterThan(995);
   });
 
-  test("a holder whose event loop stalled for a TTL finds its name lost before doing anything else", () => {
+  test("a holder whose event loop stalled for a TTL sees its lease as lost as soon as it resumes", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -121,7 +121,7 @@ describe("clocks", () => {
   });
 
   test.each([TTL_MS, -TTL_MS])(
-    "a server whose clock steps by %d ms starts a guard period, and no name gets a second holder",
+    "a lease server whose clock jumps by %d ms pauses granting, so no lease gets two holders",
     (byMs) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -155,7 +155,7 @@ describe("clocks", () => {
     expect(world.warnings()).toEqual([]);
   });
 
-  test("a server clock step too small for a guard period is still detected, and its votes are renewed", () => {
+  test("a lease server detects a clock jump that is too small to make it pause granting", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");

@@ -30,7 +30,7 @@ function registerWhileConnecting(servers: number[]): ScriptedQuorum {
 }
 
 test.each([0.9, 2])(
-  "a registration waits for connections that take %d times its usual wait for servers",
+  "a name registration waits for lease server connections that take %d times the usual timeout",
   (factor) => {
     const script = registerWhileConnecting([0, 1, 2]);
     // Clear the requests of the lost connections, so that later replies go to the new ones.
@@ -44,7 +44,7 @@ test.each([0.9, 2])(
   },
 );
 
-test("a registration fails as soon as too few connection attempts remain for a majority", () => {
+test("a name registration fails as soon as connecting to a majority of lease servers becomes impossible", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   run(script, 2 * WAIT_MS);
   report(script, "connectFailed", [0]);
@@ -53,13 +53,13 @@ test("a registration fails as soon as too few connection attempts remain for a m
   expect(script.effectsOf("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
 });
 
-test("a registration does not wait for connections to a minority of servers", () => {
+test("a name registration does not wait for connections to a minority of lease servers", () => {
   const script = registerWhileConnecting([0]);
   run(script, WAIT_MS);
   expect(script.effectsOf("refused")).toMatchObject([{ refusal: { kind: "noQuorum", connecting: 1 } }]);
 });
 
-test("a registration fails if the new connections stay silent", () => {
+test("a name registration fails if newly connected lease servers never answer", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   run(script, 2 * WAIT_MS);
   report(script, "connected", [0, 1, 2]);
@@ -70,7 +70,7 @@ test("a registration fails if the new connections stay silent", () => {
   ]);
 });
 
-test("servers that drop each new connection do not keep a registration waiting", () => {
+test("lease servers that drop every new connection do not keep a name registration waiting", () => {
   const script = registerWhileConnecting([0, 1, 2]);
   for (let round = 0; round < 5; round += 1) {
     run(script, 0.45 * WAIT_MS);

@@ -5,7 +5,7 @@ const TTL_MS = 10_000;
 
 describe("contention for one name", () => {
   test.each([3, 5])(
-    "16 contenders on %d servers each get the name in turn, without overlap or starvation",
+    "16 nodes competing on %d lease servers each get the lease, without overlap or starvation",
     (servers) => {
       const world = new LeaseScenario({ servers, nodes: 16, delayMs: [0.1, 0.6] });
       const holdings: { readonly index: number; readonly askedMs: number; readonly fromMs: number }[] = [];
@@ -53,7 +53,7 @@ describe("contention for one name", () => {
     },
   );
 
-  test("despite split votes, one non-waiting contender gets the name and the others find it taken", () => {
+  test("exactly one of several competing nodes gets a lease, even when the servers' votes are split", () => {
     for (let seed = 0; seed < 20; seed += 1) {
       const world = new LeaseScenario({ servers: 5, nodes: 16, seed: `split ${seed}`, delayMs: [0.1, 5] });
       const asked = world.nodes.map((node) => world.acquire(node, "x"));
@@ -121,7 +121,7 @@ describe("contention for one name", () => {
     expect(asked.endedMs - releasedMs).toBeLessThan(15);
   });
 
-  test("a waiter that gives up is removed from the queue", () => {
+  test("a node that stops waiting for a lease is removed from the wait queue", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const grant = world.take(a, "x");
@@ -154,7 +154,7 @@ describe("contention for one name", () => {
     }
   });
 
-  test("waiting for thousands of names costs few requests, and all are acquired soon after their holder crashes", () => {
+  test("waiting for thousands of leases needs only a few requests", () => {
     const world = new LeaseScenario({ nodes: 2 });
     const [a, b] = [world.node(0), world.node(1)];
     const names = Array.from({ length: 2_000 }, (_, index) => `x${index}`);

@@ -58,7 +58,7 @@ beforeEach(() => {
   nowMs += 1_000;
 });
 
-test("the next embedded host keeps each lease's holder and remaining time, and issues higher tokens", () => {
+test("a replacement embedded lease server keeps each lease's holder and remaining time", () => {
   const estate = former.end() ?? new Uint8Array();
   nowMs = 7;
   const next = host({ estate, ageMs: 20 });
@@ -74,7 +74,7 @@ test("the next embedded host keeps each lease's holder and remaining time, and i
   });
 });
 
-test("an embedded host stops answering after it has handed over its leases", () => {
+test("an embedded lease server stops answering after it has handed over its leases", () => {
   expect(lookUp(former)).toBeDefined();
   former.end();
   expect(lookUp(former)).toBeUndefined();
@@ -85,7 +85,7 @@ test("a lease handover is ignored if another host may have granted leases since"
   expect(lookUp(host({ estate, ageMs: SETTINGS.ttlMs / 2 }))).toMatchObject({ kind: "guarded" });
 });
 
-test("a handover from a host in its guard period leaves the next host in a guard period too", () => {
+test("an embedded lease server that is not yet allowed to grant passes that wait on to its successor", () => {
   const unsure = host(undefined);
   expect(lookUp(unsure)).toMatchObject({ kind: "guarded" });
   const estate = unsure.end() ?? new Uint8Array();
@@ -99,7 +99,7 @@ test.each([Buffer.from("?"), pack([]), pack([1, [["shop", 1]]])])(
   },
 );
 
-test("the embedded host ignores data that is not a lease request", () => {
+test("the embedded lease server ignores data that is not a lease request", () => {
   const note = { kind: "endGuard", guard: "1.1" } as const;
   const entry = { author: "a", number: 1, id: 1, configuration: "", mark: LOG_START, request: note };
   expect([Buffer.from("?"), encodeEntry(entry)].map((data) => former.answer(data))).toEqual([
@@ -108,7 +108,7 @@ test("the embedded host ignores data that is not a lease request", () => {
   ]);
 });
 
-test("the embedded host keeps leases separate per cluster, and when full serves only known clusters", () => {
+test("the embedded lease server keeps the leases of different clusters separate", () => {
   const kinds = Array.from(
     { length: 1_000 },
     (_, index) => ask(former, { kind: "status" }, `other${index}`)?.kind,
@@ -117,12 +117,12 @@ test("the embedded host keeps leases separate per cluster, and when full serves 
   expect(lookUp(former)?.kind).toBe("read");
 });
 
-test("the embedded host needs no guard period after a long pause, because it shares the nodes' clock", () => {
+test("the embedded lease server grants leases immediately after a long process pause", () => {
   nowMs += 10 * SETTINGS.ttlMs;
   expect(lookUp(former)).toEqual({ kind: "read", items: [{ kind: "none" }, { kind: "none" }] });
 });
 
-test("the next embedded host inherits its predecessor's uptime, so a new cluster need not wait", () => {
+test("a replacement embedded lease server inherits its predecessor's uptime", () => {
   const next = host({ estate: former.end() ?? new Uint8Array(), ageMs: 0 });
   expect(ask(next, { kind: "status" }, "new")).toMatchObject({ empty: true, upMs: 11_000 });
 });

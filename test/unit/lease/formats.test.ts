@@ -77,7 +77,7 @@ describe("snapshots of the lease log", () => {
   const partsBy = (author: string) =>
     encodeSnapshot(snapshotOf(new Uint8Array(2 * SNAPSHOT_PART_BYTES)), author) ?? [];
 
-  test("a replica restores every field from a snapshot, even during a guard period", () => {
+  test("a lease log replica restores every field from a snapshot", () => {
     const snapshot = snapshotOf(value);
     const [part = value] = encodeSnapshot(snapshot, "author") ?? [];
     const { bytes, ...read } = new SnapshotAssembler().take(part) ?? { ...snapshot, bytes: 0 };
@@ -90,17 +90,20 @@ describe("snapshots of the lease log", () => {
   test.each([
     [31, true],
     [32, false],
-  ])("a log reader that starts at %d can use a snapshot of entry 30: %s", (first, isUsable) => {
-    const reader = new LogReader(
-      new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
-      first,
-    );
-    for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
-      reader.take({ kind: "part", data, at: first, writtenMs: 0 });
-    expect(reader.hasFullState).toBe(isUsable);
-  });
+  ])(
+    "a lease log reader that starts at entry %d can use a snapshot taken at entry 30: %s",
+    (first, isUsable) => {
+      const reader = new LogReader(
+        new LeaseReplica({ ttlMs: 1_000, clockRateBound: 0, serverStepMs: 0 }, () => 0),
+        first,
+      );
+      for (const data of encodeSnapshot(snapshotOf(value), "author") ?? [])
+        reader.take({ kind: "part", data, at: first, writtenMs: 0 });
+      expect(reader.hasFullState).toBe(isUsable);
+    },
+  );
 
-  test("snapshot parts from several authors may interleave, up to a limit", () => {
+  test("snapshot parts from several nodes may interleave in the lease log, up to a limit", () => {
     const assembler = new SnapshotAssembler();
     const [oldest = [], ...others] = Array.from({ length: MAX_PARTIAL_SNAPSHOTS + 1 }, (_, index) =>
       partsBy(`${index}`),

@@ -29,7 +29,7 @@ const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimLe
 
 describe("servers in their guard period", () => {
   test.each(guardedStarts)(
-    "a command with a long timeout waits out the guard period of servers that %s",
+    "a lease request with a long timeout waits out the startup delay of servers that %s",
     (_, begin) => {
       const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
@@ -49,7 +49,7 @@ describe("servers in their guard period", () => {
   );
 
   test.each(guardedStarts)(
-    "a command with a short timeout fails at once during the guard period of servers that %s",
+    "a lease request with a short timeout fails at once during the startup delay of servers that %s",
     (_, begin) => {
       const world = new LeaseScenario({ nodes: 0 });
       const node = begin(world);
@@ -64,7 +64,7 @@ describe("servers in their guard period", () => {
     },
   );
 
-  test("a command does not wait out a guard period if a majority would still be unreachable", () => {
+  test("a lease request does not wait for a recovering server if a majority would still be unreachable", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
@@ -78,7 +78,7 @@ describe("servers in their guard period", () => {
     expect(asked.endedMs - beganMs).toBeLessThan(TTL_MS / 2);
   });
 
-  test("a command waits no longer than the announced guard period for servers that lost their data", () => {
+  test("a lease request waits no longer than the announced recovery time of servers that lost their data", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");

@@ -30,7 +30,7 @@ function heldName(index: number) {
   return { name: `x${index}`, claim: index + 1, token: 1, value: new Uint8Array() };
 }
 
-test("names that a server keeps refusing are retried at the next renewal, without delaying other names", () => {
+test("leases that a server keeps refusing are retried at the next renewal, without delaying other leases", () => {
   const { answer, held, links } = setUp();
   const asked: string[] = [];
   const attach = (isFree: (name: string) => boolean): void =>
@@ -53,7 +53,7 @@ test("names that a server keeps refusing are retried at the next renewal, withou
   expect(asked).toEqual([...refused]);
 });
 
-test("a server counts as needed if a name would be lost without its votes", () => {
+test("a lease server counts as essential if a held lease would lose its majority without that server", () => {
   const { held, links } = setUp();
   held.hold(heldName(0), 0b111, 0);
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
@@ -63,7 +63,7 @@ test("a server counts as needed if a name would be lost without its votes", () =
   expect(links.map((link) => held.dependsOn(link))).toEqual([false, false, false]);
 });
 
-test("a node stops requesting votes for a name that it has dropped", () => {
+test("a node stops requesting server votes for a lease that it no longer holds", () => {
   const { answer, core, held, links } = setUp();
   held.hold(heldName(0), 0b011, 0);
   held.hold(heldName(1), 0b011, 0);
@@ -83,7 +83,7 @@ test("a node stops requesting votes for a name that it has dropped", () => {
   ]);
 });
 
-test("a late vote counts only for the same claim in the current session", () => {
+test("a lease server's late vote counts only for the same acquisition in the current session", () => {
   const { core, held, links } = setUp();
   const third = links[2] ?? expect.unreachable();
   const isRedundant = () => !links.some((link) => held.dependsOn(link));

@@ -4,7 +4,7 @@ import { LeaseScenario } from "./scenario.ts";
 const TTL_MS = 10_000;
 
 describe("holder lookup", () => {
-  test("a lookup returns the holder and its token, or nothing for a free name", () => {
+  test("a lease lookup returns the holder and its fencing token, or nothing for a free name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     expect(world.holder(b, "x")).toBeUndefined();
@@ -16,7 +16,7 @@ describe("holder lookup", () => {
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
-  test("a lookup asks the holder directly when it cannot read a majority of its votes", () => {
+  test("a lease lookup asks the holder directly when no majority of servers confirms it", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -26,7 +26,7 @@ describe("holder lookup", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("a lookup is indeterminate when neither a majority of votes nor the holder can confirm it", () => {
+  test("a lease lookup is inconclusive when neither a majority of servers nor the holder can confirm it", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -67,7 +67,7 @@ describe("holder lookup", () => {
     }
   });
 
-  test("a lookup does not report a name as free when its votes move between servers during the read", () => {
+  test("a lease lookup does not report a held name as free when its votes move between servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -102,7 +102,7 @@ describe("holder lookup", () => {
     expect(world.holder(b, "x")).toBeUndefined();
   });
 
-  test("a lookup does not revive the votes of a cancelled registration", () => {
+  test("a lease lookup does not restore the server votes of a cancelled name registration", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     const letGo = [1, 2].map((server) => world.holdRequests(a, server));

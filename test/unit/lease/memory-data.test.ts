@@ -56,7 +56,7 @@ test("a lease session ends exactly at its expiry time", () => {
   expect(data.liveVote("held")).toBeUndefined();
 });
 
-test("expired sessions and votes are swept, and their tokens are never reused", () => {
+test("a lease server deletes expired sessions, and never reuses their fencing tokens", () => {
   const data = new ServerData();
   data.setSession(A, { connection: 1, expiresMs: Number.POSITIVE_INFINITY });
   ask(data, A, "kept");
@@ -98,7 +98,7 @@ test("a full wait queue accepts no new waiter until one has expired", () => {
   expect(queue.position(C, 1).ticket).toBe(WAITERS_PER_NAME);
 });
 
-test("waiters with equal queue tickets are ordered by session and claim, and a ticket is never lowered", () => {
+test("lease waiters with the same queue number are ordered by session and request id", () => {
   const queue = new WaiterQueue(() => true);
   for (const [session, claim, ticket] of [
     [B, 1, 5],

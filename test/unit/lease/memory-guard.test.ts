@@ -27,18 +27,18 @@ test.each([
   [0, "ready"],
   [SETTINGS.ttlMs / 2, "ready"],
   [SETTINGS.ttlMs / 2 + 1, "guarded"],
-])("a lease server whose clock moves by %d ms between two requests becomes %s", (ms, kind) => {
+])("a lease server whose clock moves by %d ms between two requests has the status %s", (ms, kind) => {
   expect(setUp().statusAfter(ms).kind).toBe(kind);
 });
 
-test("a guard period after a clock jump ends by itself, without needing a minimum token", () => {
+test("a lease server resumes granting by itself some time after a clock jump", () => {
   const { statusAfter } = setUp();
   expect(statusAfter(-1)).toMatchObject({ waitMs: GUARD_MS, ageMs: 0, needsFloor: false, empty: false });
   expect(statusAfter(400)).toMatchObject({ waitMs: GUARD_MS - 400, ageMs: 400 });
   expect([400, 199, 1].map((ms) => statusAfter(ms).kind)).toEqual(["guarded", "guarded", "ready"]);
 });
 
-test("a clock that goes back does not revive an expired session", () => {
+test("setting a lease server's clock back does not revive an expired session", () => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession });
@@ -46,7 +46,7 @@ test("a clock that goes back does not revive an expired session", () => {
   expect(ask({ kind: "renew", ...inSession }).kind).toBe("guarded");
 });
 
-test("renewals do not end a guard period that began during another one", () => {
+test("a lease server keeps its full recovery delay after a second clock jump, despite session renewals", () => {
   const { ask, statusAfter } = setUp();
   const inSession = { session: makeSessionId("a", 1), connection: 1 };
   ask({ kind: "open", ...inSession, session: makeSessionId("expires early", 1) });
@@ -58,7 +58,7 @@ test("renewals do not end a guard period that began during another one", () => {
   expect(ask({ kind: "renew", ...inSession })).toMatchObject({ kind: "kept", waitMs: GUARD_MS });
 });
 
-test("a restarted server with data is never treated as new, and its tokens never decrease", () => {
+test("a lease server that restarts with its data never issues lower fencing tokens", () => {
   const { server, statusAfter, recover } = setUp();
   server.restart(server.snapshot());
   expect(recover(5, true)).toMatchObject({ kind: "guarded", needsFloor: true, upMs: 0 });
@@ -75,7 +75,7 @@ test.each([
   ["confirm", "noSession"],
   ["release", "noSession"],
 ] as const)(
-  "renewing a session that only a request of kind %s could have extended gets the reply %s",
+  "renewing a lease session past its original expiry, after a request of type %s, gets the reply %s",
   (kind, expected) => {
     const { ask, statusAfter } = setUp();
     const inSession = { session: makeSessionId("a", 1), connection: 1 };

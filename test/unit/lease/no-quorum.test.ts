@@ -35,7 +35,7 @@ function setUp({ servers }: (typeof STORES)[number]): { world: LeaseScenario; no
 }
 
 test.each(STORES)(
-  "a command fails with no quorum after a third of the TTL when servers return errors ($servers)",
+  "a lease request fails with no quorum after a third of the TTL when servers return errors ($servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };
@@ -66,7 +66,7 @@ test.each(STORES)(
 );
 
 test.each(STORES)(
-  "a command fails with no quorum when servers are silent, even with a short timeout ($servers)",
+  "a lease request fails with no quorum when servers are silent, even with a short timeout ($servers)",
   (store) => {
     const { world, node } = setUp(store);
     const noQuorum = { kind: "noQuorum", reached: store.reached, needed: store.needed };

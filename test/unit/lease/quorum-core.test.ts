@@ -5,7 +5,7 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 
 const create = (owner = "a") => new QuorumCore({ owner, servers: 3, settings: DEFAULT_LEASE_SETTINGS });
 
-test("lease time counts each forward jump of the wall clock once, and neither rounding nor backward jumps", () => {
+test("the lease clock counts each forward jump of the wall clock once, and ignores backward jumps", () => {
   const core = create();
   const elapsed = [0, 2, 3, 3, -50, -40].map((aheadMs, step) => {
     core.updateClock({ monotonicMs: 100 * step, wallMs: 1_000 + 100 * step + aheadMs });
@@ -14,7 +14,7 @@ test("lease time counts each forward jump of the wall clock once, and neither ro
   expect(elapsed).toEqual([0, 100, 203, 303, 403, 513]);
 });
 
-test("a proposed token exceeds all valid tokens seen, and a broken clock cannot exhaust the token range", () => {
+test("a proposed fencing token exceeds all valid tokens seen so far", () => {
   const core = create();
   core.updateClock({ monotonicMs: 0, wallMs: 5 });
   const proposals = [1, 9_000, 6_000, MAX_TOKEN + 1, MAX_TOKEN].map((token) => {

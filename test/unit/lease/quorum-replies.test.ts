@@ -46,7 +46,7 @@ function refusals(script: ScriptedQuorum) {
 }
 
 describe("a held name", () => {
-  test("a name counts as held only for its own claim and token, and only until its sessions expire", () => {
+  test("a lease counts as held only until its server sessions expire", () => {
     const { script, claim } = holding();
     const holds = (query: object) =>
       script.machine.holds({ name: "x", claim, token: 50, ...query }, now(script));
@@ -66,7 +66,7 @@ describe("a held name", () => {
     expect(script.machine.allHeldForMs).toBe(Number.POSITIVE_INFINITY);
   });
 
-  test("a release completes once a majority has confirmed it", () => {
+  test("releasing a lease completes once a majority of servers has confirmed it", () => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim });
     const answers = SERVERS.map((server) => {
@@ -78,7 +78,7 @@ describe("a held name", () => {
     expect(script.effectsOf("released")).toEqual([{ kind: "released", command: 2, confirmed: true }]);
   });
 
-  test("a release completes unconfirmed if servers are late, and releasing another claim keeps the name", () => {
+  test("releasing a lease completes without confirmation if the servers answer too late", () => {
     const { script, claim } = holding();
     script.step({ kind: "release", command: 2, name: "x", claim: claim + 1 });
     expect(script.machine.size).toBe(1);
@@ -97,7 +97,7 @@ describe("a held name", () => {
     { next: ["p", "p", "p"], notified: [[], ["p"], ["p"]] },
     { next: ["p", "q", "p"], notified: [[], [], ["p", "q"]] },
   ])(
-    "a release notifies the next waiters $next once a majority or all servers have replied",
+    "releasing a lease notifies the waiting nodes $next only after enough servers have replied",
     ({ next, notified }) => {
       const { script, claim } = holding();
       script.step({ kind: "release", command: 2, name: "x", claim });
@@ -126,13 +126,16 @@ describe("inconclusive votes", () => {
     [{}, 1],
     [{ token: 49 }, 0],
     [{ claim: 999 }, 0],
-  ])("a node resolves a lookup that finds its own vote %j without sending a message", (difference, found) => {
-    const { script, claim } = holding();
-    lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
-    expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
-  });
+  ])(
+    "a lease lookup that finds the node's own vote %j is resolved without sending a message",
+    (difference, found) => {
+      const { script, claim } = holding();
+      lookUp(script, { ...RIVAL, session: makeSessionId("n1", 1), claim, token: 50, ...difference });
+      expect([script.effectsOf("ask").length, script.effectsOf("found").length]).toEqual([0, found]);
+    },
+  );
 
-  test("a holder's answer is ignored once its command has stopped waiting", () => {
+  test("a lease holder's answer is ignored if it arrives after the request stopped waiting", () => {
     const script = new ScriptedQuorum();
     lookUp(script, RIVAL);
     const question = script.effectsOf("ask")[0]?.question ?? 0;
@@ -146,19 +149,22 @@ describe("inconclusive votes", () => {
     [true, "taken"],
     [false, "timeout"],
     [undefined, "indeterminate"],
-  ])("a registration whose rival answers %s to a holder query ends as %s", (holds, kind) => {
-    const script = new ScriptedQuorum();
-    script.step(acquire(1, "x", false, 1));
-    script.vote(0, held(RIVAL));
-    script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
-    const question = script.effectsOf("ask")[0]?.question ?? 0;
-    if (holds !== undefined) script.step({ kind: "answer", question, holds });
-    script.grant(2, 10);
-    script.advance(1);
-    expect(refusals(script)).toMatchObject([{ kind }]);
-  });
+  ])(
+    "if the suspected holder answers %s when asked about a name, registering it ends as %s",
+    (holds, kind) => {
+      const script = new ScriptedQuorum();
+      script.step(acquire(1, "x", false, 1));
+      script.vote(0, held(RIVAL));
+      script.vote(1, { kind: "reserved", next: RIVAL.session, leftMs: 1, ticket: undefined, ahead: 0 });
+      const question = script.effectsOf("ask")[0]?.question ?? 0;
+      if (holds !== undefined) script.step({ kind: "answer", question, holds });
+      script.grant(2, 10);
+      script.advance(1);
+      expect(refusals(script)).toMatchObject([{ kind }]);
+    },
+  );
 
-  test("a name counts as free only if two reads in quick succession agree", () => {
+  test("a name counts as free only if two consecutive reads of the lease servers agree", () => {
     const script = new ScriptedQuorum();
     script.step({ kind: "lookup", command: 2, name: "x", timeoutMs: 60_000 });
     const found = [0, 1].map(() => {
@@ -168,7 +174,7 @@ describe("inconclusive votes", () => {
     expect(found).toEqual([0, 1]);
   });
 
-  test("votes add up only if they have the same owner, claim and token", () => {
+  test("lease servers' votes count toward one majority only if their owner, request and token match", () => {
     const votesWith = (other: Partial<Vote>) => tallyOf([RIVAL, { ...RIVAL, ...other }]).votes;
     const sessions: SessionId[] = [makeSessionId("rival", 2), makeSessionId("other", 1)];
     expect([...sessions.map((session) => ({ session })), { claim: 2 }, { token: 10 }].map(votesWith)).toEqual(
@@ -190,15 +196,18 @@ describe("a waiter", () => {
     [{ ahead: 2 }, POLL_MS.next + 2 * POLL_MS.perPlace],
     [{ ahead: 100 }, Math.ceil(renewEveryMs)],
     [{ leftMs: 200 }, 201],
-  ])("a waiter at queue position %j retries after %d ms, with its queue ticket", (position, afterMs) => {
-    const script = waiting(held(RIVAL, { ticket: 4, ...position }));
-    script.advance(afterMs - 1);
-    expect(script.open(0, "acquire")).toEqual([]);
-    script.advance(1);
-    expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
-  });
+  ])(
+    "a lease waiter at queue position %j retries after %d ms, keeping its queue number",
+    (position, afterMs) => {
+      const script = waiting(held(RIVAL, { ticket: 4, ...position }));
+      script.advance(afterMs - 1);
+      expect(script.open(0, "acquire")).toEqual([]);
+      script.advance(1);
+      expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ ticket: 4 }] } }]);
+    },
+  );
 
-  test("a waiter soon sends its highest queue ticket to all servers", () => {
+  test("a lease waiter sends its highest queue number to all servers without a long delay", () => {
     const script = waiting(
       held(RIVAL, { ticket: 7 }),
       held(RIVAL, { ticket: 2 }),
@@ -208,12 +217,12 @@ describe("a waiter", () => {
     expect(script.open(1, "acquire")).toMatchObject([{ request: { items: [{ ticket: 7 }] } }]);
   });
 
-  test("a waiter notifies the node for which the name is reserved", () => {
+  test("a lease waiter notifies the node that is first in the queue for a free name", () => {
     const script = waiting({ kind: "reserved", next: RIVAL.session, leftMs: 250, ticket: 2, ahead: 1 });
     expect(script.effectsOf("passOn")).toEqual([{ kind: "passOn", owner: "rival", name: "x" }]);
   });
 
-  test("a waiter does not miss its turn if it comes while a request is in flight", () => {
+  test("a lease waiter does not miss a wake-up that arrives while its request is in flight", () => {
     const script = waiting(held(RIVAL, { ticket: 1 }));
     for (let turn = 0; turn < 2; turn += 1) script.step({ kind: "yourTurn", name: "x" });
     script.vote(0, held(RIVAL, { ticket: 1 }));
@@ -234,7 +243,7 @@ describe("a waiter", () => {
   });
 });
 
-test("a registration fails and releases its votes when tokens are exhausted", () => {
+test("a name registration fails when no higher fencing token is available", () => {
   const script = new ScriptedQuorum();
   script.acquire("x");
   script.grant(0, 50);
@@ -243,7 +252,7 @@ test("a registration fails and releases its votes when tokens are exhausted", ()
   expect(SERVERS.map((server) => script.open(server, "release").length)).toEqual([1, 0, 0]);
 });
 
-test("a proposed token exceeds every token seen, but never the maximum", () => {
+test("a proposed fencing token exceeds every token seen, but never the maximum", () => {
   const script = new ScriptedQuorum(1);
   const proposalAfter = (token: number) => {
     script.acquire("x");
@@ -275,7 +284,7 @@ test("a server with different settings is reported once, and named in the error"
   ]);
 });
 
-test("lease commands from one state machine step share a request", () => {
+test("lease commands issued at the same moment are batched into one request", () => {
   const script = new ScriptedQuorum(1);
   script.step({ kind: "together", inputs: [acquire(1, "x"), acquire(2, "y")] });
   expect(script.open(0, "acquire")).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
@@ -321,7 +330,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
       script.reply(0, "renew", { kind: "kept", serverMs: script.nowMs, maxToken });
     },
   ],
-])("a token seen in %s raises the next proposed token", (_where, show) => {
+])("a fencing token seen in %s raises the next proposed token", (_where, show) => {
   const script = new ScriptedQuorum(1);
   show(script, 2 ** 50);
   script.step(acquire(2, "y"));
@@ -329,7 +338,7 @@ test.each<[string, (script: ScriptedQuorum, token: number) => void]>([
 });
 
 test.each(["sleeping", "queued for a ballot"])(
-  "a waiter that is %s starts its ballot ahead of other waiters when its turn comes",
+  "a lease waiter that is %s gets priority over other waiters once its name becomes free",
   (state) => {
     const script = new ScriptedQuorum(1);
     const others = Array.from({ length: MAX_CONCURRENT_BALLOTS + 1 }, (_, index) =>
@@ -345,7 +354,7 @@ test.each(["sleeping", "queued for a ballot"])(
   },
 );
 
-test("a late vote for a released registration does not count for the next one", () => {
+test("a server's late vote for a released lease does not count for the next acquisition", () => {
   const script = new ScriptedQuorum();
   script.acquire("x");
   for (const server of [0, 1]) script.grant(server, 50);
@@ -358,7 +367,7 @@ test("a late vote for a released registration does not count for the next one", 
   expect(script.effectsOf("lost")).toMatchObject([{ token: 51 }]);
 });
 
-test("a lease server that has disconnected no longer counts as never used", () => {
+test("a lease server is no longer considered brand new after it has disconnected", () => {
   const script = new ScriptedQuorum(3, false);
   const unused = {
     kind: "guarded",

@@ -17,7 +17,7 @@ const links = [
   {},
 ].map((link) => ({ ...link, connectAttempt: new ConnectAttempt() })) as unknown as ServerLink[];
 
-test("the quorum status counts each server once, and reports when the last guard period ends", () => {
+test("the quorum status counts each lease server once", () => {
   const refusing = { servers: 2, reason: "full" };
   expect(quorumOf(coreAt(100), links, 0)).toEqual({
     reached: 0,
@@ -30,7 +30,7 @@ test("the quorum status counts each server once, and reports when the last guard
   expect(quorumOf(coreAt(100), links, 3).refusing).toBeUndefined();
 });
 
-test("the quorum status expects a quorum once enough guard periods have ended", () => {
+test("the quorum status predicts a quorum for the time when enough servers will have recovered", () => {
   expect([1, 2, 3].map((missing) => quorumExpectedAtMs(links, missing))).toEqual([
     300,
     1_000,

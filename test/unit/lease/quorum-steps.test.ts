@@ -16,7 +16,7 @@ function reopen(script: ScriptedQuorum, server: number): void {
 }
 
 describe("the quorum state machine with scripted servers", () => {
-  test("a vote given to a session that has since ended does not count toward the majority", () => {
+  test("a lease server's vote does not count toward the majority once its session has ended", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -28,7 +28,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("a held name loses the vote of an ended session, even if a new session is open", () => {
+  test("a held lease loses a server's vote when that session ends, even if a new session is open", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -40,7 +40,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a new session that failed to regain a vote does not keep a name alive when another session expires", () => {
+  test("a new server session supports a held lease only after it has regained that server's vote", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     for (const server of [0, 1, 2]) script.grant(server, 50);
@@ -54,7 +54,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("lost")).toHaveLength(1);
   });
 
-  test("a server whose late vote has a different token is asked to store the held token", () => {
+  test("a lease server that votes late with a different fencing token is asked to store the holder's token", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);
@@ -64,7 +64,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(2, "attach")[0]?.request).toMatchObject({ items: [{ name: "x", token: 50 }] });
   });
 
-  test("differing tokens are confirmed only with votes of live sessions", () => {
+  test("a node does not use votes from ended sessions to settle on a fencing token", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -79,7 +79,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("granted")).toEqual([]);
   });
 
-  test("pending releases are resent first on each new connection until they are answered", () => {
+  test("unanswered lease releases are resent first on each new connection", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -92,7 +92,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(again[1]?.request).toMatchObject({ items: [{ name: "x", leave: true }] });
   });
 
-  test("the release of an earlier attempt is not resent after a later attempt, whose vote it would clear", () => {
+  test("an old lease release is not resent after a newer attempt to acquire the same name", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     const held = { kind: "held", vote, leftMs: 9_000, ticket: 1, ahead: 0 } as const;
@@ -110,7 +110,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release")).toHaveLength(1);
   });
 
-  test("after a split vote, a node retries at one server, and asks the others once that one grants", () => {
+  test("after a split vote on a lease, a node retries at one server before it asks the others", () => {
     const script = new ScriptedQuorum();
     const held = (owner: string) => {
       const vote = { session: makeSessionId(owner, 1), claim: 1, token: 9, value: new Uint8Array() };
@@ -128,7 +128,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(asked()).toEqual([0, 1, 2].filter((server) => server !== first));
   });
 
-  test("a failed ballot does not fail again on its timeout while a holder query is pending", () => {
+  test("a failed lease vote does not also time out while the node is querying the current holder", () => {
     const script = new ScriptedQuorum();
     const vote = { session: makeSessionId("n2", 1), claim: 1, token: 9, value: new Uint8Array() };
     script.acquire("x");
@@ -147,7 +147,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect([0, 1, 2].reduce((sum, server) => sum + script.open(server, "acquire").length, 0)).toBe(1);
   });
 
-  test("a node never treats servers that it has used as new, whatever uptime they report", () => {
+  test("a node never treats lease servers that it has used as new, whatever uptime they report", () => {
     const script = new ScriptedQuorum();
     script.advance(3_400);
     for (const server of [0, 1, 2]) {
@@ -183,7 +183,7 @@ describe("the quorum state machine with scripted servers", () => {
     );
   });
 
-  test("a lost reply stops blocking a server once a later request is answered", () => {
+  test("a node resumes using a lease server after a lost reply once a later request is answered", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.step({ kind: "cancel", command: 1 });
@@ -206,7 +206,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.open(0, "release").length).toBeGreaterThan(1);
   });
 
-  test("votes that arrive after their sessions have expired do not grant the name", () => {
+  test("server votes that arrive after their sessions have expired do not grant the lease", () => {
     const script = new ScriptedQuorum();
     script.advance(3_000);
     script.acquire("x");
@@ -231,7 +231,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(script.effectsOf("refused")).toEqual([]);
   });
 
-  test("concurrent ballots are limited, and queued ones start urgent first, then oldest first", () => {
+  test("concurrent lease votes are limited, and queued ones start by urgency and then by age", () => {
     const script = new ScriptedQuorum();
     const acquire = (command: number, wait: boolean): void =>
       script.step({
@@ -258,7 +258,7 @@ describe("the quorum state machine with scripted servers", () => {
     expect(began).toEqual(["x9001", `x${MAX_CONCURRENT_BALLOTS + 3}`, `x${MAX_CONCURRENT_BALLOTS + 2}`]);
   });
 
-  test("ballots that start together share requests, and each gets its own result", () => {
+  test("lease acquisitions that start together share requests, and each gets its own result", () => {
     const script = new ScriptedQuorum();
     const names = Array.from({ length: MAX_CONCURRENT_BALLOTS }, (_, index) => `x${index}`);
     for (const [index, name] of names.entries()) {
@@ -293,7 +293,7 @@ describe("the quorum state machine with scripted servers", () => {
     for (const { name, token } of granted) expect(token).toBe(1_000 + Number(name.slice(1)));
   });
 
-  test("a lost name is released at once, so that waiters need not wait for the session to expire", () => {
+  test("a node releases a lost lease at once, so that waiters need not wait for it to expire", () => {
     const script = new ScriptedQuorum();
     script.acquire("x");
     script.grant(0, 50);

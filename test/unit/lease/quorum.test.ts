@@ -42,7 +42,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.holds(world.node(0), grant)).toBe(true);
   });
 
-  test("a released name is free, and its next token is higher", () => {
+  test("a released name can be acquired again, with a higher fencing token", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
@@ -80,7 +80,7 @@ describe("a name held on a majority of lease servers", () => {
     expect([world.holds(a, other), world.lost(a), world.sent(a, "close")]).toEqual([true, [], 0]);
   });
 
-  test("a stalled node reports thousands of lost names first, then releases them in batches", () => {
+  test("a stalled node reports all of its lost leases before it releases them in batches", () => {
     const world = new LeaseScenario({ nodes: 1 });
     const a = world.node(0);
     const grants = takeMany(world, a, 2_000);
@@ -108,7 +108,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(a.machine.size).toBe(1_000);
   });
 
-  test("a name acquired while one server is down survives the loss of another after the first returns", () => {
+  test("a lease acquired while server A is down survives the loss of server B after A returns", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.cut(a, 2);
@@ -142,7 +142,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.sent(a, "attach")).toBe(0);
   });
 
-  test("all servers store the same token even if the node's wall clock is a year off", () => {
+  test("all lease servers store the same fencing token even if the node's wall clock is a year off", () => {
     const world = new LeaseScenario({ nodes: 3 });
     world.node(1).clock.stepWall(365 * 86_400_000);
     world.node(2).clock.stepWall(-365 * 86_400_000);
@@ -157,7 +157,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(new Set(tokens).size).toBe(4);
   });
 
-  test("when servers grant different tokens, the higher one is confirmed on a majority", () => {
+  test("when lease servers grant different fencing tokens, the higher one is stored on a majority", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);
@@ -176,7 +176,7 @@ describe("a name held on a majority of lease servers", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(second.token);
   });
 
-  test("a cancelled registration releases its votes", () => {
+  test("a cancelled name registration releases the server votes that it has collected", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");
@@ -188,7 +188,7 @@ describe("a name held on a majority of lease servers", () => {
 });
 
 describe("an unreachable majority", () => {
-  test("without a reachable majority, commands fail in time and report how many servers were reached", () => {
+  test("lease requests fail in time when no majority of servers is reachable", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.cut(a, 0);

@@ -14,7 +14,7 @@ describe("recovery from server data loss", () => {
     expect(world.warnings()).toEqual([]);
   });
 
-  test("all new lease servers become available even if most of their first recover requests are lost", () => {
+  test("brand-new lease servers become available even if most of their initialization requests are lost", () => {
     const world = new LeaseScenario({ nodes: 0 });
     const unheard = new Set([1, 2]);
     world.requestFilter = (_node, server, { request }) =>
@@ -27,7 +27,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "older", "lost"] as const)(
-    "a restarted server (data: %s) never gives a holder's vote to another node, and rejoins the quorum",
+    "a restarted lease server (data: %s) never grants a held lease to another node",
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -56,7 +56,7 @@ describe("recovery from server data loss", () => {
     },
   );
 
-  test("new tokens exceed the tokens that a restarted server has lost", () => {
+  test("new fencing tokens exceed the tokens that a restarted lease server has forgotten", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(86_400_000);
@@ -78,7 +78,7 @@ describe("recovery from server data loss", () => {
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
-  test("a held name regains its vote on a restarted server, whatever tokens that server has issued since", () => {
+  test("a held lease regains the vote of a restarted server, whatever tokens that server has issued since", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const grant = world.take(a, "x");
@@ -109,7 +109,7 @@ describe("recovery from server data loss", () => {
     ["all restart within one TTL", [0, 1, 2], "kept"],
     ["two of three lose their data", [0, 1], "lost"],
   ] as const)(
-    "lease servers refuse names and report why instead of resetting tokens when %s",
+    "lease servers refuse to grant names rather than reuse fencing tokens when %s",
     (_what, servers, data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
@@ -156,7 +156,7 @@ describe("recovery from server data loss", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("nodes collect the highest token for a restarted server only after its guard period", () => {
+  test("nodes determine the highest fencing token for a restarted server only after its recovery delay", () => {
     // Asking earlier could miss a token:
     // 1. Node a confirms a token at server 0.
     // 2. Server 0 restarts empty.
@@ -177,7 +177,7 @@ describe("recovery from server data loss", () => {
     expect([a, b, c].map((node) => world.take(node, `of ${node.owner}`)).length).toBe(3);
   });
 
-  test("a wall clock correction does not shorten a guard period", () => {
+  test("a wall clock correction does not shorten a restarted lease server's recovery delay", () => {
     const world = new LeaseScenario({ nodes: 2 });
     world.run(1_000);
     const askedMs: number[] = [];
@@ -197,7 +197,7 @@ describe("recovery from server data loss", () => {
     expect(askedMs.length).toBeLessThan(10);
   });
 
-  test("a server's guard period ends even if every node lives shorter than the period", () => {
+  test("a restarted lease server finishes recovering even if every node is short-lived", () => {
     const world = new LeaseScenario({ nodes: 1 });
     world.take(world.node(0), "x");
     world.restart(0, "kept");
@@ -252,7 +252,7 @@ describe("recovery from server data loss", () => {
   });
 
   test.each(["kept", "lost"] as const)(
-    "a single restarted server (data: %s) serves again after its guard period, with higher tokens",
+    "a single restarted lease server (data: %s) grants higher fencing tokens after its recovery delay",
     (data) => {
       const world = new LeaseScenario({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];
@@ -265,7 +265,7 @@ describe("recovery from server data loss", () => {
     },
   );
 
-  test("a server in its guard period does not count toward the quorum", () => {
+  test("a lease server that is still recovering does not count toward the quorum", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");

@@ -29,7 +29,7 @@ function item(name: string, claim: number): AcquireItem {
 }
 
 describe("vote requests", () => {
-  test("vote requests from one step are batched, and sent before a later release", () => {
+  test("simultaneous requests to acquire leases are batched, and sent before a later release", () => {
     const { link, sent } = setUp();
     const results: unknown[] = [];
     link.acquire(item("x", 1), (result) => results.push(result));
@@ -57,7 +57,7 @@ describe("vote requests", () => {
     ]);
   });
 
-  test("queued vote requests are not sent if their session has ended", () => {
+  test("queued requests to acquire a lease are not sent if their session has ended", () => {
     const { link, sent } = setUp();
     link.send(
       { kind: "release", session: link.session ?? ("" as never), connection: 1, items: [] },
@@ -81,7 +81,7 @@ describe("releases", () => {
       link.queueRelease({ name: `x${claim}`, claim, leave: true }, done);
   }
 
-  test("releases from one step are batched, and not resent while in flight", () => {
+  test("simultaneous lease releases are batched, and not resent while in flight", () => {
     const fixture = setUp();
     queueReleases(fixture, 2 * ITEMS_PER_REQUEST + 1);
     fixture.link.endStep();
@@ -92,7 +92,7 @@ describe("releases", () => {
     expect(fixture.sent()).toMatchObject([{ request: { kind: "release", items: [{ name: "y" }] } }]);
   });
 
-  test("a release is sent after earlier vote requests of its step, and before later ones", () => {
+  test("a lease release keeps its order among the acquire requests issued at the same moment", () => {
     const { link, sent } = setUp();
     const none = (): void => undefined;
     link.acquire(item("x", 1), none);
@@ -102,7 +102,7 @@ describe("releases", () => {
     expect(sent().map(({ request }) => request.kind)).toEqual(["acquire", "release", "acquire"]);
   });
 
-  test("a refused release is retried with the next release, not at once", () => {
+  test("a lease release that the server refuses is retried with the next release, not at once", () => {
     const { link, sent } = setUp();
     link.queueRelease({ name: "x", claim: 1, leave: false });
     link.endStep();
@@ -122,7 +122,7 @@ describe("releases", () => {
     expect(sent()).toMatchObject([{ request: { items: [{ name: "x" }, { name: "y" }] } }]);
   });
 
-  test("any number of releases may be in flight without ending the session", () => {
+  test("any number of lease releases may be in flight without ending the session", () => {
     const fixture = setUp();
     const { session } = fixture.link;
     queueReleases(fixture, 4 * MAX_PENDING_RELEASES);
@@ -131,7 +131,7 @@ describe("releases", () => {
     expect(fixture.link.isUsable).toBe(true);
   });
 
-  test("too many overdue releases end the session, and are dropped once the server confirms the close", () => {
+  test("a node closes its lease session when too many releases remain unanswered", () => {
     const fixture = setUp();
     const { link, pass, sent } = fixture;
     let gone = 0;
@@ -153,7 +153,7 @@ describe("releases", () => {
     expect(gone).toBe(MAX_PENDING_RELEASES + 2);
   });
 
-  test("overdue releases block new requests instead of ending a session that held names depend on", () => {
+  test("unanswered lease releases block new requests if the session cannot safely be closed", () => {
     const fixture = setUp({ isNeeded: true });
     const { link, pass, sent } = fixture;
     const { session } = link;
@@ -178,7 +178,7 @@ describe("releases", () => {
   });
 });
 
-test("a failed ballot's release is not resent after the same claim has won a vote", () => {
+test("the cleanup of a failed lease attempt is not resent after a retry has won the server's vote", () => {
   const { link, sent } = setUp();
   link.queueRelease({ name: "x", claim: 1, leave: false });
   link.endStep();

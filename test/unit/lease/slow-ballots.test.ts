@@ -17,7 +17,7 @@ test("each round of a lease vote has its own timeout", () => {
   expect(script.effectsOf("granted")).toMatchObject([{ token: 6 }]);
 });
 
-test("a retried ballot wins on high-latency servers", () => {
+test("a retried lease acquisition succeeds on high-latency servers", () => {
   const delayMs = 1_000;
   const world = new LeaseScenario({ settings: { ttlMs: 10_000 }, delayMs: [delayMs, delayMs + 10] });
   world.run(3 * guardMs);
@@ -30,7 +30,7 @@ test("a retried ballot wins on high-latency servers", () => {
   expect(world.sent(node, "acquire")).toBeGreaterThan(3);
 });
 
-test("a slow vote after a server's guard period does not fail the registration", () => {
+test("a slow vote from a lease server that has just recovered does not fail the name registration", () => {
   const roundTripMs = 1_000;
   const script = new ScriptedQuorum(1, false);
   const guardEndMs = script.nowMs + guardMs;

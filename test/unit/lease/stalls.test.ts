@@ -47,7 +47,7 @@ test("a refused lease request does not postpone the next renewal", () => {
   expect(script.open(0, "renew")).toHaveLength(1);
 });
 
-test("a server that accepts renewals during its guard period does not count as available", () => {
+test("a recovering lease server does not count as available just because it accepts renewals", () => {
   const world = new LeaseScenario();
   const a = world.node(0);
   const grant = world.take(a, "x");
@@ -58,7 +58,7 @@ test("a server that accepts renewals during its guard period does not count as a
   expect(a.machine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
 });
 
-test("a renewal is still sent when lookups have filled a stalled connection", () => {
+test("a lease renewal is still sent when lookups have filled a stalled connection", () => {
   const script = new ScriptedQuorum(1);
   for (let command = 1; command <= MAX_IN_FLIGHT; command += 1)
     script.step({ kind: "lookup", command, name: `x${command}`, timeoutMs: TTL_MS });
@@ -100,7 +100,7 @@ test("connection attempts stay frequent until leases have expired, and then back
   expect(Math.max(...pauses(10_000, 60_000))).toBeGreaterThan(2_000);
 });
 
-test("a new server that other nodes configured differently is reported as refusing", () => {
+test("a new lease server that other nodes configured differently is reported as refusing requests", () => {
   const script = new ScriptedQuorum(1, false);
   const guard = { guard: "g", waitMs: 5_000, needsFloor: true, empty: true, upMs: 0, ageMs: 0 };
   script.reply(0, "open", { kind: "guarded", ...guard });

@@ -33,7 +33,7 @@ function setUp() {
   return { execute, roundTrips, script, sessions };
 }
 
-test("a cold start with two recover requests leaves one session", () => {
+test("a node ends up with one session after initializing a new lease server twice", () => {
   const { roundTrips, script, sessions } = setUp();
   // Both `open` requests are refused. Each refusal causes a `recover`, and each of those causes an `open`.
   script.advance(1_700);
@@ -45,7 +45,7 @@ test("a cold start with two recover requests leaves one session", () => {
 });
 
 test.each(["late", "lost with its connection"])(
-  "an open request whose reply is %s leaves only one session on the server",
+  "a request to open a lease session leaves only one session if its reply is %s",
   (fate) => {
     const { execute, roundTrips, script, sessions } = setUp();
     roundTrips(2);
@@ -64,7 +64,7 @@ test.each(["late", "lost with its connection"])(
   },
 );
 
-test("a refused open request is not followed by a close", () => {
+test("a node sends no close request for a lease session that the server refused to open", () => {
   const { roundTrips, script } = setUp();
   roundTrips(3);
   expect(script.effectsOf("send").map(({ request }) => request.kind)).toEqual(["open", "recover", "open"]);

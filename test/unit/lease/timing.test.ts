@@ -4,7 +4,7 @@ import { ReconnectBackoff } from "../../../src/lease/link.ts";
 import { leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 
-test("a holder's lease time is shortened by the clock error margin, and the guard period is extended by it", () => {
+test("the clock error margin shortens a holder's lease and lengthens a server's recovery delay", () => {
   expect(leaseTimes({ ttlMs: 6_000, clockRateBound: 0.125, serverStepMs: 100 })).toEqual({
     lifeMs: 6_000 - 750 - 100 - 5,
     guardMs: 6_000 + 750 + 100,

@@ -4,7 +4,7 @@ import { LeaseScenario } from "./scenario.ts";
 const TTL_MS = 10_000;
 
 describe("votes and renewals", () => {
-  test("a name stays held only if the same majority both voted for it and renews it", () => {
+  test("a lease stays held only while the majority of servers that granted it keeps renewing it", () => {
     // Servers 0 and 1 vote, but only servers 1 and 2 renew. The session on server 0 expires, and a rival wins servers 0
     // and 2.
     const world = new LeaseScenario();
@@ -22,7 +22,7 @@ describe("votes and renewals", () => {
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
-  test("votes of an ended session do not count for the next session", () => {
+  test("lease votes from an ended session do not count for the next session", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.cut(a, 2);
@@ -40,7 +40,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, next)).toBe(true);
   });
 
-  test("votes granted before a node's long pause do not count after it", () => {
+  test("lease votes granted before a node's long pause do not count after the pause", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
@@ -52,7 +52,7 @@ describe("votes and renewals", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("votes whose replies were lost are released, so another node can acquire the name", () => {
+  test("lease votes whose replies were lost are released, so another node can acquire the name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.link(a, 0).dropsReplies = true;
@@ -83,7 +83,7 @@ describe("votes and renewals", () => {
 });
 
 describe("late messages", () => {
-  test("a late release of an earlier registration does not clear the same node's next one", () => {
+  test("a delayed release of an old lease does not clear the same node's new lease on that name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const first = world.take(a, "x");
@@ -100,7 +100,7 @@ describe("late messages", () => {
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
 
-  test("a late confirmation has no effect if the name was lost meanwhile", () => {
+  test("a server's late confirmation has no effect if the lease was lost meanwhile", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     // Makes the servers grant different tokens, because server 2 misses the latest ones.
@@ -129,7 +129,7 @@ describe("late messages", () => {
     expect(world.holds(b, grant)).toBe(true);
   });
 
-  test("a vote that a paused server grants after the timeout is released as soon as the server answers", () => {
+  test("a lease vote that a paused server grants after the timeout is released at once", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     world.servers[0]?.pause();

@@ -23,7 +23,7 @@ test.each([
   ["a disconnect", () => clients.disconnect("ann"), ["disconnected"]],
   ["another user's disconnect", () => clients.disconnect("bob"), []],
 ])(
-  "%s between admitting a client and opening its socket is handled correctly",
+  "%s during a client's admission closes its new socket only if it applies to that client",
   async (_what, intervene, closes) => {
     const admission = await admit();
     intervene();
@@ -36,7 +36,7 @@ test.each([
   },
 );
 
-test("disconnect() rejects a user's connection that is still being admitted, but not a later one", async () => {
+test("disconnecting a user also rejects their connection that is still being authenticated", async () => {
   result = Promise.resolve({ id: "ann" });
   const earlier = admit();
   clients.disconnect("ann");

@@ -44,7 +44,7 @@ async function join(topic: string, { params = {}, served = here, user = { id: "a
 }
 
 describe("joins", () => {
-  test("a join is answered once all nodes know of the subscription", async () => {
+  test("a channel join is answered only after all nodes know of the subscription", async () => {
     const { send, transport } = here.connect();
     send("1", "1", "room:1", "phx_join", {});
     expect(transport.sent).toEqual([]);
@@ -54,7 +54,7 @@ describe("joins", () => {
     expect(transport.take().slice(1)).toEqual([[null, null, "room:1", "said", { n: 1 }]]);
   });
 
-  test("joins of many new topics share one wait for the other nodes", async () => {
+  test("concurrent joins of many new topics wait only once for the other nodes to confirm", async () => {
     const settled = vi.spyOn(a, "settled");
     for (let index = 0; index < 20; index += 1) {
       here.connect().send("1", "1", `room:${index}`, "phx_join", {});
@@ -85,31 +85,36 @@ describe("joins", () => {
     [true, ["phx_reply", "hello", "presence_state", "phx_reply"]],
     [false, ["phx_reply"]],
     ["yes", ["phx_reply"]],
-  ])("a channel sends, tracks and runs nothing before join() returns %j", async (verdict, events) => {
-    let decide = (): void => {};
-    const handler = vi.fn();
-    here.app.channel("gate", {
-      presence: true,
-      accepts: { early: Any },
-      emits: { hello: Any },
-      on: { early: handler },
-      async join({ push, track }) {
-        await push("hello", {});
-        track({ n: 1 });
-        return new Promise((resolve) => {
-          decide = () => resolve(verdict as boolean);
-        });
-      },
-    });
-    const { first, push, transport } = await join("gate");
-    expect([first, await push("early"), here.services.presence.list("gate")]).toEqual([[], undefined, {}]);
-    decide();
-    await shells.run(200);
-    expect(transport.takeEvents()).toEqual(events);
-    expect(handler).toHaveBeenCalledTimes(verdict === true ? 1 : 0);
-    expect(here.services.presence.getByKey("gate", "ann")).toMatchObject(verdict === true ? [{ n: 1 }] : []);
-    expect(here.app.stats().refused.join).toBe(verdict === true ? 0 : 1);
-  });
+  ])(
+    "a channel holds back messages, presence and handlers until join() returns %j",
+    async (verdict, events) => {
+      let decide = (): void => {};
+      const handler = vi.fn();
+      here.app.channel("gate", {
+        presence: true,
+        accepts: { early: Any },
+        emits: { hello: Any },
+        on: { early: handler },
+        async join({ push, track }) {
+          await push("hello", {});
+          track({ n: 1 });
+          return new Promise((resolve) => {
+            decide = () => resolve(verdict as boolean);
+          });
+        },
+      });
+      const { first, push, transport } = await join("gate");
+      expect([first, await push("early"), here.services.presence.list("gate")]).toEqual([[], undefined, {}]);
+      decide();
+      await shells.run(200);
+      expect(transport.takeEvents()).toEqual(events);
+      expect(handler).toHaveBeenCalledTimes(verdict === true ? 1 : 0);
+      expect(here.services.presence.getByKey("gate", "ann")).toMatchObject(
+        verdict === true ? [{ n: 1 }] : [],
+      );
+      expect(here.app.stats().refused.join).toBe(verdict === true ? 0 : 1);
+    },
+  );
 
   test("a join that hangs fails after connectMs, and its signal is aborted", async () => {
     const aborted = vi.fn();
@@ -123,7 +128,7 @@ describe("joins", () => {
     expect(aborted).toHaveBeenCalledOnce();
   });
 
-  test("a connection that closes during a rejoin does not start the new channel", async () => {
+  test("a channel is not restarted if its connection closes while the client is rejoining", async () => {
     const { connection, send, transport } = await join("room:1");
     transport.send = () => connection.close("slow");
     send("2", "2", "room:1", "phx_join", {});
@@ -146,7 +151,7 @@ describe("events", () => {
     expect(transport.take().map((frame) => frame[1])).toEqual(["0", "1", "2", "1"]);
   });
 
-  test("a rejoin waits at most closeMs for a handler, and gets no broadcasts meanwhile", async () => {
+  test("rejoining a channel waits at most closeMs for a handler that is still running", async () => {
     addSlow(here.app, []);
     const { push, send, transport } = await join("slow");
     await push("do");
@@ -202,13 +207,13 @@ describe("events", () => {
     expect(here.app.stats()).toMatchObject({ channels: 1, errors: 1 });
   });
 
-  test("a failed broadcast that is not awaited is only logged", async () => {
+  test("a channel broadcast that fails without being awaited is logged instead of thrown", async () => {
     void here.app.to("room:1").broadcast("said", { n: 1n });
     await shells.run(10);
     expect(here.problems).toEqual([expect.stringMatching(/^Cannot send an event.*payload\.n/)]);
   });
 
-  test("broadcasts stay in order when their schema is asynchronous", async () => {
+  test("channel broadcasts stay in order when their schema validation is asynchronous", async () => {
     const app = here.app.channel("ordered", {
       ...SILENT,
       emits: { slow: z.object({ n: z.number() }).refine(async ({ n }) => n > 0), fast: z.object({}) },
@@ -236,7 +241,7 @@ describe("events", () => {
     expect([transport.sent, here.problems]).toEqual([[], [expect.stringContaining("too large")]]);
   });
 
-  test("applications on different paths share no topics", async () => {
+  test("channel servers on different URL paths do not share topics", async () => {
     const { transport } = await join("room:1");
     await serveWithoutSockets(b, { path: "/other" }).app.to("room:1").broadcast("said", {});
     await shells.run(100);
@@ -257,7 +262,7 @@ describe("events", () => {
 });
 
 describe("revoked access", () => {
-  test("a connection closes at expiresMs, even beyond the maximum timer delay", async () => {
+  test("a client connection expires on time even if its lifetime exceeds setTimeout's maximum delay", async () => {
     const lifetimeMs = 2 ** 31 + 1_000;
     const { transport } = here.connect({ id: "ann", expiresMs: Date.now() + lifetimeMs });
     vi.advanceTimersByTime(lifetimeMs - 1);
@@ -280,7 +285,7 @@ describe("revoked access", () => {
     expect(here.app.stats().closed.expired).toBe(2);
   });
 
-  test("queued events do not start after a disconnect", async () => {
+  test("a channel does not handle a client's queued events after the client disconnects", async () => {
     const running: (() => void)[] = [];
     addSlow(here.app, running);
     const { connection, push } = await join("slow");
@@ -294,7 +299,7 @@ describe("revoked access", () => {
 });
 
 describe("feeds", () => {
-  test("a history channel replays missed messages from a cursor, tagged with the join's ref", async () => {
+  test("a channel with history replays the messages that a client missed since its cursor", async () => {
     const app = here.app.channel("log", { ...SILENT, emits: { said: Any }, history: true, join: () => true });
     const { first, transport } = await join("log");
     await shells.eventually(() => first.length + transport.sent.length === 2);
@@ -308,7 +313,7 @@ describe("feeds", () => {
     ]);
   });
 
-  test("a live channel passes the user to calls, and ends when its read is refused", async () => {
+  test("a channel that mirrors an object passes the connected user to the object's methods", async () => {
     const Door = defineObject("door", {
       state: () => ({ banned: "" }),
       calls: {
@@ -362,7 +367,7 @@ describe("limits on client input", () => {
     expect(here.problems).toEqual([]);
   });
 
-  test("the server stops reading after a few large events, and counts hanging handlers as a stall", async () => {
+  test("the server stops reading from a client whose large events pile up behind a hanging handler", async () => {
     // The channel's handlers hang, so it would end only after `closeMs`.
     allowLeftovers("channels", "joins", "unanswered", "topics");
     here.app.channel("stuck", {
@@ -377,7 +382,7 @@ describe("limits on client input", () => {
     expect([transport.isPaused, connection.stalledMs]).toEqual([true, 5_000]);
   });
 
-  test("a live channel refuses an empty object key, and hides state errors from the client", async () => {
+  test("a channel that mirrors an object hides the object's state errors from the client", async () => {
     const Club = defineObject("club", {
       state: () => ({ members: 1 }),
       schema: z.object({ members: z.number().min(0) }),

@@ -81,7 +81,7 @@ test("a channel history of several pages is replayed completely", async () => {
   expect((await visit(cursor)).got).toEqual(numbers);
 });
 
-test("a history cursor that matches no message causes a reset", async () => {
+test("a client is reset if its cursor matches no message in the channel history", async () => {
   const { say, shells, visit } = await start("cursors");
   await shells.until(say(0));
   const { cursor } = await visit();
@@ -98,7 +98,7 @@ test("an idle channel history is deleted after historyMs", async () => {
   expect([await isStored(), node.stats().objects.active]).toEqual([false, 0]);
 });
 
-test("an alarm deletes a channel history that its owner left behind", async () => {
+test("a channel history abandoned by its owning node is deleted by a scheduled alarm", async () => {
   const { isStored, node, open, say, shells } = await start("orphan");
   await shells.until(say(0));
   await shells.until(node.stop());

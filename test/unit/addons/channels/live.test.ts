@@ -45,14 +45,14 @@ async function start(seed: string) {
   };
 }
 
-test("checking off one of 1,000 todos sends at most 200 bytes", async () => {
+test("checking off one of 1,000 todos sends the client an update of at most 200 bytes", async () => {
   const set = await start("tick");
   await set(TODOS);
   const frames = await set(TODOS.map((todo) => ({ ...todo, done: todo.id === 500 })));
   expect(frames).toEqual([["patch", expect.stringMatching(/^.{1,120}$/)]]);
 });
 
-test("removing the first todo sends the whole value, because the patch would be longer", async () => {
+test("the server sends the whole value when a patch would be longer", async () => {
   const set = await start("shift");
   await set(TODOS);
   expect(await set(TODOS.slice(1))).toEqual([["value", expect.any(String)]]);
@@ -62,18 +62,18 @@ test.each([
   ["a date", { at: new Date(0) }],
   ["a map", new Map()],
   ["a value beyond outboundBytes", "x".repeat(100_000)],
-])("a live channel whose read returns %s is stale until the next value", async (_, value) => {
+])("a channel marks its value as stale when the object's read method returns %s", async (_, value) => {
   const set = await start("stale");
   expect(await set(value)).toEqual([["stale", "{}"]]);
   expect(await set(0)).toEqual([["value", expect.stringContaining('"value":0')]]);
 });
 
-test("a refused read ends a live channel without sending a value", async () => {
+test("a channel that mirrors an object ends without sending a value if the read is refused", async () => {
   const set = await start("refused");
   expect(await set("secret")).toEqual([["refused"]]);
 });
 
-test("a live value stays shared when a client that was refused earlier leaves", async () => {
+test("clients keep sharing one object watch after a previously refused client leaves", async () => {
   const { nodes, shells } = await startCluster("shared", "a");
   const [node] = nodes;
   node.host(Box);
@@ -114,7 +114,7 @@ test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b
   },
 );
 
-test("a live channel sends the whole value when many entries change", () => {
+test("a channel sends the whole value instead of a patch when many entries change", () => {
   const ticked = (count: number) => TODOS.map((todo) => ({ ...todo, done: todo.id < count }));
   const patches = [50, 51].map((count) => patchBetween(TODOS, ticked(count), JSON.stringify(ticked(count))));
   expect(patches).toEqual([expect.any(String), undefined]);

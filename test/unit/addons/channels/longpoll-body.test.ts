@@ -21,7 +21,7 @@ describe("long-poll request bodies", () => {
     return { body, request, send, end: () => request.emit("end") };
   }
 
-  test("a request body is complete at its end, and counts toward the memory limit until it is handled", async () => {
+  test("a request body counts toward the memory limit until it has been handled", async () => {
     let done: (body: Body) => void = () => {};
     const { body, end, send } = receive((whole) => new Promise((resolve) => (done = () => resolve(whole))));
     send("ä");

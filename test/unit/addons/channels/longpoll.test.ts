@@ -31,7 +31,7 @@ describe("a long-polling session", () => {
   const never = (): AbortSignal => new AbortController().signal;
   const idle = { isPaused: false, receive: () => true, closed: () => void ended.push("closed") };
 
-  test("a long-polling session expires after 1.5 poll intervals without a poll or a batch", async () => {
+  test("a long-polling session expires after 1.5 poll intervals without a client request", async () => {
     const transport = open(idle);
     vi.advanceTimersByTime(1_499);
     expect(await transport.receive([])).toBe(200);
@@ -53,7 +53,7 @@ describe("a long-polling session", () => {
     expect(ended).toEqual([]);
   });
 
-  test("a long-polling session accepts the rest of a batch as soon as there is room", async () => {
+  test("a long-polling session accepts a client's remaining messages as soon as there is room", async () => {
     const received: unknown[] = [];
     const connection = {
       isPaused: true,
@@ -70,7 +70,7 @@ describe("a long-polling session", () => {
     expect(received).toEqual(["a", "b"]);
   });
 
-  test("a closed long-polling session answers a waiting batch at once", async () => {
+  test("closing a long-polling session answers the client's pending send request at once", async () => {
     const received: unknown[] = [];
     const connection = {
       isPaused: true,

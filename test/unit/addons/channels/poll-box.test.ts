@@ -50,7 +50,7 @@ describe("the long-poll queue", () => {
     expect(step({ kind: "tick" })).toEqual([]);
   });
 
-  test("other requests keep a long-polling session alive, but do not extend a waiting poll", () => {
+  test("requests other than polls keep a long-polling session alive", () => {
     nowMs = 1_100;
     step({ kind: "request" });
     expect(box.deadlineMs).toBe(1_250);

@@ -43,7 +43,7 @@ function replay(frames: readonly (readonly unknown[])[]): string[] {
   return [...keysByRef.values()].sort();
 }
 
-test("clients share one presence watch, and each gets a state consistent with all later diffs", async () => {
+test("each client of a shared presence watch gets an initial state consistent with later diffs", async () => {
   const there = serveWithoutSockets(await shells.start("b"));
   const { processes, watches } = a.stats();
   const ann = await join("ann");
@@ -62,7 +62,7 @@ test("clients share one presence watch, and each gets a state consistent with al
   expect(replay((await join("late")).transport.take())).toEqual(["late"]);
 });
 
-test("leaving a presence feed twice, or starting after leaving, does not affect other clients", async () => {
+test("a client that leaves a presence feed twice does not affect other clients", async () => {
   const calls: string[] = [];
   const left = here.services.presenceFeeds.subscribe("lobby", {
     state: () => calls.push("state"),
@@ -86,7 +86,7 @@ test("a presence that JSON cannot encode is left out and logged", async () => {
   expect(here.problems).toHaveLength(2);
 });
 
-test("a presence state over outboundBytes fails the channel, but not the connection", async () => {
+test("a presence state larger than outboundBytes closes the channel but not the connection", async () => {
   for (let index = 0; index < 100; index += 1) track(`k${index}`, { text: "x".repeat(100) });
   const { transport } = await join("ann");
   expect([transport.takeEvents(), transport.closes]).toEqual([["phx_reply", "phx_error"], []]);
@@ -109,7 +109,7 @@ test("a presence diff over outboundBytes is replaced by the full state", async (
   expect(transport.takeEvents()).toEqual(["presence_diff", "phx_error"]);
 });
 
-test("a join beyond the node's watch limit fails without leaking anything", async () => {
+test("a channel join that exceeds the node's limit on presence watches fails without leaks", async () => {
   const node = await shells.start("full", { limits: { watches: 1 } });
   const full = serveWithoutSockets(node);
   full.services.presence.watch("other");

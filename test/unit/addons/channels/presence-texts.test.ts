@@ -80,7 +80,7 @@ describe("presences in JSON", () => {
     expect(read(texts.state)).toEqual(of(["odd", meta("10")]));
   });
 
-  test("a change that has only unserializable presences produces no diff", () => {
+  test("no presence diff is sent when none of the changed presences can be serialized", () => {
     texts.reset(of(["ann", meta("1")]));
     const before = texts.state;
     expect(texts.change(of(["odd", meta("2", { n: 1n })]), {})).toBeUndefined();

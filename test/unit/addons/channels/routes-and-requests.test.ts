@@ -69,7 +69,7 @@ describe("origins", () => {
     [["//*.a.example"], "https://a.example", false],
     [["//*.a.example"], "https://evila.example", false],
     [["https://b.example", "//a.example"], "http://a.example", true],
-  ])("origin check with the list %j: %s is allowed: %s", (check, origin, isAllowed) => {
+  ])("the allowed-origin list %j accepts the origin %s: %s", (check, origin, isAllowed) => {
     expect(originCheck(check)(origin, HOST)).toBe(isAllowed);
   });
 
@@ -92,7 +92,7 @@ describe("requests", () => {
   const request = (query: string, authToken?: string) =>
     connectRequest({}, new URLSearchParams(query), authToken);
 
-  test("connection parameters are flat strings, without vsn and without a prototype", () => {
+  test("a client's query parameters are parsed into a plain map of strings without a prototype", () => {
     const { params } = request("a=1&b%5Bc%5D=2&vsn=2.0.0&a=4&empty=&__proto__=x");
     expect(Object.entries(params)).toEqual([
       ["a", "4"],

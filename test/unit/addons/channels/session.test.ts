@@ -45,13 +45,13 @@ describe("a session", () => {
     message: { kind: "closed", joinRef, topic },
   });
 
-  test("a session answers a heartbeat with its ref and no join ref", () => {
+  test("the channel server answers a client's heartbeat with the same message reference", () => {
     expect(receive("heartbeat", { joinRef: "9", ref: "7", topic: "phoenix" })).toEqual([
       reply(null, "7", "ok", {}, "phoenix"),
     ]);
   });
 
-  test("a session starts a channel, and answers the join once the channel admits the client", () => {
+  test("a channel session answers a join request once the channel has admitted the client", () => {
     expect(join("1")).toEqual([start("1")]);
     expect(admit()).toEqual([reply("1", "1", "ok", {})]);
     expect(admit()).toEqual([]);
@@ -65,12 +65,12 @@ describe("a session", () => {
     expect([end(), session.channels]).toEqual([[], 0]);
   });
 
-  test("a session forwards events to a channel while its join is still running", () => {
+  test("a client's events are forwarded to a channel while its join is still running", () => {
     join("1");
     expect(receive("e", { ref: "2" })).toEqual([{ kind: "handle", message: message("e", { ref: "2" }) }]);
   });
 
-  test("a session answers a leave only after the channel has handled earlier events", () => {
+  test("a client's leave request is answered only after the channel has handled its earlier events", () => {
     join("1");
     admit();
     expect(receive("phx_leave", { ref: "3" })).toEqual([STOP]);
@@ -84,7 +84,7 @@ describe("a session", () => {
     expect(session.channels).toBe(0);
   });
 
-  test("a rejoin starts after the topic's previous channel ends, and only the latest rejoin runs", () => {
+  test("when a client rejoins a topic several times, only the latest join starts a channel", () => {
     join("1");
     admit();
     expect(join("2")).toEqual([closed("1"), STOP]);
@@ -99,7 +99,7 @@ describe("a session", () => {
     expect(admit()).toEqual([reply("3", "3", "ok", {})]);
   });
 
-  test("a rejoin starts even if the previous channel was leaving, still joining, or crashed", () => {
+  test("a client can rejoin a topic whose previous channel was leaving, still joining, or crashed", () => {
     join("1");
     receive("phx_leave", { ref: "2" });
     expect(join("3")).toEqual([]);
@@ -109,7 +109,7 @@ describe("a session", () => {
     expect(end("room", true)).toEqual([start("4")]);
   });
 
-  test("a leave cancels a join that is still queued", () => {
+  test("leaving a channel cancels the client's queued join request", () => {
     join("1");
     admit();
     join("2");
@@ -121,7 +121,7 @@ describe("a session", () => {
     expect(session.channels).toBe(0);
   });
 
-  test("a session ignores a leave that refers to an earlier join", () => {
+  test("a channel session ignores a leave request that refers to an earlier join", () => {
     join("2");
     admit();
     expect(receive("phx_leave", { joinRef: "1", ref: "3" })).toEqual([]);
@@ -141,7 +141,7 @@ describe("a session", () => {
     expect(answer("1")).toEqual([]);
   });
 
-  test("a session counts closing channels toward its channel limit", () => {
+  test("channels that are still closing count toward a connection's channel limit", () => {
     join("1", "a");
     join("2", "b");
     const tooMany = [
@@ -155,7 +155,7 @@ describe("a session", () => {
     expect(join("3", "c")).toEqual([start("3", "c")]);
   });
 
-  test("a session replies to messages for topics that have no channel", () => {
+  test("the channel server replies to a message for a topic that the client has not joined", () => {
     const unmatched = { reason: "unmatched topic" };
     expect(receive("phx_join", { topic: "nowhere", joinRef: null })).toEqual([
       reply(null, "1", "error", unmatched, "nowhere"),

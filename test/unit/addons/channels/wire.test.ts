@@ -41,7 +41,7 @@ describe("client frames", () => {
     expect(() => decodeText(nested(200_000), 10)).toThrow(MalformedFrameError);
   });
 
-  test("an empty ref in a binary frame is decoded as null", () => {
+  test("an empty message reference in a binary frame is decoded as null", () => {
     const frame = Buffer.from([0, 0, 1, 1, 1, 50, 116, 101, 9]);
     expect(decodeBinaryHeader(frame)).toEqual({ joinRef: null, ref: "2", topic: "t", event: "e" });
   });

@@ -47,7 +47,7 @@ describe("access control", () => {
   };
   const bearer = (token: string) => ({ authorization: `Bearer ${token}` });
 
-  test("a token grants its own scope and all lower scopes", () => {
+  test("an access token grants its own permission level and all lower levels", () => {
     const table = ([READ, WRITE, ADMIN] as const).map((token) =>
       (["read", "write", "admin"] as const).map((needed) => check(needed, bearer(token))),
     );
@@ -66,7 +66,7 @@ describe("access control", () => {
     },
   );
 
-  test("without tokens, local clients may read and write but not evict", () => {
+  test("without access tokens, local HTTP clients may read and write but not evict", () => {
     expect(check("read", { tokens: [] })).toBe("ok");
     expect(check("write", { tokens: [] })).toBe("ok");
     expect(check("admin", { tokens: [] })).toBe("UNAUTHENTICATED");
@@ -87,7 +87,7 @@ describe("access control", () => {
     ["evil.example:4780", "FORBIDDEN"],
     ["localhost.evil.example", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("the Host header check for %j gives %s", (host, result) => {
+  ])("an HTTP request with the Host header %j gets the access result %s", (host, result) => {
     expect(check("read", { tokens: [], host })).toBe(result);
   });
 
@@ -98,19 +98,25 @@ describe("access control", () => {
     ["http://localhost:9999", "FORBIDDEN"],
     ["null", "FORBIDDEN"],
     ["", "FORBIDDEN"],
-  ])("the origin check for %j gives %s, even with a valid token", (origin, result) => {
-    expect(check("read", { tokens: [], origin })).toBe(result);
-    expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
-  });
+  ])(
+    "an HTTP request from the origin %j gets the access result %s, with or without a token",
+    (origin, result) => {
+      expect(check("read", { tokens: [], origin })).toBe(result);
+      expect(check("read", { origin, ...bearer(ADMIN) })).toBe(result);
+    },
+  );
 
   test.each([
     ["https://rollcall.example", "rollcall.example:443", "ok"],
     ["http://rollcall.example", "Rollcall.example:80", "ok"],
     ["https://rollcall.example:8443", "rollcall.example:8443", "ok"],
     ["https://rollcall.example", "rollcall.example:80", "FORBIDDEN"],
-  ])("the origin check for %j with the Host header %j gives %s", (origin, host, result) => {
-    expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
-  });
+  ])(
+    "an HTTP request from the origin %j with the Host header %j gets the access result %s",
+    (origin, host, result) => {
+      expect(check("read", { origin, host, ...bearer(READ) })).toBe(result);
+    },
+  );
 
   test.each([
     "short",
@@ -119,7 +125,7 @@ describe("access control", () => {
     "a b c d e f g h i j k",
     "=0123456789abcdef",
     "",
-  ])("the token list %j is rejected", (text) => {
+  ])("the HTTP service rejects the access token list %j", (text) => {
     expect(() => parseTokens(text)).toThrow(InvalidArgumentError);
     if (text !== "") expect(() => parseTokens(text)).not.toThrow(text);
   });
@@ -138,7 +144,7 @@ describe("a token", () => {
     expect(parseTokens(`admin=another-0123456789, ${text}`)[1]).toEqual({ scope, token });
   });
 
-  test("a token passed in code matches with or without a trailing line break", () => {
+  test("an access token set in code matches with or without a trailing line break", () => {
     const { tokens } = parseServiceOptions({ tokens: [{ scope: "read", token: `${SECRET}\n` }] });
     const access = new AccessControl({ tokens, isLoopback: true, hosts: [], origins: [] });
     const credentials = { host: undefined, origin: undefined, authorization: `Bearer ${SECRET}` };
@@ -246,18 +252,18 @@ describe("toJson", () => {
     ["messages of errors", doubled(6, new Error("x".repeat(100_000)))],
     ["keys", doubled(6, { ["x".repeat(100_000)]: 1 })],
     ["holes", new Array(1_000_000)],
-  ])("toJson() bounds its output for values that share %s", (_what, value) => {
+  ])("toJson() limits its output size for values with repeated references to %s", (_what, value) => {
     const said = JSON.stringify(toJson(value));
     expect(said).toContain('{"$large":true}');
     expect(said.length).toBeLessThan(3_000_000);
   });
 
-  test("toJson() fully converts a large value without shared parts", () => {
+  test("toJson() does not truncate a large value that has no repeated references", () => {
     const value = [Array.from({ length: 200_000 }, () => [1]), "x".repeat(3_000_000)];
     expect(toJson(value)).toEqual(value);
   });
 
-  test("toJson() repeats a value that is shared only a few times", () => {
+  test("toJson() writes out every occurrence of a value that is referenced only a few times", () => {
     const zone = { zone: "a" };
     expect(toJson([zone, zone])).toEqual([zone, zone]);
   });

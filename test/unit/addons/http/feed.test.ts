@@ -76,7 +76,7 @@ class Table {
 }
 
 describe("a watched table", () => {
-  test("a table feed sends the current rows, then every change", () => {
+  test("a table's change feed sends the current rows, then every change", () => {
     const table = new Table();
     table.set("a", 1);
     const sink = new Sink();
@@ -89,7 +89,7 @@ describe("a watched table", () => {
     ]);
   });
 
-  test("a watcher that is more than watchLogBytes behind gets a resync", () => {
+  test("a watcher that falls more than watchLogBytes behind receives the full table again", () => {
     const table = new Table(100, 50);
     const sink = new Sink();
     const stream = table.watch(sink);
@@ -100,13 +100,13 @@ describe("a watched table", () => {
     expect(sink.events.map(([event]) => event)).toEqual(["state", "resync", "set"]);
   });
 
-  test("a table feed sends an initial state even if the table is empty", () => {
+  test("a table's change feed sends an initial snapshot even if the table is empty", () => {
     const sink = new Sink();
     new Table().watch(sink);
     expect(sink.events).toEqual([["state", { items: [], last: true }]]);
   });
 
-  test("a table feed wakes its watchers once per event loop turn", () => {
+  test("a table's change feed wakes its watchers once per event loop iteration", () => {
     const table = new Table();
     let woken = 0;
     const unwatch = table.feed.watch(
@@ -123,7 +123,7 @@ describe("a watched table", () => {
     expect(woken).toBe(1);
   });
 
-  test("a table feed resumes from a retained event id without resending the rows", () => {
+  test("a table's change feed resumes from a recent event id without resending the rows", () => {
     const table = new Table();
     table.set("a", 1);
     const first = new Sink();
@@ -146,7 +146,7 @@ describe("a watched table", () => {
       },
     ],
     ["predates the table's replacement", (table: Table) => table.feed.restart()],
-  ])("a table feed resends the rows to a client whose last event id %s", (_what, happen) => {
+  ])("a table's change feed resends the rows to a client whose last event id %s", (_what, happen) => {
     const table = new Table();
     table.set("z", 0);
     const first = new Sink();
@@ -158,7 +158,7 @@ describe("a watched table", () => {
     expect(second.events).toHaveLength(1);
   });
 
-  test("a table feed never replays changes from before the table was replaced", () => {
+  test("a table's change feed never replays changes from before the table was replaced", () => {
     const table = new Table();
     table.set("old", 1);
     table.rows.clear();
@@ -171,7 +171,7 @@ describe("a watched table", () => {
   });
 
   test.each(["", "nonsense", "e1.-1", "e1.99", "e9.0"])(
-    "a table feed treats the invalid event id %j as expired",
+    "a table's change feed treats the invalid event id %j as expired",
     (lastEventId) => {
       const table = new Table();
       const sink = new Sink();
@@ -180,7 +180,7 @@ describe("a watched table", () => {
     },
   );
 
-  test("a table feed resends the rows to a slow reader instead of buffering for it", () => {
+  test("a table's change feed resends the rows to a slow reader instead of buffering for it", () => {
     const table = new Table();
     const sink = new Sink();
     sink.room = 1;
@@ -225,7 +225,7 @@ describe("a watched table", () => {
     expect([...sink.text.matchAll(/^id: /gm)]).toHaveLength(2);
   });
 
-  test("a filtered table feed sends only matching rows and changes", () => {
+  test("a filtered change feed sends only matching rows and changes", () => {
     const table = new Table();
     table.set("a", 1);
     table.set("b", 1);
@@ -240,7 +240,7 @@ describe("a watched table", () => {
     ]);
   });
 
-  test("a table feed serializes the rows once for all watchers that start at the same position", () => {
+  test("a table's change feed serializes the rows once for watchers that start at the same position", () => {
     const table = new Table();
     table.set("a", 1);
     table.set("b", 2);
@@ -281,7 +281,7 @@ describe("a watched table", () => {
     expect(third.events.at(-1)?.[0]).toBe("state");
   });
 
-  test("a table feed does not copy the rows for a client that is not writable yet", () => {
+  test("a table's change feed does not copy the rows until the client's socket is writable", () => {
     const table = new Table();
     const sink = new Sink();
     sink.room = 0;
@@ -289,7 +289,7 @@ describe("a watched table", () => {
     expect(table.copies).toBe(0);
   });
 
-  test("a table feed sends fewer rows per part when the rows are large", () => {
+  test("a table's change feed sends fewer rows per chunk when the rows are large", () => {
     const table = new Table();
     for (let count = 0; count < 4; count += 1) table.set(`${count}${"x".repeat(40_000)}`, count);
     const sink = new Sink();

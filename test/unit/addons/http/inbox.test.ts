@@ -9,7 +9,7 @@ function eventsAfter(inbox: SessionInbox, after: number): readonly unknown[] {
 }
 
 describe("a session's inbox", () => {
-  test("the inbox numbers events in order from 1, and redelivers unacknowledged ones", () => {
+  test("an HTTP session's inbox redelivers events until they are acknowledged", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", { message: "a" }, "droppable");
     inbox.push("message", { message: "b" }, "droppable");
@@ -23,7 +23,7 @@ describe("a session's inbox", () => {
     expect(eventsAfter(inbox, 2)).toEqual([]);
   });
 
-  test("the inbox drops acknowledged events", () => {
+  test("an HTTP session's inbox drops acknowledged events", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     inbox.push("message", {}, "droppable");
@@ -53,7 +53,7 @@ describe("a session's inbox", () => {
     expect(eventsAfter(inbox, 0)).toMatchObject([{ id: 2 }, { id: 3 }, { id: 4 }]);
   });
 
-  test("the inbox is also limited in bytes", () => {
+  test("an HTTP session's inbox limits the total size of its events in bytes", () => {
     const inbox = new SessionInbox(LIMITS);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(true);
     expect(inbox.push("message", { message: "x".repeat(900) }, "droppable")).toBe(false);
@@ -62,27 +62,27 @@ describe("a session's inbox", () => {
     expect(eventsAfter(inbox, 0)).toMatchObject([{ id: 2, missed: 1 }]);
   });
 
-  test("the inbox refuses even essential events beyond its hard limit", () => {
+  test("an HTTP session's inbox refuses even high-priority events beyond its hard limit", () => {
     const inbox = new SessionInbox(LIMITS);
     const pushed = Array.from({ length: 7 }, () => inbox.push("down", {}, "essential"));
     expect(pushed).toEqual([true, true, true, true, true, false, false]);
   });
 
-  test("acknowledging many events at once does not move the remaining ones each time", () => {
+  test("acknowledging many inbox events at once does not shift the queue once per event", () => {
     const inbox = new SessionInbox({ ...LIMITS, essentialEvents: 300_000 });
     for (let count = 0; count < 300_000; count += 1) inbox.push("down", {}, "essential");
     inbox.acknowledge(299_999);
     expect(eventsAfter(inbox, 0)).toEqual([{ id: 300_000, kind: "down" }]);
   });
 
-  test("a full inbox still accepts events about what the session has lost", () => {
+  test("a full session inbox still accepts the notification of a lost lease", () => {
     const inbox = new SessionInbox(LIMITS);
     for (let count = 0; count < 10; count += 1) inbox.push("message", {}, "droppable");
     expect(inbox.push("leaseLost", { name: "x" }, "essential")).toBe(true);
     expect(eventsAfter(inbox, 3)).toEqual([{ id: 4, kind: "leaseLost", name: "x", missed: 7 }]);
   });
 
-  test("the inbox counts only undelivered events as waiting", () => {
+  test("a session inbox counts only undelivered events as waiting", () => {
     const inbox = new SessionInbox(LIMITS);
     inbox.push("message", {}, "droppable");
     expect(inbox.waiting).toBe(1);
@@ -92,7 +92,7 @@ describe("a session's inbox", () => {
   });
 });
 
-test("when all inboxes together are full, each keeps only its share", () => {
+test("a session inbox is limited to its fair share once the shared memory budget is used up", () => {
   const shared = { budget: new ByteBudget("totalInboxBytes", 1_000), shareBytes: 100 };
   const [stalled, other] = [new SessionInbox(LIMITS, shared), new SessionInbox(LIMITS, shared)];
   const push = (inbox: SessionInbox, length: number) =>

@@ -36,7 +36,7 @@ describe("recently lost nodes", () => {
   const left = () => table.apply("groups", { event: "left", key: "g", data: { reason: SILENT } }, NOON);
   const rows = () => Array.from(table.rows(), (row) => JSON.parse(row.text()) as Record<string, unknown>);
 
-  test("a lost node's record counts names and members removed before and after its down event", () => {
+  test("the report of a lost node counts all names and group members that were removed with it", () => {
     purged();
     left();
     down();
@@ -47,7 +47,7 @@ describe("recently lost nodes", () => {
     ]);
   });
 
-  test("all removals for a lost node are reported in one update at the end of the event loop turn", () => {
+  test("the names and members removed with a lost node are reported in a single update", () => {
     down();
     for (let count = 0; count < 1_000; count += 1) purged();
     expect(received).toEqual([]);
@@ -57,7 +57,7 @@ describe("recently lost nodes", () => {
     expect(JSON.parse(received[0]?.text ?? "")).toMatchObject({ names: 1_000 });
   });
 
-  test("a lost node's record shows its return, and resets its counts when it is lost again", () => {
+  test("the report of a lost node restarts its counts when the node returns and is lost again", () => {
     purged();
     down();
     comesUp("perth@1", "perth", LATER);
@@ -70,7 +70,7 @@ describe("recently lost nodes", () => {
     ]);
   });
 
-  test("a lost node counts as back when it restarts, whichever event arrives first", () => {
+  test("a lost node is reported as back after it restarts, regardless of event order", () => {
     comesUp("perth@2", "perth", LATER);
     down("perth@1", "perth", LATER);
     purged();

@@ -41,7 +41,7 @@ test("a page of keys matches a full scan, whatever changed since the previous pa
   );
 });
 
-test("pages contain each key once after enough changes to trigger a re-sort", () => {
+test("paging through a map returns each key once, even after changes force a re-sort", () => {
   const map = filled(20_000);
   const keys = readAll(map);
   for (const key of keys.slice(0, 6_000)) map.delete(key);

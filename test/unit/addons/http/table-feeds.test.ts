@@ -74,7 +74,7 @@ describe("table feeds of a stopping node", () => {
   };
 
   test.each([undefined, new Error("closed")])(
-    "table feeds end their streams and refuse new ones when the node stops (%s)",
+    "change feeds end their streams and refuse new ones when the node stops (%s)",
     async (error) => {
       const ended: string[] = [];
       for (const kind of WATCH_KINDS)
@@ -97,7 +97,7 @@ describe("table feeds of a stopping node", () => {
     },
   );
 
-  test("table feeds send their last events before they end", async () => {
+  test("change feeds send their last events before they end", async () => {
     const received: string[] = [];
     const names = feedOf("names");
     watching.watch(
@@ -112,7 +112,7 @@ describe("table feeds of a stopping node", () => {
     expect(received).toEqual(["woken", "ended"]);
   });
 
-  test("table feeds refuse new streams after the service has stopped", () => {
+  test("change feeds refuse new streams after the HTTP service has stopped", () => {
     watching.stop();
     for (const kind of WATCH_KINDS)
       expect(() => watching.feed(kind, "default")).toThrow(expect.objectContaining({ code: "DRAINING" }));

@@ -36,7 +36,7 @@ describe("the write scheduler", () => {
     };
   };
 
-  test("the write scheduler writes at once while it is within its budget", () => {
+  test("the write scheduler writes immediately while it is within its byte budget", () => {
     scheduler.schedule(stepper("a", 2));
     expect(steps).toEqual(["a", "a", "a"]);
   });

@@ -50,7 +50,7 @@ test("the Socket.IO journal does not replay a room's events from before the sess
 });
 
 test.each(["eviction", "leaving", "loss"])(
-  "the Socket.IO journal refuses an offset from before %s",
+  "Socket.IO session recovery refuses an offset from before %s",
   (cause) => {
     const { emit, journal, missed, session } = setUp();
     const first = emit("first");
@@ -72,7 +72,7 @@ test("an idle Socket.IO client can still recover after its last offset was evict
   expect([missed(first), journal.bytes]).toEqual([[], 0]);
 });
 
-test("journal events inherited from another node replace local copies up to the handover point", () => {
+test("Socket.IO session recovery does not replay an event twice after the session moves to another node", () => {
   const { emit, inherit, missed, session } = setUp();
   emit("1");
   emit("2");
@@ -82,7 +82,7 @@ test("journal events inherited from another node replace local copies up to the 
 });
 
 test.each(["own", "inherited"])(
-  "after a replay of %s journal events, the earlier offset cannot be used again",
+  "a Socket.IO recovery offset cannot be reused after a replay of %s events",
   (kind) => {
     const { emit, inherit, journal, missed, session } = setUp();
     inherit("1");
@@ -93,7 +93,7 @@ test.each(["own", "inherited"])(
   },
 );
 
-test("a truncated journal history starts at the offset from which it is complete", () => {
+test("a truncated Socket.IO event history reports the offset after which no event is missing", () => {
   const { emit, journal, session } = setUp();
   emit("b1", ["b"]);
   const base = emit("a1", ["a"]);

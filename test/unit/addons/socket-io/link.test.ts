@@ -67,7 +67,7 @@ test("a Socket.IO adapter link delivers messages once and in order, whichever fr
   );
 });
 
-test("a Socket.IO adapter link keeps at most one window of data in flight", () => {
+test("a link between Socket.IO adapters limits unacknowledged data to its flow control window", () => {
   const { a, b, step } = pair();
   for (let count = 0; count < 100; count += 1) a.link.write("x".repeat(100_000));
   a.link.flush(0);
@@ -90,7 +90,7 @@ test("each side of a Socket.IO adapter link learns when the other has discarded 
   expect([b.lines.length, a.broken[0]]).toEqual([2, "outgoing"]);
 });
 
-test("a peer's timestamp converts to a lower bound in local time despite clock skew", () => {
+test("a peer's timestamp never converts to a later local time than the real one, despite clock skew", () => {
   const { a, step } = pair(undefined, 3_600_000);
   step(50);
   expect(a.link.peerToLocalMs).toBeLessThanOrEqual(-3_600_000);

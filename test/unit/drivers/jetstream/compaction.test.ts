@@ -70,7 +70,7 @@ test("concurrent requests to make room in the lease log share one compaction", a
   expect(done).toHaveLength(4);
 });
 
-test("a stream that another node has just created with different settings is accepted", async () => {
+test("the lease driver accepts a JetStream stream that another node has just created with different settings", async () => {
   const failure = (code: number) =>
     Promise.reject(Object.assign(new NatsError("", ""), { api_error: { description: "", err_code: code } }));
   const config = { subjects: [plan.subjects], num_replicas: 3, retention: "limits", discard: "new" };

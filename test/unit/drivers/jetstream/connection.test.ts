@@ -95,7 +95,7 @@ test("a NATS server that is too old is refused, and one with known bugs causes a
   expect((await open("2.10.23")).check).toMatchObject({ warnings: [] });
 });
 
-test("log entries and snapshot parts arrive with their sequence number and time, also from a JetStream domain", async () => {
+test("JetStream messages are delivered with their sequence number and timestamp", async () => {
   const { deliver, manager, read } = await open();
   deliver(5, 1);
   deliver(6, 2, "b.part", "$JS.ACK.domain.account");
@@ -104,7 +104,7 @@ test("log entries and snapshot parts arrive with their sequence number and time,
   expect(manager.consumers.add.mock.calls[0]?.[1]).toMatchObject({ opt_start_seq: 1, flow_control: true });
 });
 
-test("a lost JetStream delivery closes the connection", async () => {
+test("a JetStream connection closes when a delivered message goes missing", async () => {
   const { client, deliver, ends, read } = await open();
   deliver(1, 1);
   deliver(3, 3);
@@ -113,14 +113,14 @@ test("a lost JetStream delivery closes the connection", async () => {
   expect(client.close).toHaveBeenCalled();
 });
 
-test("a sequence gap is skipped only if the stream lists it as deleted", async () => {
+test("a gap in JetStream sequence numbers is skipped only if the stream lists the messages as deleted", async () => {
   const { deliver, ends, read } = await open();
   for (const [index, at] of [1, 3, 5].entries()) deliver(at, index + 1);
   await settle();
   expect([read(), ends()]).toEqual([["entry 1 7", "entry 3 7"], ["this copy of the log is incomplete"]]);
 });
 
-test("a sequence gap that the stream does not explain closes the connection", async () => {
+test("an unexplained gap in JetStream sequence numbers closes the connection", async () => {
   const { deliver, ends, manager } = await open();
   manager.streams.info.mockRejectedValue(new Error("timeout"));
   deliver(1, 1);
@@ -129,7 +129,7 @@ test("a sequence gap that the stream does not explain closes the connection", as
   expect(ends()).toEqual([expect.stringMatching(/missing.*timeout/)]);
 });
 
-test("JetStream flow control is answered, and a heartbeat reveals a lost last delivery", async () => {
+test("a JetStream heartbeat reveals that the last message was lost in delivery", async () => {
   const { client, deliver, ends, heartbeat } = await open();
   deliver(1, 1);
   heartbeat({}, "flow");
@@ -140,7 +140,7 @@ test("JetStream flow control is answered, and a heartbeat reveals a lost last de
   expect(ends()).toEqual(["the end of the log was lost in transit"]);
 });
 
-test("a JetStream connection closes after a silence, measured from the last message", async () => {
+test("a JetStream connection closes when no message has arrived within its idle timeout", async () => {
   const { clock, ends, heartbeat } = await open();
   clock.advanceBy(1_000);
   heartbeat({});
@@ -150,7 +150,7 @@ test("a JetStream connection closes after a silence, measured from the last mess
   expect(ends()).toEqual(["the stream stopped answering"]);
 });
 
-test("a rejected log entry is reported with its id, but never synchronously during publish", async () => {
+test("a lease log entry that JetStream rejects is reported asynchronously, with its id", async () => {
   const { acknowledge, client, clock, connection, handlers } = await open();
   const data = Uint8Array.of(1);
   connection.publish("entry", data, 0);

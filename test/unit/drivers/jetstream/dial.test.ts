@@ -5,7 +5,7 @@ import { jetstreamLeases } from "../../../../src/drivers/jetstream/leases.ts";
 import { SeededRandom } from "../../../../src/kernel/random.ts";
 import { VirtualClock } from "../../../../src/testing/virtual-clock.ts";
 
-test("closing does not wait for a NATS server that never sends its greeting", async () => {
+test("closing the lease driver does not wait for a NATS server that never sends its greeting", async () => {
   const server = createServer().listen(0, "127.0.0.1");
   onTestFinished(() => void server.close());
   await once(server, "listening");

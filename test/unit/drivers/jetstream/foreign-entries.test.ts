@@ -79,14 +79,14 @@ test.each<[string, Partial<LogEntry>]>([
     { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN + 1 } },
   ],
   ["a loss report at the maximum token", { request: { kind: "lost", epoch: 9, maxToken: MAX_TOKEN } }],
-])("a foreign log entry with %s ends no session", (_what, entry) => {
+])("no lease session ends when an outside writer appends a log entry with %s", (_what, entry) => {
   const { log, nodes } = makePair();
   appendForeignEntry(log, entry);
   expect(settle(log, nodes)).toBe(0);
   expect(nodes[0].ask({ kind: "renew", session: A, connection: 1 })).toMatchObject({ kind: "kept" });
 });
 
-test("whatever epoch a foreign log entry has, names are available after one guard period, and epochs remain", () => {
+test("leases become available again after an outside writer appends a log entry with any epoch", () => {
   for (const epoch of [5, MAX_EPOCH_JUMP, MAX_EPOCH_JUMP + 1, MAX_MARK]) {
     const { log, nodes } = makePair();
     appendForeignEntry(log, { mark: { epoch, count: 0, digest: 0 } });
@@ -96,14 +96,14 @@ test("whatever epoch a foreign log entry has, names are available after one guar
   }
 });
 
-test("tokens continue one above the highest plausible token after a foreign loss report", () => {
+test("fencing tokens keep increasing after an outside writer reports data loss with a very high token", () => {
   const { log, nodes } = makePair();
   appendForeignEntry(log, { request: { kind: "lost", epoch: 9, maxToken: MAX_PLAUSIBLE_TOKEN } });
   settle(log, nodes);
   expect(tokenAfterGuard(log, nodes)).toBe(MAX_PLAUSIBLE_TOKEN + 1);
 });
 
-test("a node that knows a far higher epoch and token raises them through several loss reports", () => {
+test("a node raises the lease log's epoch and token to its own much higher values in several steps", () => {
   const { log, nodes } = makePair();
   const other = new ForkedLog(1);
   const traveller = new LogNode(other, "t", 0);

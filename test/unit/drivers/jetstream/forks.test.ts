@@ -57,7 +57,7 @@ function endGuard(log: ForkedLog, nodes: readonly LogNode[]): void {
   for (const node of nodes) node.read();
 }
 
-test("nodes detect diverged log copies as soon as they read each other's entries, and both reset", () => {
+test("nodes reading diverged replicas of the lease log detect the divergence from each other's entries", () => {
   const { log, a, b, nodes } = makePair();
   expect(a.acquire(A, "x", [0])).toBe(1);
   // The other copy gets a different entry at the same position.
@@ -80,7 +80,7 @@ test("nodes detect diverged log copies as soon as they read each other's entries
   expectSameState(nodes);
 });
 
-test("a node grants nothing once it detects that its copy of the log has diverged", () => {
+test("a node grants no lease once it detects that its replica of the lease log has diverged", () => {
   const { a, b } = makePair();
   a.ask({ kind: "status" }, [0]);
   // As far as any node can tell, the missing entry was still in flight.
@@ -145,7 +145,7 @@ test.each<[string, (pair: ReturnType<typeof makePair>) => void]>([
   expectSameState(nodes);
 });
 
-test("a lagging log copy or a malformed message is not treated as a divergence", () => {
+test("a lagging replica or a malformed message is not mistaken for a diverged lease log", () => {
   const { log, a, b, nodes } = makePair();
   for (let each = 0; each < 20; each += 1) a.ask({ kind: "status" });
   log.append("entry", Uint8Array.of(0xc1), [0]);
@@ -154,7 +154,7 @@ test("a lagging log copy or a malformed message is not treated as a divergence",
   expectSameState(nodes);
 });
 
-test("a node that reads about an already resolved divergence reports no loss", () => {
+test("a node reports no data loss for a lease log divergence that is already resolved", () => {
   const { log, a, b, nodes } = makePair();
   a.acquire(A, "x", [0]);
   b.acquire(B, "x", [1]);
@@ -166,7 +166,7 @@ test("a node that reads about an already resolved divergence reports no loss", (
   }
 });
 
-test("a stale snapshot written after a log loss does not restore the lost state", () => {
+test("a stale snapshot written after the lease log lost data does not restore the old state", () => {
   const { log, a, b, nodes } = makePair();
   expect(a.acquire(A, "x", [0])).toBe(1);
   for (let each = 0; each < 2; each += 1) b.ask({ kind: "status" });
@@ -184,7 +184,7 @@ test("a stale snapshot written after a log loss does not restore the lost state"
   expectSameState([late, ...nodes]);
 });
 
-test("a node that knows a higher token than a loss report writes a new report, which takes precedence", () => {
+test("a node corrects a data loss report if it has seen a higher fencing token than the report", () => {
   const { log, a, b, nodes } = makePair();
   a.ask({
     kind: "acquire",
@@ -200,7 +200,7 @@ test("a node that knows a higher token than a loss report writes a new report, w
   expect(b.replica.maxToken).toBe(900);
 });
 
-test("reports of an ongoing log loss are rate-limited per TTL", () => {
+test("repeated reports of data loss in the lease log are rate-limited", () => {
   const { log, a } = makePair();
   for (let each = 0; each < 400; each += 1) {
     // An author whose entries never match the log.
@@ -215,7 +215,7 @@ test("reports of an ongoing log loss are rate-limited per TTL", () => {
   expect(log.losses).toBeLessThanOrEqual((400 / 100) * 6 + 1);
 });
 
-test("of two loss reports the higher epoch wins in any order, and in-flight entries cause no third", () => {
+test("of two data loss reports in the lease log, the one with the higher epoch wins in either order", () => {
   const { log, a, b, nodes } = makePair();
   a.write({ kind: "lost", epoch: 4, maxToken: 0 });
   a.read();
@@ -229,7 +229,7 @@ test("of two loss reports the higher epoch wins in any order, and in-flight entr
 test.each([
   [MARK_HISTORY_SIZE - 5, true],
   [MARK_HISTORY_SIZE + 5, false],
-])("a divergence is detected from an author that is %d entries behind: %s", (behind, isForked) => {
+])("a diverged lease log is detected when the writing node is %d entries behind: %s", (behind, isForked) => {
   const { a, b } = makePair();
   b.ask({ kind: "status" }, [1]);
   for (let each = 0; each < behind; each += 1) a.write({ kind: "status" }, [0]);
@@ -241,7 +241,7 @@ test.each([
   expect(a.reader.isForked).toBe(isForked);
 });
 
-test("a node that starts from a snapshot does not mistake earlier history for a divergence", () => {
+test("a node that starts from a snapshot does not mistake older lease log entries for a divergence", () => {
   const { log, a, b, nodes } = makePair();
   b.write({ kind: "status" });
   for (let each = 0; each < 5; each += 1) a.ask({ kind: "status" });
@@ -256,7 +256,7 @@ test("a node that starts from a snapshot does not mistake earlier history for a 
   expectSameState([late, ...nodes]);
 });
 
-test("a snapshot of a diverged log does not trigger a purge", () => {
+test("a snapshot of a diverged lease log does not cause older entries to be purged", () => {
   const { log, a, b } = makePair();
   a.writeSnapshot();
   a.read();
@@ -270,7 +270,7 @@ test("a snapshot of a diverged log does not trigger a purge", () => {
   expect(log.firstOf(1)).toBe(before);
 });
 
-test("the log digest depends on every byte, its position, and all earlier entries", () => {
+test("the lease log's checksum depends on every byte, its position, and all earlier entries", () => {
   const data = fc.uint8Array({ minLength: 1, maxLength: 40 });
   fc.assert(
     fc.property(data, fc.nat(), fc.integer({ min: 1, max: 255 }), fc.nat(), (bytes, index, by, start) => {
@@ -285,7 +285,7 @@ test("the log digest depends on every byte, its position, and all earlier entrie
   );
 });
 
-test("a log that starts with an entry in an older layout is reported as misconfigured", () => {
+test("a lease log that starts with an entry in an older format is reported as misconfigured", () => {
   const { log, a } = makePair();
   const node = new LogNode(new ForkedLog(1), "n", 0);
   const old = pack(["old", 1, 1, "an older one", "open", A, 1]);
@@ -381,7 +381,7 @@ function applyStep(log: ForkedLog, nodes: LogNode[], each: Step): void {
   }
 }
 
-test("after any divergence, nodes converge on the same votes within a few loss reports, and tokens keep increasing", () => {
+test("nodes converge on the same lease state after any divergence of the log's replicas", () => {
   fc.assert(
     fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
       const { log, nodes: pair } = makePair();

@@ -27,7 +27,7 @@ const streamState = (first: number, ...deleted: number[]): StreamContents => ({
   deleted: new Set(deleted),
 });
 
-test("a log gap is skipped only when the stream confirms that exactly those messages were deleted", () => {
+test("a gap in the lease log is skipped only if JetStream confirms that those messages were deleted", () => {
   const gaps = new GapHandler();
   expect(readable(gaps.take(message(7)))).toEqual(["7"]);
   expect(readable(gaps.take(message(10)))).toEqual(["ask"]);
@@ -36,7 +36,7 @@ test("a log gap is skipped only when the stream confirms that exactly those mess
   expect(readable(gaps.take(message(12)))).toEqual(["12"]);
 });
 
-test("a log gap that appears after the stream was queried needs a new query", () => {
+test("a gap that appears in the lease log after the last check for deletions needs a new check", () => {
   const gaps = new GapHandler();
   gaps.take(message(1));
   expect(readable(gaps.take(message(3)))).toEqual(["ask"]);
@@ -45,7 +45,7 @@ test("a log gap that appears after the stream was queried needs a new query", ()
   expect(readable(gaps.onStreamState(streamState(1, 2, 4)))).toEqual(["3-5"]);
 });
 
-test("a purged log prefix and a message missing from only this copy are not skipped as deletions", () => {
+test("messages that were purged or are missing from only one replica are not skipped as deleted", () => {
   const [shortened, lacking] = [new GapHandler(), new GapHandler()];
   for (const gaps of [shortened, lacking]) {
     gaps.take(message(1));
@@ -65,7 +65,7 @@ const event = fc.oneof(
   { weight: 3, arbitrary: fc.constant("answer" as const) },
 );
 
-test("with any order of deletions, a reader never skips a message that others have read", () => {
+test("a lease log reader never skips a message that others have read, in any order of deletions", () => {
   fc.assert(
     fc.property(fc.array(event, { maxLength: 120 }), (events) => {
       const gaps = new GapHandler();
@@ -102,7 +102,7 @@ test("with any order of deletions, a reader never skips a message that others ha
   );
 });
 
-test("readers that skip the same log gap reach the same state, including one that starts after it", () => {
+test("all readers that skip the same gap in the lease log reach the same state", () => {
   const log = new ForkedLog(1);
   const [a, b] = [new LogNode(log, "a", 0), new LogNode(log, "b", 0)];
   const session = makeSessionId("a", 1);
@@ -125,7 +125,7 @@ test("readers that skip the same log gap reach the same state, including one tha
   expect([a.isTrusting, b.isTrusting, log.losses]).toEqual([true, true, 0]);
 });
 
-test("a log gap triggers two early snapshots so that it gets purged, since older releases cannot skip it", () => {
+test("a gap in the lease log triggers early snapshots so that the gap gets purged", () => {
   const log = new ForkedLog(1);
   const node = new LogNode(log, "a", 0);
   const [messages = []] = log.copies;
@@ -147,7 +147,7 @@ test("a log gap triggers two early snapshots so that it gets purged, since older
   expect(until(() => log.firstOf(0) > hole)).toBeLessThanOrEqual(2 * ENTRIES_PER_URGENT_SNAPSHOT + 2);
 });
 
-test("a log whose start is missing is reported as lost by a new node, and all nodes reset", () => {
+test("a new node reports data loss if the start of the lease log is missing", () => {
   const log = new ForkedLog(1);
   const old = new LogNode(log, "old", 0);
   const session = makeSessionId("old", 1);
@@ -173,7 +173,7 @@ test("a log whose start is missing is reported as lost by a new node, and all no
   expect(young.replica.maxToken).toBe(1);
 });
 
-test("a log that is purged during a read does not count as missing its start", () => {
+test("a lease log that is purged while a node reads it is not reported as having lost data", () => {
   const log = new ForkedLog(1);
   const old = new LogNode(log, "old", 0);
   for (let each = 0; each < 4; each += 1) old.ask({ kind: "status" });
@@ -185,7 +185,7 @@ test("a log that is purged during a read does not count as missing its start", (
   expect(young.reader.startWithoutHistory()).toBe(false);
 });
 
-test("a request that is both delivered and refused is flagged as a contradiction, in either order", () => {
+test("a lease request that JetStream both delivers and rejects is flagged as inconsistent", () => {
   const outcomes = new RequestOutcomes();
   expect([outcomes.record(1, "read"), outcomes.record(2, "refused")]).toEqual([false, false]);
   expect([outcomes.record(1, "refused"), outcomes.record(2, "read")]).toEqual([true, true]);

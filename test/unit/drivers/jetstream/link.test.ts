@@ -49,7 +49,7 @@ describe("a failing connection", () => {
         return stream.run(SILENCE_MS);
       },
     ],
-  ])("a JetStream connection that %s is replaced, and the session survives", async (_how, fail) => {
+  ])("a lease session survives the replacement of a JetStream connection that %s", async (_how, fail) => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await fail(stream, node);
@@ -97,23 +97,20 @@ describe("a log that differs from what was read", () => {
     ],
     ["refuses an entry that it has delivered", async (_stream, node) => node.client.refuse(2)],
     ["delivers an entry that it has refused", async (_stream, node) => node.client.refuse(node.send(STATUS))],
-  ])(
-    "the session ends, a guard period follows and tokens keep increasing if the log %s",
-    async (_how, change) => {
-      await using stream = new ScriptedStream();
-      const node = await holder(stream);
-      await change(stream, node);
-      await stream.flow();
-      expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
-      expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
-      expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
-      await stream.run(1.1 * TTL_MS);
-      expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
-      expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
-    },
-  );
+  ])("a lease session ends and fencing tokens keep increasing if the lease log %s", async (_how, change) => {
+    await using stream = new ScriptedStream();
+    const node = await holder(stream);
+    await change(stream, node);
+    await stream.flow();
+    expect([await node.renew(), (await node.ask(STATUS))?.kind]).toEqual(["noSession", "guarded"]);
+    expect(node.warnings).toContainEqual(expect.stringContaining("until ttlMs has passed"));
+    expect(stream.entries.filter(({ request }) => request.kind === "lost")).toHaveLength(1);
+    await stream.run(1.1 * TTL_MS);
+    expect(await node.ask(STATUS)).toEqual({ kind: "ready", maxToken: TOKEN });
+    expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
+  });
 
-  test("the session is closed for all nodes if the log has lost the last entry that was read", async () => {
+  test("a lease session is closed on all nodes if the log loses the last entry that its node read", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     await node.renew();
@@ -125,7 +122,7 @@ describe("a log that differs from what was read", () => {
     expect(await node.ask(READ)).toEqual({ kind: "read", items: [{ kind: "none" }] });
   });
 
-  test("no later entry is applied if the log lacks an entry that was not deleted", async () => {
+  test("a node stops applying the lease log at an entry that is missing but was never deleted", async () => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
     stream.last += 1;
@@ -134,7 +131,7 @@ describe("a log that differs from what was read", () => {
   });
 });
 
-test("a reader that falls behind compaction restarts from a snapshot, and loses its session", async () => {
+test("a node that falls behind the lease log's compaction restarts from a snapshot", async () => {
   await using stream = new ScriptedStream();
   const slow = await holder(stream);
   const busy = await stream.connect("b");
@@ -151,7 +148,7 @@ test("a reader that falls behind compaction restarts from a snapshot, and loses 
   expect(await slow.renew()).toBe("noSession");
 });
 
-test("another node expires a session that is not renewed, but no earlier than its TTL", async () => {
+test("another node expires an unrenewed lease session, but not before its TTL has passed", async () => {
   await using stream = new ScriptedStream();
   await (await holder(stream)).links.close();
   const other = await stream.connect("b");
@@ -161,7 +158,7 @@ test("another node expires a session that is not renewed, but no earlier than it
   expect(await other.ask(READ)).toMatchObject({ items: [{ kind: "none" }] });
 });
 
-test("a log entry that is delivered after the silence timeout is not trusted", async () => {
+test("a lease log entry that arrives after the connection's idle timeout is not trusted", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const id = node.send(STATUS);
@@ -174,7 +171,7 @@ test("a log entry that is delivered after the silence timeout is not trusted", a
 });
 
 test.each([true, false])(
-  "a request that the stream refused fails after a backoff, unless its connection closes (%s)",
+  "a lease request that JetStream rejects fails after a backoff, unless its connection closes (%s)",
   async (ends) => {
     await using stream = new ScriptedStream();
     const node = await holder(stream);
@@ -212,7 +209,7 @@ test("a NATS server that is too old is reported once, and used after its upgrade
 });
 
 test.each([0, 1, 2, 4, 6, 9, 12, 16])(
-  "closing %d microtasks into connecting reports nothing and leaks nothing",
+  "closing the lease driver %d microtasks after it starts connecting leaks nothing",
   async (ticks) => {
     await using stream = new ScriptedStream();
     stream.store("rollcall-lease.default.entry", Buffer.from("unread"));
@@ -224,7 +221,7 @@ test.each([0, 1, 2, 4, 6, 9, 12, 16])(
   },
 );
 
-test("a node stops answering from a log copy that has diverged", async () => {
+test("a node stops answering lease requests from a log replica that has diverged", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   const before = node.send(READ);
@@ -240,14 +237,14 @@ test("a node stops answering from a log copy that has diverged", async () => {
   expect(await node.ask(STATUS)).toMatchObject({ kind: "guarded" });
 });
 
-test("a no-leader error for an already delivered entry is not treated as a contradiction", async () => {
+test("a JetStream no-leader error for an already delivered entry is not flagged as inconsistent", async () => {
   await using stream = new ScriptedStream();
   const node = await holder(stream);
   node.client.refuse(2, NO_RESPONDERS);
   expect([await node.renew(), node.calls]).toEqual(["kept", ["connected"]]);
 });
 
-test("renewing one session does not keep a newer session from expiring", async () => {
+test("renewing one lease session does not keep a newer session from expiring", async () => {
   await using stream = new ScriptedStream();
   const older = await holder(stream);
   const younger = await stream.connect("b");

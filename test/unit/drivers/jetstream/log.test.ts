@@ -107,7 +107,7 @@ test("a replica that starts from a snapshot answers like replicas that read the 
   );
 });
 
-test("a session expires a full TTL after its last renewal, unless a renewal reaches the log first", () => {
+test("a lease session expires one TTL after its last renewal unless it is renewed again", () => {
   const [holder, rival] = [makeNode(), makeNode()];
   const session = makeSessionId("a", 1);
   const renew = { kind: "renew", session, connection: 1 } as const;
@@ -142,7 +142,7 @@ test("a node that learns of a session from a snapshot waits a full TTL before ex
   expect(young.replica.dueNotes(1_000, 10)).toHaveLength(1);
 });
 
-test("out-of-order log entries from one author are not applied", () => {
+test("lease log entries that one node wrote out of order are not applied", () => {
   const node = makeNode();
   const session = makeSessionId("a", 1);
   const item = { name: "x", claim: 1, proposal: 1, value: new Uint8Array(0), ticket: undefined };
@@ -154,7 +154,7 @@ test("out-of-order log entries from one author are not applied", () => {
   expect(read).toEqual({ kind: "read", items: [{ kind: "none" }] });
 });
 
-test("losing part of the log starts a guard period, after which tokens exceed the highest known one", () => {
+test("after the lease log loses data, granting pauses and then resumes with higher fencing tokens", () => {
   const node = makeNode();
   const session = makeSessionId("a", 1);
   applied(node, entryOf({ kind: "open", session, connection: 1 }, 1), 1);
@@ -185,7 +185,7 @@ test("losing part of the log starts a guard period, after which tokens exceed th
   expect(node.reader.isForked).toBe(false);
 });
 
-test("a message deleted before it was read is a gap, and a malformed message is skipped", () => {
+test("the lease log reader treats a message that was deleted before it was read as a gap", () => {
   const node = makeNode();
   const status = entryOf({ kind: "status" }, 1);
   expect(node.reader.take({ ...messageOf(status, 1), data: Uint8Array.of(0xc1) })).toEqual({ kind: "none" });
@@ -222,17 +222,17 @@ function dueAt(
   return due;
 }
 
-test("a snapshot is due at a fixed interval of log entries, and the first one early", () => {
+test("lease log snapshots are scheduled at a fixed interval of entries", () => {
   const first = ENTRIES_PER_URGENT_SNAPSHOT;
   expect(dueAt(3_000)).toEqual([first, first + ENTRIES_PER_SNAPSHOT, first + 2 * ENTRIES_PER_SNAPSHOT]);
 });
 
-test("no second snapshot is due while the first is still in flight", () => {
+test("no second lease log snapshot is scheduled while the first is still being written", () => {
   const first = ENTRIES_PER_URGENT_SNAPSHOT;
   expect(dueAt(2_000, { isWritten: false })).toEqual([first, first + ENTRIES_PER_SNAPSHOT]);
 });
 
-test("a snapshot is due earlier when entries are large or the stream is small", () => {
+test("a lease log snapshot is scheduled earlier when entries are large or the stream is small", () => {
   // A snapshot itself takes one position in the log.
   expect(dueAt(6, { bytes: BYTES_PER_SNAPSHOT / 2 })).toEqual([2, 5, 8]);
   expect(dueAt(1_000, { room: 65_536 }).length).toBeGreaterThan(dueAt(1_000).length + 2);

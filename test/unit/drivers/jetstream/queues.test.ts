@@ -47,7 +47,7 @@ function makeLog() {
   return { nodes, join, open, close, acquire };
 }
 
-test("wait queues of dead sessions are swept as new sessions arrive, whatever they request", () => {
+test("the wait queues of expired lease sessions are cleaned up as new sessions arrive", () => {
   const { nodes, acquire, close, join, open } = makeLog();
   const [first] = nodes;
   const queues = () => first?.replica.dump().data.queues.length ?? 0;

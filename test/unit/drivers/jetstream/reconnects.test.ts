@@ -26,7 +26,7 @@ test("each JetStream outage is reported, and each successful connection resets t
   expect(failed.mock.calls.slice(0, 2).map(([, wasConnected]) => wasConnected)).toEqual([true, false]);
 });
 
-test("the catch-up deadline no longer applies once a JetStream connection is open", async () => {
+test("the timeout for the initial read of the lease log no longer applies once the connection is open", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   for (let ms = 0; ms < 2 * CATCH_UP_TIMEOUT_MS; ms += 1_000) {
@@ -36,7 +36,7 @@ test("the catch-up deadline no longer applies once a JetStream connection is ope
   expect(node.calls).toEqual(["connected"]);
 });
 
-test("a node without permission to answer flow control warns, and reconnects without it", async () => {
+test("a node without permission to answer JetStream flow control reconnects with flow control off", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   const { calls } = vi.mocked(JetstreamConnection.open).mock;
@@ -51,7 +51,7 @@ test("a node without permission to answer flow control warns, and reconnects wit
   ]);
 });
 
-test("a full stream is compacted, and an accepted entry resets the refusal tracking", async () => {
+test("the lease log is compacted when its JetStream stream is full", async () => {
   await using stream = new ScriptedStream();
   using makeRoom = vi.spyOn(LogCompactor.prototype, "makeRoom");
   using reset = vi.spyOn(RefusalBackoff.prototype, "reset");
@@ -67,7 +67,7 @@ test("a full stream is compacted, and an accepted entry resets the refusal track
   expect(node.warnings).toEqual([expect.stringContaining("is full")]);
 });
 
-test("a stream that neither accepts nor rejects entries is reported", async () => {
+test("a JetStream stream that neither accepts nor rejects writes is reported as a problem", async () => {
   await using stream = new ScriptedStream();
   const node = await stream.connect("a");
   node.client.publish = () => undefined;
@@ -76,7 +76,7 @@ test("a stream that neither accepts nor rejects entries is reported", async () =
   expect(node.warnings).toEqual([expect.stringContaining("JetStream does not answer")]);
 });
 
-test("closing during a login, a refusal or a reconnect leaks no timer or connection", async () => {
+test("closing the JetStream driver during a login, a refusal or a reconnect leaks no timer or connection", async () => {
   await using stream = new ScriptedStream();
   const [refused, dropped] = [await stream.connect("a"), await stream.connect("b")];
   for (const { client } of [refused, dropped]) client.refuse(1);
@@ -99,7 +99,7 @@ test.each([
   ["reset", ["connecting", "failed", "connecting"]],
   ["silent", ["failed", "connecting"]],
 ])(
-  "after a %s JetStream connection, a failed and a successful reconnect report %j",
+  "after a %s JetStream connection, reconnecting on the second attempt emits the statuses %j",
   async (kind, expected) => {
     await using stream = new ScriptedStream();
     const node = await stream.connect("a");

@@ -9,7 +9,7 @@ function setUp() {
   return { clock, refusals: new RefusalBackoff(clock, new SeededRandom("refusals")) };
 }
 
-test("refused requests back off during a long leader election, and retry quickly after it", () => {
+test("rejected lease requests back off during a long JetStream leader election", () => {
   const { clock, refusals } = setUp();
   let refused = 0;
   const ask = (): void => {
@@ -30,7 +30,7 @@ test("refused requests back off during a long leader election, and retry quickly
   expect(refused).toBeGreaterThanOrEqual(before + 20);
 });
 
-test("a stopped refusal backoff runs no more callbacks", () => {
+test("the backoff timer for rejected lease requests runs no callbacks after it is stopped", () => {
   const { clock, refusals } = setUp();
   let callbacks = 0;
   refusals.add(() => {

@@ -38,7 +38,7 @@ test("log checksums differ if an entry, its time or an earlier entry differs", (
   );
 });
 
-test("a log position can be verified as long as its digest is in the history", () => {
+test("a lease log position can be verified as long as its checksum is still remembered", () => {
   const history = new MarkHistory();
   for (let count = 1; count < MARK_HISTORY_SIZE; count += 1) history.extend(DATA, count);
   expect([history.compare(LOG_START), history.compare({ ...LOG_START, digest: 1 })]).toEqual([
@@ -50,7 +50,7 @@ test("a log position can be verified as long as its digest is in the history", (
   expect(history.compare(LOG_START)).toBe("unknown");
 });
 
-test("earlier log positions are unknown after a snapshot, and a new epoch's digest depends only on its loss report", () => {
+test("lease log positions from before a snapshot cannot be verified", () => {
   const [history, fresh] = [new MarkHistory(), new MarkHistory()];
   const mark = { epoch: 1, count: 5, digest: 9 };
   history.load(mark);
@@ -60,7 +60,7 @@ test("earlier log positions are unknown after a snapshot, and a new epoch's dige
   expect(history.mark).toEqual({ epoch: 2, count: 0, digest: fresh.mark.digest });
 });
 
-test("a lease log reset ends the sessions opened before it, and only recent sessions are tracked", () => {
+test("resetting the lease log ends the sessions that were opened before the reset", () => {
   const resets = new LogResetTracker();
   const ended = () => [0, 1, 999].map((number) => resets.hasEnded(makeSessionId("a", number)));
   resets.opened(makeSessionId("a", 0));
@@ -72,7 +72,7 @@ test("a lease log reset ends the sessions opened before it, and only recent sess
   expect(ended()).toEqual([false, true, false]);
 });
 
-test("after data loss, a lease log is trusted only once it has a later epoch and all known tokens", () => {
+test("after data loss, the lease log is trusted again only once its epoch and tokens have caught up", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   expect(losses.trusts(readerAt(0), 0)).toBe(true);
   losses.markLost(readerAt(5, { highestToken: 50 }));
@@ -86,7 +86,7 @@ test("after data loss, a lease log is trusted only once it has a later epoch and
   expect(losses.trusts(readerAt(6, { highestToken: 51 }), 50)).toBe(false);
 });
 
-test("loss reports are rate-limited, exceed all known epochs, and stay within what readers accept", () => {
+test("a report of lease log data loss uses an epoch above all known epochs", () => {
   const losses = new LogLossTracker(new SeededRandom("a"), 100);
   const note = (reader: LogReader, nowMs: number) => {
     const lost = losses.lostNote(reader, nowMs);
@@ -99,7 +99,7 @@ test("loss reports are rate-limited, exceed all known epochs, and stay within wh
   expect(note(readerAt(MAX_MARK), 300)).toBeUndefined();
 });
 
-test("a single log entry can raise the epoch and the minimum token only by a limited amount", () => {
+test("one lease log entry can raise the epoch and the minimum fencing token only by a limited amount", () => {
   expect([1, MAX_MARK - 1].map(maxNextEpoch)).toEqual([1 + MAX_EPOCH_JUMP, MAX_MARK]);
   expect([0, MAX_PLAUSIBLE_TOKEN].map(maxNextToken)).toEqual([
     MAX_PLAUSIBLE_TOKEN,

@@ -4,7 +4,7 @@ import { ScriptedQuorum } from "../../lease/scripted-quorum.ts";
 
 const FULL = { kind: "full", reason: "OOM used memory > 'maxmemory'" } as const;
 
-test("a registration times out with the servers' error when most Redis servers are out of memory", () => {
+test("a name registration times out with the Redis error when most Redis servers are out of memory", () => {
   const script = new ScriptedQuorum();
   script.step({
     kind: "acquire",

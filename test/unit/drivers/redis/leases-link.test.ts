@@ -47,7 +47,7 @@ function open(count = 3, url = "redis://127.0.0.1:700N") {
 
 const SAVES = { save: ["save", "60 1"], "stop-writes-on-bgsave-error": ["", "yes"] };
 
-test("Redis lease requests are dropped until the handshake ends, and then carry the settings and a new nonce", async () => {
+test("lease requests are not sent to Redis until the connection handshake has finished", async () => {
   const { accept, client, events, reply, send, warnings } = open();
   send(1);
   await accept();
@@ -63,7 +63,7 @@ test("Redis lease requests are dropped until the handshake ends, and then carry 
   expect(warnings).toEqual([]);
 });
 
-test("each Redis server has its own configuration digest, so that mixed-up servers are refused", async () => {
+test("each Redis lease server gets its own configuration checksum, so that swapped servers are detected", async () => {
   const { accept, client, send } = open();
   for (const server of [0, 1]) {
     await accept(server);
@@ -244,19 +244,22 @@ test.each([1_000, 60_000])(
 test.each([
   ["one and a half round trips", 1_400, 2_100],
   ["a third of the timeout at most", 9_000, 3_334],
-])("after a slow Redis reply, silence is tolerated for %s", async (_, roundTripMs, toleratedMs) => {
-  const { clients, reply, send, wait } = await openWithRequest();
-  await wait(roundTripMs);
-  await reply(0, ["ready", 0]);
-  const before = clients.length;
-  send(2);
-  await wait(toleratedMs - 10);
-  expect(clients).toHaveLength(before);
-  await wait(20);
-  expect(clients).toHaveLength(before + 1);
-});
+])(
+  "after a slow Redis reply, the timeout for an unresponsive connection becomes %s",
+  async (_, roundTripMs, toleratedMs) => {
+    const { clients, reply, send, wait } = await openWithRequest();
+    await wait(roundTripMs);
+    await reply(0, ["ready", 0]);
+    const before = clients.length;
+    send(2);
+    await wait(toleratedMs - 10);
+    expect(clients).toHaveLength(before);
+    await wait(20);
+    expect(clients).toHaveLength(before + 1);
+  },
+);
 
-test("a fast Redis reply after a slow one restores the short silence timeout", async () => {
+test("a fast Redis reply after a slow one restores the short timeout for unresponsive connections", async () => {
   const { clients, reply, send, wait } = await openWithRequest();
   await wait(3_000);
   await reply(0, ["ready", 0]);
@@ -270,7 +273,7 @@ test("a fast Redis reply after a slow one restores the short silence timeout", a
   expect(clients).toHaveLength(before + 1);
 });
 
-test("many pending Redis requests share one silence timer", async () => {
+test("many pending Redis requests share one timeout timer", async () => {
   const { clock, send } = await openWithRequest();
   const timers = clock.pending;
   for (let id = 2; id <= 20; id += 1) send(id);
@@ -287,7 +290,7 @@ test("a Redis connection that answers after a stall is kept, and its replacement
   expect(clients.map(({ isClosed }) => isClosed)).toEqual([false, true, true, true]);
 });
 
-test("a silent or refused replacement connection does not delay the next one", async () => {
+test("a Redis reconnect attempt that hangs or is refused does not delay the next attempt", async () => {
   const { accept, client, clients, events, wait } = await openWithRequest();
   await wait(3_400);
   client(2).disconnect();
@@ -317,14 +320,14 @@ test("a Redis server that is always slow causes only one new connection", async 
   expect([clients.length, events.includes("down 0")]).toEqual([2, false]);
 });
 
-test("closing the Redis link also cancels a replacement that is still connecting", async () => {
+test("closing the Redis lease driver cancels a reconnect that is still in progress", async () => {
   const { clients, clock, links, wait } = await openWithRequest();
   await wait(1_700);
   await links.close();
   expect([clock.pending, clients.map(({ isClosed }) => isClosed)]).toEqual([0, [true, true]]);
 });
 
-test("after a failure, a Redis reconnect is reported only once the server has passed the checks", async () => {
+test("a Redis reconnect is reported only after the server has passed its configuration checks", async () => {
   const { accept, attempts, client, wait } = open(1);
   client().disconnect();
   await wait(100);
@@ -338,13 +341,16 @@ test("after a failure, a Redis reconnect is reported only once the server has pa
 test.each([
   ["reset", 0, ["connecting"]],
   ["silent", 2_000, []],
-])("the reconnect after a %s Redis connection (%d ms) reports %j", async (_kind, silentMs, expected) => {
-  const { accept, attempts, client, send, wait } = open(1);
-  await accept();
-  expect(attempts.splice(0)).toContain("connecting");
-  send(1);
-  await wait(silentMs);
-  client().disconnect();
-  await wait(100);
-  expect(attempts).toEqual(expected);
-});
+])(
+  "reconnecting after a %s Redis connection (%d ms) emits the statuses %j",
+  async (_kind, silentMs, expected) => {
+    const { accept, attempts, client, send, wait } = open(1);
+    await accept();
+    expect(attempts.splice(0)).toContain("connecting");
+    send(1);
+    await wait(silentMs);
+    client().disconnect();
+    await wait(100);
+    expect(attempts).toEqual(expected);
+  },
+);

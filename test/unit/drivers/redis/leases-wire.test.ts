@@ -31,7 +31,7 @@ test("a long name of three-byte characters is packed without truncation", () => 
   expect(packed({ kind: "release", ...from, items })).toBe(`2c010000${"e282ac".repeat(100)}013101`);
 });
 
-test("a count in place of a result list is decoded as the usual result for every item", () => {
+test("a Redis reply that holds only a count is decoded as the default result for each lease", () => {
   const acquire = { kind: "acquire", ...from, items: [{ ...item, proposal: 5, ticket: 0 }] } as const;
   const confirm = { kind: "confirm", ...from, items: [{ ...item, token: 5 }] } as const;
   const release = { kind: "release", ...from, items: [{ ...item, leave: true }] } as const;

@@ -46,7 +46,7 @@ test.each<[string, string, string]>([
   expect(assessServer(info).refusal).toContain(message);
 });
 
-test("redisObjects accepts a suitable server silently, and a doubtful one with a warning", () => {
+test("redisObjects warns about a Redis server only if its configuration is questionable", () => {
   expect(assessServer(FIT.join("\r\n"))).toEqual({ refusal: undefined, warnings: [] });
   const volatile = FIT.join("\n").replace("noeviction", "volatile-lru");
   expect(assessServer(volatile)).toEqual({

@@ -91,7 +91,7 @@ test("an idle Redis connection has no watchdog timer until its next request", ()
   expect([isClosedAfter(FIRST_CHECK_MS + TIMEOUT_MS - 1), isClosedAfter(1)]).toEqual([false, true]);
 });
 
-test("a large Redis save gets its own timeout once the request before it has left the queue", () => {
+test("the timeout of a large Redis write starts once the previous request has left the queue", () => {
   const { clock, isClosedAfter, queue, send } = watch(false);
   send();
   send([OUR_KEY, Buffer.alloc(65_536)], 5_000);
@@ -120,7 +120,7 @@ test.each([
   expect(isClosedAfter(60_000)).toBe(false);
 });
 
-test("in a user-supplied Redis Cluster client, only the connection to the silent server is closed", () => {
+test("the watchdog closes only a Redis Cluster client's connection to the unresponsive server", () => {
   const [idle, silent] = [fakeConnection(null), fakeConnection(null)];
   const { isClosedAfter, send } = watch(true, silent, { isCluster: true, nodes: () => [idle, silent] });
   send();

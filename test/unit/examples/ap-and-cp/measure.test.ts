@@ -4,27 +4,27 @@ import { measure, type Span, totalMs } from "../../../../examples/ap-and-cp/meas
 import { AVAILABLE, STRICT } from "./timelines.ts";
 
 describe("timeline measurements", () => {
-  test("measure() finds when two holders ran at once, and which work was duplicated", () => {
+  test("measure() finds when two lock holders ran at once, and which work was duplicated", () => {
     const { overlaps, gaps, twice, missed, due } = measure(AVAILABLE);
     expect(overlaps).toEqual([{ fromMs: 4_000, toMs: 6_500 }]);
     expect(gaps).toEqual([]);
     expect([twice, missed, due]).toEqual([[5, 6], [], 8]);
   });
 
-  test("measure() finds when no holder ran, and which work was missed", () => {
+  test("measure() finds when no lock holder ran, and which work was missed", () => {
     const { overlaps, gaps, twice, missed, due } = measure(STRICT);
     expect(overlaps).toEqual([]);
     expect(gaps).toEqual([{ fromMs: 3_980, toMs: 4_020 }]);
     expect([twice, missed, due]).toEqual([[], [4], 8]);
   });
 
-  test("measure() reports one overlap when a third holder runs during an overlap of two", () => {
+  test("measure() reports a single overlap when three lock holders run at once", () => {
     const third = { node: "west-1", fromMs: 5_000, toMs: 6_000, end: "normal" };
     const { overlaps } = measure({ ...AVAILABLE, holdings: [...AVAILABLE.holdings, third] });
     expect(overlaps).toEqual([{ fromMs: 4_000, toMs: 6_500 }]);
   });
 
-  test("measure() finds no overlap or gap when one holder starts exactly as another stops", () => {
+  test("measure() finds no overlap or gap when one lock holder starts exactly as another stops", () => {
     const holdings = [
       { node: "a", fromMs: 0, toMs: 5_000, end: "leaseLost" },
       { node: "b", fromMs: 5_000, toMs: 10_000, end: "stillRunning" },
@@ -32,7 +32,7 @@ describe("timeline measurements", () => {
     expect(measure({ ...STRICT, holdings })).toMatchObject({ overlaps: [], gaps: [] });
   });
 
-  test("measure() reports a gap from the last holder's stop to the end of the round", () => {
+  test("measure() reports a gap if the last lock holder stops before the run ends", () => {
     const holdings = [{ node: "a", fromMs: 1_000, toMs: 5_000, end: "leaseLost" }];
     expect(measure({ ...STRICT, holdings }).gaps).toEqual([{ fromMs: 5_000, toMs: 10_000 }]);
   });
@@ -42,7 +42,7 @@ describe("timeline measurements", () => {
     expect(measure({ ...STRICT, holdings: [], ticks: [] })).toEqual(nothing);
   });
 
-  test("measured overlaps and gaps match a brute-force count of holders at every instant", () => {
+  test("measured overlaps and gaps match a brute-force count of lock holders at every instant", () => {
     const holding = record({ fromMs: nat(40), lastsMs: integer({ min: 1, max: 20 }) });
     assert(
       property(array(holding, { maxLength: 6 }), (drawn) => {

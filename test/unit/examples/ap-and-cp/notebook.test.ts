@@ -34,7 +34,7 @@ test("the example's recorder keeps the time at which each event happened", () =>
   });
 });
 
-test("the example's recorder ignores events after the end of the round", () => {
+test("the AP/CP example's recorder ignores events after the end of a run", () => {
   const { clock, notebook, round } = setUp();
   const a = notebook.started("a", 7n);
   clock.ms = 5;

@@ -19,12 +19,12 @@ test("consecutive numbers are formatted as a range", () => {
   expect(numbered([7])).toBe("number 7");
 });
 
-test("the example's report mentions a pause longer than the interval between ticks", () => {
+test("the AP/CP example's report mentions a pause longer than its job's normal interval", () => {
   expect(stallNote([AVAILABLE, STRICT])).toBeUndefined();
   expect(stallNote([AVAILABLE, { ...STRICT, stallMs: 1_234 }])).toContain("paused for up to 1,234 ms");
 });
 
-test("the example's comparison describes rounds without a failover, or with one holder before the heal", () => {
+test("the AP/CP example's comparison table handles a run in which no failover happens", () => {
   const [east] = AVAILABLE.holdings;
   if (east === undefined) throw new Error("there are two");
   const alone = comparison([{ ...AVAILABLE, holdings: [east] }]);

@@ -7,7 +7,7 @@ import { AVAILABLE, STRICT } from "./timelines.ts";
 const PLAIN = { columns: 68, colour: false };
 
 describe("the terminal timeline", () => {
-  test("the terminal timeline marks overlapping holders with X in both lanes, and shows the duration", () => {
+  test("the terminal timeline marks the time when two nodes held the lock with an X", () => {
     expect(drawTimeline(AVAILABLE, PLAIN)).toEqual([
       "Available names (node.names): both sides go on",
       "",
@@ -29,7 +29,7 @@ describe("the terminal timeline", () => {
     ]);
   });
 
-  test("the terminal timeline shows tokens, refusals, and even the shortest gap", () => {
+  test("the terminal timeline shows even the shortest gap between two lock holders", () => {
     expect(drawTimeline(STRICT, PLAIN)).toEqual([
       "Strict names (node.strictNames): the majority goes on, alone",
       "",
@@ -51,7 +51,7 @@ describe("the terminal timeline", () => {
     ]);
   });
 
-  test("a token label never hides an overlap in the terminal timeline", () => {
+  test("a fencing token label never hides an overlap in the terminal timeline", () => {
     const holdings = STRICT.holdings.map((each) => ({ ...each, toMs: 10_000 }));
     const lanes = drawTimeline({ ...STRICT, holdings }, PLAIN);
     expect(lanes[4]).toBe(`west-2            ┆         ${"X".repeat(30)}`);
@@ -65,7 +65,7 @@ describe("the terminal timeline", () => {
     expect(stripped).toEqual(drawTimeline(AVAILABLE, PLAIN));
   });
 
-  test.each([60, 80, 120])("the terminal timeline keeps its lanes within %d columns", (columns) => {
+  test.each([60, 80, 120])("the terminal timeline fits within %d columns", (columns) => {
     for (const timeline of [AVAILABLE, STRICT]) {
       const lanes = drawTimeline(timeline, { columns, colour: false }).slice(2, 10);
       expect(lanes).toHaveLength(8);

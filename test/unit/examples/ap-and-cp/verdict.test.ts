@@ -4,7 +4,7 @@ import { shortcomings } from "../../../../examples/ap-and-cp/verdict.ts";
 import { AVAILABLE, STRICT } from "./timelines.ts";
 
 describe("the check of a round", () => {
-  test("the example's check finds no problem in a correct round", () => {
+  test("the AP/CP example's self-check finds no problem in a correct run", () => {
     expect(shortcomings([AVAILABLE, STRICT])).toEqual([]);
   });
 
@@ -36,7 +36,7 @@ describe("the check of a round", () => {
       [AVAILABLE, { ...STRICT, holdings: [east, { ...west, token: east.token ?? "" }] }],
     ],
     ["strict names: nobody ran before the cut", [AVAILABLE, { ...STRICT, holdings: [] }]],
-  ])("the example's check of a round reports: %s", (sentence, timelines) => {
+  ])("the AP/CP example's self-check reports the problem: %s", (sentence, timelines) => {
     expect(shortcomings(timelines)).toContain(sentence);
   });
 });

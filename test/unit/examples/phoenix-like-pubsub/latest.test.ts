@@ -21,7 +21,7 @@ test("a visitor's metadata with the highest revision wins, regardless of order",
   expect(latest([third])).toBe(third);
 });
 
-test("all pages choose the same metadata when two entries have the same revision", () => {
+test("all browser tabs choose the same presence metadata when two entries have the same revision", () => {
   const [left, right] = [
     { revision: 3, phx_ref: "a" },
     { revision: 3, phx_ref: "b" },

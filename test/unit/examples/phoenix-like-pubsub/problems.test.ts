@@ -56,7 +56,7 @@ test("a startup error that no option can fix is passed on unchanged", () => {
     expect(problemOf(error, PLAN)).toBeUndefined();
 });
 
-test("a node that is closed while running is reported in one line", () => {
+test("the pub-sub example prints a one-line error when its node is closed unexpectedly", () => {
   const error = new DuplicateNodeError("talk-2.1" as NodeId);
   expect(lossOf({ kind: "duplicateNode", error }, PLAN)).toBe(
     "talk-2 stops, because the cluster talk has another node called talk-2.",

@@ -78,7 +78,7 @@ test("the example accepts only visitors with a valid id from one of its nodes' o
   expect(await status("", known)).toBe(403);
 });
 
-test("both example nodes are present until they leave, and a closed site accepts no visitors", async () => {
+test("the pub-sub example lists both of its nodes as present until they leave", async () => {
   const { first, ports, servers } = await openTwo();
   const urls = ports.map((port) => `ws://127.0.0.1:${port}/socket`);
   using ann = new PhoenixClient(urls[1] ?? "", "websocket", { params: VISITOR });

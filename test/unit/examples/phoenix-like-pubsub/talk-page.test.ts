@@ -13,7 +13,7 @@ function runTimers(): void {
   vi.advanceTimersByTime(3_000);
 }
 
-test("a visitor's actions during a join are sent once the join succeeds", async () => {
+test("a visitor's actions during a pending channel join are sent once the join succeeds", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.actions.rate(9);
@@ -27,7 +27,7 @@ test("a visitor's actions during a join are sent once the join succeeds", async 
   expect([page.shown, page.remembered]).toMatchObject([{ name: "Ann" }, { name: "Ann", rating: 9 }]);
 });
 
-test("the page does not resend values that were already in the join", async () => {
+test("the example page does not resend values that it already sent in the join request", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
@@ -50,7 +50,7 @@ test("a visitor's actions during a failover are sent to the next node", async ()
   expect(page.said).toEqual([]);
 });
 
-test("changes left unanswered by a channel crash are sent with the next join", async () => {
+test("the example page resends unacknowledged changes when it rejoins after a channel crash", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.welcome(join, { name: "Fig 1" });
@@ -64,7 +64,7 @@ test("changes left unanswered by a channel crash are sent with the next join", a
   expect([page.said, page.shown?.name]).toEqual([[], "Ann"]);
 });
 
-test("a late refusal does not revert a name that the visitor chose afterwards", async () => {
+test("a late rejection of a visitor's old name does not revert their newer name", async () => {
   using page = await TalkPage.open();
   page.welcome(await page.says("phx_join"), { name: "Fig 1" });
   page.actions.rename("\u200b");
@@ -88,7 +88,7 @@ test("a refused visitor name reverts to the last name that the server accepted",
   expect(page.hints).toEqual(["This name is not allowed. It must have visible characters."]);
 });
 
-test("an invalid visitor name in the join does not replace a newer name", async () => {
+test("the server's correction of an invalid visitor name does not overwrite a newer name", async () => {
   using page = await TalkPage.open();
   const join = await page.says("phx_join");
   page.actions.rename("Ann");

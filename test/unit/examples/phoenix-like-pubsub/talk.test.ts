@@ -49,7 +49,7 @@ test("a visitor's name and rating are the metadata of their presence", async () 
   expect(metas()).toMatchObject([{ name: "Anna", rating: 7.5, revision: 3 }]);
 });
 
-test("a new presence gets a higher revision than the visitor's other presences", async () => {
+test("a visitor's new presence entry gets a higher revision than their existing entries", async () => {
   for (const revision of [41, 7, "none"])
     served.services.presence.track(node.spawn(), TALK, "visitor1", { revision });
   await (await join()).push("rate", { rating: 1 });

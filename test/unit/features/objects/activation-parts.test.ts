@@ -48,13 +48,16 @@ test.each([
   [true, false, "unsaved"],
   [true, true, "unknown"],
   [false, false, "unknown"],
-])("an abandoned save (refused: %s, retried: %s) has the outcome %s", (isRefused, isRetried, outcome) => {
-  const { change, outcomes, tracker } = trackSaves();
-  if (isRetried) tracker.recordRetry();
-  tracker.abandon(isRefused);
-  change();
-  expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
-});
+])(
+  "an abandoned state save (refused: %s, retried: %s) reports the outcome %s",
+  (isRefused, isRetried, outcome) => {
+    const { change, outcomes, tracker } = trackSaves();
+    if (isRetried) tracker.recordRetry();
+    tracker.abandon(isRefused);
+    change();
+    expect([outcomes, tracker.begin()]).toEqual([[outcome, "unsaved", "unsaved"], undefined]);
+  },
+);
 
 function setUpAlarm() {
   const clock = new VirtualClock();
@@ -79,13 +82,13 @@ test("an alarm beyond the maximum timer delay fires on time, and a replaced alar
   expect(rung).toHaveLength(1);
 });
 
-test("isNear is true for an alarm that is due in under 40 s", () => {
+test("an alarm counts as imminent when it is due in under 40 s", () => {
   const { clock, startMs } = setUpAlarm();
   const times = [startMs + 39_999, startMs + 40_000, undefined];
   expect(times.map((atMs) => isNear(clock, atMs))).toEqual([true, false, false]);
 });
 
-test("postponing an alarm cancels its queued run, and a running alarm stays saved until it finishes", () => {
+test("postponing an alarm cancels its queued run", () => {
   const { alarm, clock, startMs, turn } = setUpAlarm();
   alarm.set(startMs + 1);
   expect([turn.run(undefined as never), alarm.atMs]).toEqual([undefined, startMs + 1]);
@@ -143,7 +146,7 @@ test("a long-poll read is answered exactly once: on replacement, timeout, save o
   expect([replies, reads.size, clock.pending]).toEqual([["read", [NOT_OWNER, 7], [NOT_OWNER, 7]], 0, 0]);
 });
 
-test("state versions sort by ownership turn and then by save number, and need a store", () => {
+test("an object's state versions are ordered by owner generation, then by save count", () => {
   const others: Version[] = [
     [1, 5, 2n],
     [1, 6, 2n],

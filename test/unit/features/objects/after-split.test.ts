@@ -42,7 +42,7 @@ async function setUp(seed: string) {
   };
 }
 
-test("a host reloads its objects when a non-hosting node returns from a lost host's partition", async () => {
+test("a host reloads its objects when a client node returns from the other side of a partition", async () => {
   const { changeOnBAndDrain, expectChangesOnA, shells } = await setUp("bystander");
   shells.network.partition([["a"], ["b", "c"]]);
   await shells.run(13_000);
@@ -69,7 +69,7 @@ test.each([
   },
 );
 
-test("a crash, a new node or an earlier reconnect does not make hosts reload objects", async () => {
+test("hosts do not reload their objects after events that do not indicate a network partition", async () => {
   const { shells, stopped } = await setUp("crash");
   shells.network.disconnect("a");
   shells.network.reconnect("a");

@@ -16,29 +16,32 @@ const set = (ms: number) =>
     { call: "set", args: [ms] },
   ] as const;
 
-test.each(["throws", "crashes"])("an alarm fires again if onAlarm saves and then %s", async (how) => {
-  const { nodes, shells, store } = await startCluster(how, "a", "b");
-  const [a, b] = nodes;
-  const attempts: unknown[] = [];
-  const Bell = define({
-    async onAlarm(self) {
-      self.state = Number(self.state) + 1;
-      await self.save();
-      if (attempts.push(self.state) > 1) return;
-      if (how === "throws") throw new Error("the bank is down");
-      shells.network.kill("a");
-      await new Promise(() => undefined);
-    },
-  });
-  a.host(Bell, { store, deployment: 1 });
-  await shells.run(100);
-  b.host(Bell, { store });
-  await shells.until(b.call(...set(100)));
-  await shells.run(4_000);
-  expect(attempts).toEqual([1, 2]);
-  await shells.run(40_000);
-  expect(attempts).toEqual([1, 2]);
-});
+test.each(["throws", "crashes"])(
+  "an alarm fires again if its handler saves the state and then %s",
+  async (how) => {
+    const { nodes, shells, store } = await startCluster(how, "a", "b");
+    const [a, b] = nodes;
+    const attempts: unknown[] = [];
+    const Bell = define({
+      async onAlarm(self) {
+        self.state = Number(self.state) + 1;
+        await self.save();
+        if (attempts.push(self.state) > 1) return;
+        if (how === "throws") throw new Error("the bank is down");
+        shells.network.kill("a");
+        await new Promise(() => undefined);
+      },
+    });
+    a.host(Bell, { store, deployment: 1 });
+    await shells.run(100);
+    b.host(Bell, { store });
+    await shells.until(b.call(...set(100)));
+    await shells.run(4_000);
+    expect(attempts).toEqual([1, 2]);
+    await shells.run(40_000);
+    expect(attempts).toEqual([1, 2]);
+  },
+);
 
 test("an alarm that onAlarm sets and saves is kept even if onAlarm then throws", async () => {
   const { nodes, shells, store } = await startCluster("replaced", "a");
@@ -70,7 +73,7 @@ async function withStoredAlarm(seed: string) {
 }
 
 test.each(["onStart", "upgrade"])(
-  "if %s throws while an object starts for its alarm, the start is logged and retried soon",
+  "an object that starts for an alarm is retried soon if %s throws",
   async (hook) => {
     const { b, shells, store } = await withStoredAlarm(hook);
     let tries = 0;
@@ -136,7 +139,7 @@ test("alarm failures of one object type do not suppress log entries of another t
   expect(shells.log).toMatchObject([{ details: { object: "one" } }, { details: { object: "two" } }]);
 });
 
-test("a host that started during a split finds the alarms that were set on the other side", async () => {
+test("a host that started during a network partition finds the alarms set on the other side", async () => {
   const { nodes, shells, store } = await startCluster("born in a split", "a", "b");
   const [a, b] = nodes;
   const rung: unknown[] = [];

@@ -58,7 +58,7 @@ function start(due: (shard: number) => unknown, dueShards?: () => unknown) {
   return { search, seen, shells };
 }
 
-test("without dueShards, the alarm search covers all shards within 2 s, 64 at a time", async () => {
+test("the alarm search scans all shards within 2 s if the store cannot list shards with due alarms", async () => {
   const { seen, shells } = start(oneAlarm);
   await shells.run(2_000);
   expect(seen.woken.size).toBe(SHARDS);
@@ -66,7 +66,7 @@ test("without dueShards, the alarm search covers all shards within 2 s, 64 at a 
   expect(seen).toMatchObject({ requests: SHARDS, mostRunning: 64, errors: [] });
 });
 
-test("the alarm search reads only the shards that dueShards returns", async () => {
+test("the alarm search reads only the shards that the store lists as having due alarms", async () => {
   const { search, seen, shells } = start(oneAlarm, () => [3, 700]);
   await shells.run(20_000);
   expect(seen).toMatchObject({ requests: 3, woken: new Set([3, 700]) });
@@ -78,7 +78,7 @@ test("the alarm search reads only the shards that dueShards returns", async () =
 test.each([
   ["fails", refuse],
   ["is malformed", () => ["3"]],
-])("the alarm search reads every shard if dueShards %s", async (_, dueShards) => {
+])("the alarm search reads every shard if the store's dueShards() %s", async (_, dueShards) => {
   const { seen, shells } = start(oneAlarm, dueShards);
   await shells.run(2_200);
   expect(seen.woken.size).toBe(SHARDS);
@@ -118,7 +118,7 @@ test.each([
   },
 );
 
-test("the alarm search lets the host check for a split every second, and repeats after 30 s", async () => {
+test("the alarm search lets the host check for a network partition every second", async () => {
   const { seen, shells } = start(oneAlarm, () => [3]);
   await shells.run(30_500);
   expect(seen).toMatchObject({ polls: 30, requests: 2 });

@@ -52,7 +52,7 @@ test("a failed object start for an alarm is retried with exponential backoff", (
   expect(clock.pending).toBe(0);
 });
 
-test("an evicted object restarts a second before its alarm, and its timer counts toward the memory limit", () => {
+test("an evicted object is restarted a second before its alarm is due", () => {
   const { clock, memory, started, starts } = setUp();
   const alarmMs = clock.now().wallMs + 5_000;
   for (const id of [idOf("x"), idOf("deleted"), idOf("moved", 2)]) starts.startBefore(id, alarmMs);

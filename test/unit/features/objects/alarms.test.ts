@@ -46,7 +46,7 @@ test("an alarm fires once even if its object was deactivated and its node crashe
   for (const key of keys) expect(await shells.until(c.object(Bell, key).rings())).toBe(1);
 });
 
-test("without a store an alarm keeps its object active, and it fires again if onAlarm throws", async () => {
+test("an object without a store stays active while it has a pending alarm", async () => {
   const { nodes, shells } = await startCluster("alarms in memory", "a");
   const [a] = nodes;
   const rings: string[] = [];
@@ -75,7 +75,7 @@ test("without a store an alarm keeps its object active, and it fires again if on
   expect(rings).toHaveLength(1);
 });
 
-test("an alarm that falls due on a busy object fires once, and does not consume the next alarm", async () => {
+test("an alarm that becomes due while its object is busy fires exactly once", async () => {
   const { nodes, shells, store } = await startCluster("busy alarms", "a");
   const [a] = nodes;
   const Bell = defineObject("busy bell", {
@@ -197,7 +197,7 @@ test("unreadable alarms in some shards do not stop alarms in other shards from f
   expect(rings.toSorted()).toEqual(healthy.map((key) => `${key} ${setAtS + 100}`).toSorted());
 });
 
-test("an alarm starts its object in the current shard even if `together` has changed", async () => {
+test("an alarm starts its object in the right shard after the key-to-shard mapping has changed", async () => {
   const { nodes, shells, store } = await startCluster("alarms together", "a", "b", "c");
   const [a, b, c] = nodes;
   const rang = new Map<string, string>();

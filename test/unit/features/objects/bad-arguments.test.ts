@@ -108,7 +108,7 @@ test("a validation error names the invalid part of a call argument", async () =>
   });
 });
 
-test("only a method with a schema is marked as safe for browsers", () => {
+test("only an object method with an argument schema is marked as callable from browsers", () => {
   const calls = [checked(z.string(), run), checked(undefined as never, run)];
   expect(calls.map((call) => Reflect.get(call, CHECKED))).toEqual([true, undefined]);
 });

@@ -58,7 +58,7 @@ test("a retried call whose cached result was dropped fails instead of running ag
   expect(await shells.until(counter.count())).toBe(11);
 });
 
-test("the newest call result is cached whatever its size, and dropped results are stored empty", async () => {
+test("the newest call result is cached for retries regardless of its size", async () => {
   const { add, lastSave } = await start(0);
   await add("one", 100);
   expect(await add("two", 70_000)).toBe(await add("two", 70_000));

@@ -95,7 +95,7 @@ test("an alarm follows the wall clock when the clock is set back", async () => {
   expect(rings).toBe(1);
 });
 
-test("self rejects invalid arguments, and any change after the call has ended", async () => {
+test("an object's context rejects invalid arguments, and any change after the call has ended", async () => {
   const { run } = await setUp("self", { onAlarm: () => undefined });
   for (const afterMs of [-1, Number.NaN, Number.POSITIVE_INFINITY, "1"])
     expect(await run((self) => self.alarm(afterMs as number))).toMatchObject({ cause: { path: "afterMs" } });
@@ -112,7 +112,7 @@ test("self rejects invalid arguments, and any change after the call has ended", 
   }
 });
 
-test("a second end() does not undo forget, and onStop cannot save the deleted state", async () => {
+test("an object that has deleted its state cannot restore it with a second end() or from onStop", async () => {
   const reasons: string[] = [];
   const { run, shells, stored } = await setUp("forget", {
     onStop(self, why) {
@@ -154,7 +154,7 @@ test("an after-save callback that throws is logged, and the next one still runs"
   expect(shells.log.at(-1)?.details).toMatchObject({ key: "x", error: "effect failed" });
 });
 
-test("a call fails as unsaved when another node has taken over its object", async () => {
+test("a call fails with a not-saved error when another node has taken over its object", async () => {
   const { a, id, look, run, shells, store } = await setUp("superseded");
   await run(set("one"));
   await shells.until(store.claim(id, undefined));
@@ -184,7 +184,7 @@ test("a failed self.save() rejects with its caller's stack", async () => {
   expect(stack).toContain("usersCall");
 });
 
-test("a save rejected on retry has an unknown outcome, and later changes fail as unsaved", async () => {
+test("a call has an unknown outcome if the store rejects the retry of its save", async () => {
   const { a, begin, id, look, run, shells, store } = await setUp("refused retry");
   await run(set("one"));
   store.loseAnswers();
@@ -238,7 +238,7 @@ test("a call that leaves the state unchanged causes no save", async () => {
   expect(a.stats().objects.saves).toBe(1);
 });
 
-test("object stats count hooks and the arguments of queued calls", async () => {
+test("object statistics include lifecycle hooks and the arguments of queued calls", async () => {
   const onStart = () => undefined;
   const { a, begin, run, shells } = await setUp("stats", { onStart, onAlarm: thenThrow(() => undefined) });
   const stats = () => a.stats().objects.byType["box"];
@@ -272,7 +272,7 @@ test("onStart and onAlarm are deferred until a call repairs a state that fails t
   expect([hooks, await look()]).toEqual([["onStart 1", "onAlarm 1"], { resolved: 1 }]);
 });
 
-test("an object stops but keeps its repaired state if the deferred onStart throws", async () => {
+test("an object keeps its repaired state even if its postponed onStart hook then throws", async () => {
   const { a, look, redeploy, run, shells } = await setUp("repair fails");
   await run(set("text"));
   await redeploy({ schema: z.number(), onStart: thenThrow(() => undefined) });
@@ -316,7 +316,7 @@ test("an after-save callback may call its own object", async () => {
   expect(a.stats().objects.starts).toBe(1);
 });
 
-test("a read never returns an initial state that another owner has replaced", async () => {
+test("a read never returns an object's initial state after another node has stored a newer one", async () => {
   const loaded = deferred<void>();
   let starts = 0;
   const state = () => loaded.promise.then(() => `start ${++starts}`);
@@ -350,7 +350,7 @@ test("a schema default is saved before a read returns it, even inside a Map", as
   expect([await look(), a.stats().objects.saves]).toEqual([{ resolved: new Map([["k", { n: 1 }]]) }, 2]);
 });
 
-test("self.signal is aborted after the object stops, even if it is first accessed then", async () => {
+test("an object's abort signal is already aborted if it is first accessed after the object stops", async () => {
   const { run, shells } = await setUp("signal");
   const kept: Self<unknown>[] = [];
   await run((self) => {

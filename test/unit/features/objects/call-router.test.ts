@@ -49,7 +49,7 @@ function setUp(hosts: readonly object[], isUp = true) {
   return { clock, cluster, events, replies, reply, router, submit };
 }
 
-test("the call router queues at most `mailbox` calls for an unknown owner, but any number of lookups", () => {
+test("the number of calls queued for a shard with an unknown owner is limited to the mailbox size", () => {
   const { clock, events, router, submit } = setUp([]);
   for (const kind of [CALL, CALL, CALL, FIND]) submit(kind);
   expect(events.splice(0)).toEqual(["failed"]);
@@ -71,7 +71,7 @@ test.each([
   expect([events, clock.pending]).toEqual([expected, 0]);
 });
 
-test("a call follows the first shard redirect at once, and later redirects after a delay and a warning", async () => {
+test("a call follows its first redirect at once, and later redirects only after a delay", async () => {
   const { clock, cluster, events, replies, reply, submit } = setUp([HOST]);
   const call = submit();
   await reply([NOT_OWNER, 2]);

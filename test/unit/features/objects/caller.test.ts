@@ -47,7 +47,7 @@ test("each kind of host reply maps to the right error code and outcome", async (
   });
 });
 
-test("a retried call includes its age if an earlier attempt may have been saved", async () => {
+test("a retried call carries the time since its first attempt if that attempt may have been saved", async () => {
   const { caller, host, reply } = await startScripted("age");
   const answer = caller.object(Thing, "x", { id: "1" }).run();
   for (const outcome of ["unsaved", "unknown", "unsaved"] as const) await reply([MOVED, outcome], 980);
@@ -57,7 +57,7 @@ test("a retried call includes its age if an earlier attempt may have been saved"
   expect(seconds).toEqual([Number.NaN, Number.NaN, 1, 2]);
 });
 
-test("a call that is retried after its host went down includes its age", async () => {
+test("a call retried after its host went down carries the time since its first attempt", async () => {
   const { a, caller, host, shells } = await startScripted("gone");
   const failure = failureOf(caller.object(Thing, "x", { id: "1" }).run());
   await shells.run(100);
@@ -103,7 +103,7 @@ test("a call without a reply times out with an unknown outcome", async () => {
   });
 });
 
-test("calls wait for the previous owner's replies, and reach the new owner in order", async () => {
+test("calls stay in order when their object moves to a new owner", async () => {
   const { a, caller, host, shells } = await startScripted("next owner");
   const call = (key: string) => failureOf(caller.object(Thing, "x", { id: key }).run());
   void call("first");
@@ -206,7 +206,7 @@ test("an object monitor fires if the last host leaves without replying", async (
   expect((await shells.until(down, 2_000)).reason.kind).toBe("noSuchProcess");
 });
 
-test("monitoring a key that together() rejects reports a missing object", async () => {
+test("monitoring a key that the sharding function rejects reports a missing object", async () => {
   const { nodes, shells } = await startCluster("monitor together", "a", "b");
   const together = (): string => {
     throw new Error("not a lamp");
@@ -236,7 +236,7 @@ test("an object handle can be printed and awaited without calling the object", a
   expect(await shells.until(plug.socket())).toBe("mine");
 });
 
-test("a caller reports to the host how many of its calls were, or may have been, redirected", async () => {
+test("a caller reports to the host how many of its calls may have been redirected", async () => {
   const { caller, host, reply, shells } = await startScripted("counts");
   const call = (timeoutMs: number) => void failureOf(caller.object(Thing, "x", { timeoutMs }).run());
   const last = () => host.requests.at(-1)?.slice(6, 8) ?? [];

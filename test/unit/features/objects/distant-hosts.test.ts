@@ -25,7 +25,7 @@ test("a drain hands over all shards on a high-latency link", () =>
   }));
 
 test.each([{ isEverywhere: true }, { isEverywhere: false }])(
-  "calls from onStop are served when high-latency hosts drain together (%o)",
+  "calls from onStop hooks are served when hosts on high-latency links drain together (%o)",
   ({ isEverywhere }) =>
     run(
       async (sim, nodes) => {

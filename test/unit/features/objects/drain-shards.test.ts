@@ -110,17 +110,20 @@ describe.each([
     },
   );
 
-  test.each(["s/total", "other"])("onStop can call the object %s during a drain", async (total) => {
-    const onStop = async (self: Self<unknown>): Promise<void> => {
-      if (self.key !== total)
-        await self.object(objectNamed<Counter>("counter"), total).add(self.state as number);
-    };
-    const { a, at, shells } = await setUp(hasStore, { onStop });
-    for (const key of [total, "s/1", "s/2"]) await shells.until(at(key).add(3));
-    await shells.until(a.drain(), 2_000);
-    expect(await shells.until(at(total).add(0))).toBe(9);
-    expect(shells.log).toEqual([]);
-  });
+  test.each(["s/total", "other"])(
+    "an onStop hook can call the object %s while its node drains",
+    async (total) => {
+      const onStop = async (self: Self<unknown>): Promise<void> => {
+        if (self.key !== total)
+          await self.object(objectNamed<Counter>("counter"), total).add(self.state as number);
+      };
+      const { a, at, shells } = await setUp(hasStore, { onStop });
+      for (const key of [total, "s/1", "s/2"]) await shells.until(at(key).add(3));
+      await shells.until(a.drain(), 2_000);
+      expect(await shells.until(at(total).add(0))).toBe(9);
+      expect(shells.log).toEqual([]);
+    },
+  );
 
   test("a drain completes even if two objects restart each other from onStop", async () => {
     const onStop = async (self: Self<unknown>): Promise<void> =>
@@ -243,7 +246,7 @@ describe("call cycles through onStart", () => {
 test.each([
   ["one has none", undefined],
   ["they differ", (key: unknown) => `other ${key}`],
-])("hosts report that their together() functions disagree: %s", async (name, together) => {
+])("hosts report that their key-to-shard functions disagree: %s", async (name, together) => {
   const { nodes, shells, store } = await startCluster(name, "a", "b");
   const [a, b] = nodes;
   const Old = defineObject("seat", { state: () => 0, calls: { add }, together });
@@ -283,7 +286,7 @@ test("a draining host with a store lets a call run until 500 ms before the deadl
   await expect(shells.until(call)).resolves.toBeUndefined();
 });
 
-test("the last host hands its states to a host that appears while onStop runs", async () => {
+test("the only host, while draining, hands its object states to a host that joins during onStop", async () => {
   const { nodes, shells } = await startCluster("appears", "a", "b");
   const [a, b] = nodes;
   const Count = defineObject("count", {
@@ -316,7 +319,7 @@ test("a read of a deleted object waits for its onStop without blocking the shard
   expect(await shells.until(read)).toBe(0);
 });
 
-test("a node that loses a shard's name conflict stops serving the shard, even during a drain", async () => {
+test("a node stops serving a shard after losing a conflict over its ownership, even during a drain", async () => {
   const { nodes, shells, store } = await startCluster("clash", "first", "spare", "third");
   const [winner, , loser] = nodes;
   const calls = { work: never, where: (self: Self<number>) => self.pid.split("@")[0] };

@@ -86,7 +86,7 @@ test.each([
   { via: "process", hosts: 2, totalStops: false },
   { via: "process", hosts: 1, totalStops: true },
 ])(
-  "onStop on the last hosts can call objects without using self.object() (%o)",
+  "onStop hooks can call other objects through the node while all hosts drain (%o)",
   async ({ hosts, totalStops, via }) => {
     const { shells, start } = setUp("plain calls");
     const store = memoryObjects();
@@ -120,7 +120,7 @@ test.each([
   { from: "the leaving node", stopMs: 500, rounds: 1 },
   { from: "the leaving node", stopMs: 1_500, rounds: 3 },
 ])(
-  "steady calls from $from during a drain make a $stopMs ms onStop run $rounds times",
+  "continuous calls from $from during a drain make an onStop hook of $stopMs ms run $rounds times",
   async ({ from, rounds, stopMs }) => {
     const { shells, start } = setUp("steady calls");
     const [host, other] = [await start("host"), await start("other")];

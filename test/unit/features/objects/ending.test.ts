@@ -40,7 +40,7 @@ test("a drain completes while one object is calling another that is deactivating
   await shells.until(left);
 });
 
-test("an object claimed by a stale owner reloads on the next call, and its alarm still fires", async () => {
+test("an object reloads its state on the next call after a former owner has claimed it in the store", async () => {
   const { nodes, shells, store } = await startCluster("taken over", "a");
   const [a] = nodes;
   const Log = defineObject("log", {
@@ -73,7 +73,7 @@ test("an object claimed by a stale owner reloads on the next call, and its alarm
   expect(await shells.until(log.lines())).toEqual(["one", "three", "rings", "rings"]);
 });
 
-test("a call with an id that ran self.save() is not rerun after a crash or an error", async () => {
+test("a call with an idempotency id is not rerun if it saved before a crash or an error", async () => {
   const { nodes, shells, store } = await startCluster("saved by hand", "a", "b");
   const [a, b] = nodes;
   const Purse = defineObject("purse", {
@@ -196,7 +196,7 @@ test("end({ forget: true }) deletes the state after self.save(), but not if the 
   expect(await shells.until(account.sum())).toBe(0);
 });
 
-test("a retried call with an id reports an unknown outcome if an earlier attempt may have run", async () => {
+test("a retried call reports an unknown outcome if an earlier attempt may have run", async () => {
   const { nodes, shells, store } = await startCluster("made before", "a", "b");
   const [a, b] = nodes;
   let isBroken = false;
@@ -273,7 +273,7 @@ test("a cancelled call that is then redirected does not block later calls to its
 });
 
 test.each([["a"], ["b"], ["a and b"]])(
-  "object states from both sides of a split are merged when %s drain as it heals",
+  "object states from both sides of a partition are merged when %s drain as it heals",
   async (leaving) => {
     const { nodes, shells } = await startCluster("merged late", "a", "b", "c");
     const [a, b, c] = nodes;

@@ -95,18 +95,21 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
     ["through a process", ({ key, node, relay }) => node.call(relay, key)],
     ["through an object that calls a process", ({ folder, key }) => folder(`agent of ${key}`).forward()],
     ["through an async read", ({ folder, key }) => folder(`agent of ${key}`).addToParent(key)],
-  ])("onStop can call its own type %s while other objects wait for memory", async (_how, report) => {
-    const { open, results, shells } = await setUp(hosts, report);
-    const opened: Promise<unknown>[] = [];
-    for (const round of upTo(5)) {
-      opened.push(open(round, 10 * hosts));
-      await shells.run(20);
-    }
-    await shells.until(Promise.all(opened));
-    await shells.run(6_000);
-    expect(results.length).toBeGreaterThan(30 * hosts);
-    expect(new Set(results)).toEqual(new Set(["answered"]));
-  });
+  ])(
+    "an onStop hook can call objects of its own type %s while other objects wait for memory",
+    async (_how, report) => {
+      const { open, results, shells } = await setUp(hosts, report);
+      const opened: Promise<unknown>[] = [];
+      for (const round of upTo(5)) {
+        opened.push(open(round, 10 * hosts));
+        await shells.run(20);
+      }
+      await shells.until(Promise.all(opened));
+      await shells.run(6_000);
+      expect(results.length).toBeGreaterThan(30 * hosts);
+      expect(new Set(results)).toEqual(new Set(["answered"]));
+    },
+  );
 
   type Scene = Awaited<ReturnType<typeof setUp>>;
   const behindCall = ({ folder }: StopContext) => folder("busy").add();
@@ -132,7 +135,7 @@ describe.each([1, 2])("onStop calls its own object type on %d hosts at their mem
   });
 });
 
-test("an onStop that waits for a slow process exceeds the memory limit only briefly and by a bounded amount", async () => {
+test("an onStop hook that waits for a slow process makes the host exceed its memory limit only briefly", async () => {
   const shells = new Shells("eviction loans");
   const node = await shells.start("a", { limits: { objectBytes: LIMIT } });
   const slow = node.spawn(() => pause(shells.clock, 4_000), { concurrency: 1_000 });

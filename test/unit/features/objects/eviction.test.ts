@@ -56,7 +56,7 @@ describe("eviction of objects with names or groups", () => {
     expect(stopped).toEqual([]);
   });
 
-  test("objects with names or groups are evicted last, oldest first and with a warning", async () => {
+  test("objects that hold names or group memberships are evicted last", async () => {
     const { node, open, stopped, warnings } = await setUp(join);
     for (const key of upTo(30)) await open(key);
     expect(stopped).toEqual(upTo(stopped.length));
@@ -65,7 +65,7 @@ describe("eviction of objects with names or groups", () => {
     expect(warnings(/lost its names and groups/)).toHaveLength(1);
   });
 
-  test("objects with names or groups are evicted for a new object if all others stay busy", async () => {
+  test("an object that holds a name or group membership is evicted if all other objects stay busy", async () => {
     const { Doc, node, open, shells, stopped } = await setUp(join);
     for (const key of upTo(5)) await open(key);
     // The last two objects use up the extra memory that a stalled node may borrow.
@@ -86,7 +86,7 @@ describe("eviction of objects with names or groups", () => {
 });
 
 test.each(["self", "node"])(
-  "evicted objects can call others from onStop, through %s.object()",
+  "an evicted object's onStop hook can call other objects through %s.object()",
   async (via) => {
     const { node, shells, store } = await start();
     const results: unknown[] = [];
@@ -184,7 +184,7 @@ describe("calls from onStop during eviction", () => {
   });
 });
 
-test("work that outlives onStop cannot use the memory reserved for stopping objects", async () => {
+test("background work left by an onStop hook cannot use the memory reserved for stopping objects", async () => {
   const { node, shells, store } = await start();
   const look = (key: string): Promise<unknown> => node.object(Session, key, { timeoutMs: 2_000 }).look();
   let peakBytes = 0;
@@ -266,7 +266,7 @@ describe("warning about dropped idle states", () => {
       calls: { add: (self) => ++self.state.items, count: (self) => self.state.items },
     });
 
-  test("dropping idle states without a store logs one warning that names the type", async () => {
+  test("discarding the state of idle in-memory objects logs one warning that names their type", async () => {
     const { node, shells, warnings } = await start();
     const Cart = define();
     node.host(Cart);
@@ -277,7 +277,7 @@ describe("warning about dropped idle states", () => {
     expect(warnings(DROPPED).map(({ details }) => details)).toEqual([{ object: "cart", idleMs: 60_000 }]);
   });
 
-  test("dropping an idle state that was handed over also logs the warning", async () => {
+  test("discarding an idle object's state that came from another host logs a warning", async () => {
     const { node, shells, warnings } = await start();
     const Cart = define(5_000);
     const first = node.host(Cart);

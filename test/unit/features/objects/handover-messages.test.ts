@@ -55,7 +55,7 @@ test.each([
   [false, ["other:", "winner:"]],
   [true, ["winner:"]],
 ])(
-  "an empty shard is handed over only when two nodes have owned it at once (strict: %s)",
+  "a handover message for an empty shard is sent only if two nodes owned it at once (strict: %s)",
   async (strict, expected) => {
     const { handover, sent, world } = setUp(strict);
     await handover.handOver(1, [], undefined);
@@ -71,13 +71,16 @@ test.each([
     (limit) => [limit, 3] as const,
   ),
   ["messageBytes", 1] as const,
-])("a handover that exceeds %s is sent %i times, and then logged", async (limit, times) => {
-  const { clock, events, handover, sent, world } = setUp();
-  world.error = new LimitExceededError(limit, 1, "Full");
-  void handover.handOver(1, recordsOf(1, 1), undefined);
-  for (let step = 0; step < 6; step += 1) await new Promise(setImmediate).then(() => clock.advanceBy(100));
-  expect([sent.length, events]).toEqual([times, ["lost 2"]]);
-});
+])(
+  "a shard handover that exceeds %s is attempted %i times before the failure is logged",
+  async (limit, times) => {
+    const { clock, events, handover, sent, world } = setUp();
+    world.error = new LimitExceededError(limit, 1, "Full");
+    void handover.handOver(1, recordsOf(1, 1), undefined);
+    for (let step = 0; step < 6; step += 1) await new Promise(setImmediate).then(() => clock.advanceBy(100));
+    expect([sent.length, events]).toEqual([times, ["lost 2"]]);
+  },
+);
 
 test("a shard that returns to its previous node gets its states back exactly once", async () => {
   const { events, handover, sent, world } = setUp();
@@ -90,7 +93,7 @@ test("a shard that returns to its previous node gets its states back exactly onc
   expect([sent, events]).toEqual([[], ["state 0", "state bell", "wake bell", "lost 1"]]);
 });
 
-test("a host forwards handed-over states of a shard that it cannot own", () => {
+test("a host that cannot own a shard forwards the object states that it receives for the shard", () => {
   const { events, handover, sent, world } = setUp();
   world.canOwn = false;
   handover.receive(1, recordsOf(1));

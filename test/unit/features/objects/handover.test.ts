@@ -44,7 +44,7 @@ test("a shard's states are handed over even if they do not fit in one message", 
   expect(a.stats().objects).toMatchObject({ active: 0, bytes: 0, shards: 0, starts: 10, ends: 10 });
 });
 
-test("a handed-over alarm fires once, without a call to its object", async () => {
+test("an alarm fires once after its object moves to another host, even if the object is never called", async () => {
   const { a, b, shells } = await setUp("alarm");
   const rung: unknown[] = [];
   const Thing = defineThing({ onAlarm: (self) => rung.push(self.state) });
@@ -73,7 +73,7 @@ test("a shard moves to a new host after 5 s, and onStop receives the reason", as
   expect(reasons).toEqual(["moved", "drained"]);
 });
 
-test("a handover that the next host does not confirm is reported", async () => {
+test("a shard handover that the receiving host does not confirm is reported", async () => {
   const { a, b, shells } = await setUp("lost");
   const Thing = defineThing();
   const host = a.host(Thing);
@@ -123,7 +123,7 @@ test("an object keeps its state if its shard is assigned back while it stops", a
   expect(await shells.until(a.object(Thing, "x").look())).toBe("kept");
 });
 
-test("a host forwards handed-over states of a shard that another host owns", async () => {
+test("a host forwards object states that it receives for a shard owned by another host", async () => {
   const { a, b, shells } = await setUp("pass on");
   const Thing = defineThing();
   a.host(Thing);

@@ -38,7 +38,7 @@ async function setUp(seed: string, limits: NodeOptions["limits"] = {}, options: 
   return { a, b, Bell, bell: b.object(Bell, "x"), rung, shells, stats };
 }
 
-test("a running object queues `mailbox` calls, and refuses the next", async () => {
+test("an object refuses further calls once its mailbox is full", async () => {
   const { bell, shells, stats } = await setUp("mailbox", { mailbox: 2 });
   const calls: Promise<unknown>[] = [];
   // Sent one at a time, so that the object's queue overflows and not the mailbox of the host process.
@@ -69,7 +69,7 @@ test("an object's read method may be async, and its error reaches the caller", a
   ]);
 });
 
-test("an alarm blocked by maxObjects is logged, and fires once there is room", async () => {
+test("an alarm that is delayed by the limit on active objects fires once there is room", async () => {
   const { b, Bell, bell, rung, shells } = await setUp("full", {}, { store: memoryObjects(), maxObjects: 1 });
   await shells.until(bell.ringIn(45_000));
   await shells.run(3_000);

@@ -54,7 +54,7 @@ test("the ten objects that fail most are reported for five minutes", () => {
   expect(starts.report()).toEqual([]);
 });
 
-test("handed-over states count toward the memory limit until they are used or expire", () => {
+test("object states received from another host count toward the memory limit until used or expired", () => {
   const memory = new ObjectMemory(
     new ByteBudget("objectBytes", 2 ** 20),
     new VirtualClock(),
@@ -133,7 +133,7 @@ test.each([
   expect(all.filter((id) => findAnswer(answers, id) !== undefined)).toEqual(all.slice(-count));
 });
 
-test("a retry counts as possibly forgotten if first sent within 5 s of a dropped call id", () => {
+test("a retry counts as a possible duplicate if its id may have been evicted from the deduplication table", () => {
   const early = remember(undefined, idsOf("early", 64), 1_000);
   expect(mayBeForgotten(early, 0, 2_000)).toBe(false);
   const answers = remember(early, ["late"], 20_000);

@@ -44,7 +44,7 @@ test("an upgraded state needs a save, unless it fails the schema", async () => {
   await expect(load({ version: 2 }, 5)).rejects.toThrow("no `upgrade`");
 });
 
-test("a state hook may return undefined only if the state was already undefined", () => {
+test("an object's state hook may return undefined only if the state was already undefined", () => {
   expect([checkReturned("merge", undefined, undefined), checkReturned("merge", null, 1)]).toEqual([
     undefined,
     null,

@@ -59,7 +59,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
     expect(seen.answers).toBeGreaterThan(90);
   });
 
-  test("new objects exceed the memory limit by at most a twelfth while another type stops slowly", async () => {
+  test("new objects exceed the memory limit by at most a twelfth while objects of another type stop slowly", async () => {
     const { measure, node, seen, sleep, store, stream } = await start(latencyMs);
     const definition = { state: () => PAGE, calls: { look: measure } };
     const Slow = defineObject("slow", { ...definition, onStop: () => sleep(3_000) });
@@ -71,7 +71,7 @@ describe.each([0, 5, 80])("a stream of new objects with a store that loads in %d
   });
 });
 
-test("a burst of new objects leaves memory for the object that their state() calls", async () => {
+test("a burst of new objects leaves enough memory for the object that their initializer calls", async () => {
   const { node, shells, sleep, store } = await start(1);
   const Template = defineObject("template", { state: () => 0, calls: { page: () => PAGE } });
   const Doc = defineObject("doc", {
@@ -89,7 +89,7 @@ test.each([
   ["at once", 0],
   ["after a long pause", 600],
 ])(
-  "a burst of new objects whose state() calls another object %s stays within the memory limit",
+  "a burst of new objects whose initializer calls another object %s stays within the memory limit",
   async (_when, pauseMs) => {
     const { measure, node, seen, shells, sleep, store } = await start(0);
     const Config = defineObject("config", { state: () => 0, calls: { get: () => 1 } });
@@ -112,7 +112,7 @@ test.each([
 test.each([
   ["once if the burst fits", 30, 1],
   ["at most twice if it does not", 120, 2],
-])("in a burst of new objects, an async state() runs %s", async (_how, count, mostRuns) => {
+])("in a burst of new objects, an async state initializer runs %s", async (_how, count, mostRuns) => {
   const { node, shells, sleep, store } = await start(0);
   const runs = new Map<unknown, number>();
   const Doc = defineObject("doc", {
@@ -129,7 +129,7 @@ test.each([
   expect(Math.max(...runs.values())).toBe(mostRuns);
 });
 
-test("a hanging state() releases its reserved memory once no caller is waiting", async () => {
+test("a hanging state initializer releases its reserved memory once no caller is waiting", async () => {
   const { node, shells, sleep, store } = await start(0);
   const Doc = defineObject("doc", {
     state: (key) => (`${key}`.startsWith("hung") ? sleep(8_000).then(() => PAGE) : PAGE),

@@ -89,7 +89,7 @@ test("calls that grow their states far beyond the memory limit can still call ot
 });
 
 test.each([20, 400])(
-  "slow calls every %d ms exceed the memory limit by at most a twelfth",
+  "a slow call every %d ms makes the host exceed its memory limit by at most a twelfth",
   async (everyMs) => {
     const { measure, node, seen, shells, sleep } = await start();
     const Job = defineObject("job", { state: () => PAGE, calls: { run: () => sleep(100 * everyMs) } });

@@ -126,7 +126,7 @@ test("all alarms fire when more are due than can load at once", async () => {
   expect(seen.rings).toHaveLength(500);
 });
 
-test("objects without a store are never evicted: the host refuses new objects, then state growth", async () => {
+test("a full host refuses new objects instead of evicting objects that have no store", async () => {
   const { shells, stats, stored, storeless } = await start();
   for (const key of upTo(15)) await shells.until(storeless(key).fill(50_000));
   expect(await shells.until(failureOf(storeless(15).fill(1)))).toMatchObject({ ...REFUSAL, outcome: "none" });
@@ -166,7 +166,7 @@ test("new objects without a store that exceed the memory limit are refused befor
   expect(runs).toBe(40 - refusals.length);
 });
 
-test("handed-over states count toward the memory limit, and are dropped with a warning only far above it", async () => {
+test("object states received from another host are dropped only far above the memory limit", async () => {
   const { close, shells, stats, Storeless, storeless } = await start();
   const large = await shells.start("b");
   large.host(Storeless, { deployment: 1 });

@@ -98,7 +98,7 @@ test("in-memory objects keep their state when their node leaves, and merge state
   for (const key of keys) expect(await shells.until(c.object(Log, key).lines())).toHaveLength(3);
 });
 
-test("an object that ran on both sides of a split can be called as soon as its second owner has left", async () => {
+test("an object that ran on both sides of a partition is callable as soon as one of its two owners leaves", async () => {
   const { nodes, shells, store } = await startCluster("left behind", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b, c]) node.host(Log, { store });
@@ -113,7 +113,7 @@ test("an object that ran on both sides of a split can be called as soon as its s
   for (const key of keys) expect(await shells.until(a.object(Log, key).add("two"))).toContain("/");
 });
 
-test("keys grouped by together() run on one node, even for callers without the definition", async () => {
+test("objects whose keys are grouped together run on the same node", async () => {
   const { nodes, shells, store } = await startCluster("together", "a", "b", "c");
   const [a, b, c] = nodes;
   const Device = defineObject("device", {
@@ -161,7 +161,7 @@ test("a node cannot host an object type with settings that conflict with other h
   expect(() => b.host(Log)).toThrow(/All nodes must do the same/);
 });
 
-test("a node that leaves while claiming an object does not take it from the next owner", async () => {
+test("a node that leaves during an object's load does not take the object from its next owner", async () => {
   const { nodes, shells, store } = await startCluster("late claim", "a", "b");
   const [a, b] = nodes;
   let delayMs = 2_000;

@@ -80,7 +80,7 @@ test.each([
   },
 );
 
-test("states() reads from a host with a working store, not a broken one", async () => {
+test("listing object states uses a host with a working store, not a broken one", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -89,7 +89,7 @@ test("states() reads from a host with a working store, not a broken one", async 
   expect(await shells.until(old.states(Counter).get("key 0"))).toMatchObject({ state: { count: 1 } });
 });
 
-test("an export fails over from a host whose store fails, and stays on the next host", async () => {
+test("a state export switches to another host when the first host's store fails", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   const fail = vi.fn(FAULTS.refuses);
@@ -112,7 +112,7 @@ test.each([
   ["with a list() that hangs", 100, { list: FAULTS.hangs }],
   ["with a stub list()", 100, { list: async () => ({ keys: [] }) }],
 ])(
-  "a host with a hanging store and a stub due() takes no shards if it starts %s",
+  "a host whose store hangs on everything but alarm queries takes no shards if it starts %s",
   async (_, afterMs, methods) => {
     const { added, addToAll, broken, link, old, shells, store } = await setUp("hangs");
     shells.clock.after(100, () => old.host(Counter, { store }));
@@ -129,7 +129,7 @@ test.each([
   },
 );
 
-test("the health probe of a custom store saves nothing, and takes no object from its host", async () => {
+test("the health probe of a custom store changes no data and no object ownership", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store, deployment: 1 });
@@ -170,7 +170,7 @@ describe.each(Object.entries(DISLIKES))(
       ["throws", 0, FAULTS.refuses],
       ["is slow", 1_500, async () => []],
     ])(
-      "a host whose store rejects the health probe gets shards from an active host if due() %s",
+      "a host whose store rejects the health probe still gets shards if its alarm query %s",
       async (_, dueMs, search) => {
         const { added, addToAll, old, shells, store } = await setUp();
         old.host(Counter, { store: pickyOf(store) });
@@ -217,7 +217,7 @@ test.each([
   ["loses its trial shards when a load times out", {}, 5_900],
   ["gets no trial shards if its list() hangs too", { list: FAULTS.hangs }, 500],
 ])(
-  "when the other host's store rejects the health probe, a hanging store %s",
+  "when its peer's store rejects health probes, a host whose store hangs %s",
   async (_, methods, timeoutMs) => {
     const { added, addToAll, broken, old, picky, shells } = await setUp("hangs");
     old.host(Counter, { store: picky });
@@ -249,7 +249,7 @@ test("a host whose store rejects the health probe's key gets shards, even after 
   expect([await addToAll(old), added.stats().objects.active]).toEqual([all(1), 8]);
 });
 
-test("a custom store gets no trial shards if claim() and due() fail with the same error", async () => {
+test("a host gets no shards if its custom store fails loads and alarm queries with the same error", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await shells.run(100);
@@ -271,7 +271,7 @@ test.each([
     }),
   ],
 ])(
-  "next to %s working store, a store whose errors differ only by operation gets no trial shards",
+  "while another host has %s working store, a host whose store fails every operation gets no shards",
   async (_, wrap) => {
     const { added, addToAll, broken, old, shells, store } = await setUp();
     old.host(Counter, { store: wrap(store) });
@@ -303,7 +303,7 @@ test("a single host passes store errors to callers, and serves them once the sto
   expect(await addToAll(old, 5_000)).toEqual(all(1));
 });
 
-test("a healthy host can drain when the only other host has a broken store, whose error callers then get", async () => {
+test("a healthy host can drain even if the only other host has a broken store", async () => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -319,7 +319,7 @@ test.each([
   ["throws", FAULTS.refuses],
   ["hangs", FAULTS.hangs],
   ["returns nothing", () => undefined as never],
-])("a host with a working store whose due() %s gets shards without a warning", async (_, due) => {
+])("a host with a working store gets shards even if the store's alarm query %s", async (_, due) => {
   const { added, addToAll, broken, link, old, shells, store } = await setUp();
   link.isBroken = false;
   old.host(Counter, { store });
@@ -330,7 +330,7 @@ test.each([
   expect([added.stats().objects.active, shells.log]).toEqual([8, []]);
 });
 
-test("a single host sends no health probe key to a working store", async () => {
+test("a cluster's only host sends no health probe to a working store", async () => {
   const { added, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim);
@@ -339,7 +339,7 @@ test("a single host sends no health probe key to a working store", async () => {
   expect(claim).not.toHaveBeenCalled();
 });
 
-test("a single host sends no health probe key to its store after a failed load", async () => {
+test("a cluster's only host sends no health probe to its store after a failed load", async () => {
   const { added, addToAll, broken, link, shells } = await setUp();
   link.isBroken = false;
   const claim = vi.fn(broken.claim).mockImplementationOnce(FAULTS.refuses);
@@ -351,7 +351,7 @@ test("a single host sends no health probe key to its store after a failed load",
   );
 });
 
-test("no call is lost while a host with a failing store and a stub due() gets trial shards", async () => {
+test("no call is lost while shards are tentatively assigned to a host with a failing store", async () => {
   const { added, addToAll, broken, old, shells, store } = await setUp();
   old.host(Counter, { store });
   await addToAll(old);
@@ -364,7 +364,7 @@ test("no call is lost while a host with a failing store and a stub due() gets tr
   expect(claim.mock.calls.map(([{ key }]) => key)).toContainEqual(expect.stringMatching(/^key /));
 });
 
-test("the doctor and the readiness check report a store that has never answered", async () => {
+test("the doctor command and the readiness check report a store that has never answered", async () => {
   const { added, broken, link, old, readinessOf, shells, store } = await setUp();
   const [ofOld, ofAdded] = [await readinessOf(old), await readinessOf(added)];
   old.host(Counter, { store });
@@ -407,7 +407,7 @@ test.each([
   { firstMs: 0, secondMs: 1_500, aloneMs: 500 },
   { firstMs: 0, secondMs: 1_500, aloneMs: 500, refusals: 1 },
 ])(
-  "a slow store's late claim never takes an object from its current host: %o",
+  "a delayed ownership claim in a slow store never takes an object from its current host: %o",
   async ({ aloneMs = 0, firstMs, refusals = 0, secondMs }) => {
     const { added, addToAll, old, shells, store } = await setUp();
     const connectingFor = (ms: number): ObjectStore => {

@@ -76,7 +76,7 @@ test("an after-save callback receives the saved state, without changes from late
   }
 });
 
-test("a call whose save gets no reply has an unknown outcome, and with an id it runs once", async () => {
+test("a call has an unknown outcome if the store never answers its save", async () => {
   const { nodes, shells, store } = await startCluster("object unknown", "a", "b");
   const [a, b] = nodes;
   a.host(Counter, { store });
@@ -94,7 +94,7 @@ test("a call whose save gets no reply has an unknown outcome, and with an id it 
   expect(await shells.until(b.object(Counter, "x").add(0))).toBe(111);
 });
 
-test("a call with an id runs once even if its object's node crashes", async () => {
+test("a call with an idempotency id runs once even if its object's node crashes", async () => {
   const { nodes, shells, store } = await startCluster("object dies", "a", "b", "c");
   const [a, b, c] = nodes;
   for (const node of [a, b]) node.host(Counter, { store });
@@ -366,7 +366,7 @@ test("a call that is cancelled while queued never runs", async () => {
   expect(done).toEqual(["first", "fourth"]);
 });
 
-test("using self after the call has ended throws, and leaves the state unchanged", async () => {
+test("using an object's context after the call has ended throws, and leaves the state unchanged", async () => {
   const { nodes, shells } = await startCluster("object later", "a");
   const [a] = nodes;
   const errors: unknown[] = [];
@@ -428,7 +428,7 @@ test("errors name the object and the method", async () => {
   expect((await shells.until(odd.list())).push(2)).toBe(2);
 });
 
-test("an object's method may destructure its self argument", async () => {
+test("an object's method may destructure its context argument", async () => {
   const { nodes, shells } = await startCluster("object apart", "a");
   const [a] = nodes;
   const seen: number[] = [];
@@ -475,7 +475,7 @@ test("a caller can distinguish an object's own error from a nested call's error 
   });
 });
 
-test("node.call() reaches an object's method by name, and a retry with an id skips after-save callbacks", async () => {
+test("node.call() can invoke an object's method by its name", async () => {
   const { nodes, shells, store } = await startCluster("object passed on", "a", "b");
   const [a, b] = nodes;
   const seen: number[] = [];

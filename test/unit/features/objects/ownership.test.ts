@@ -74,7 +74,7 @@ test.each([
   }
 });
 
-test("requests for a shard wait until it is assigned elsewhere, and are reported while they wait", async () => {
+test("requests that wait for a shard's ownership end when the shard is assigned to another host", async () => {
   const { acquire, names, ownership, seen, shells } = setUp();
   names.register = (_name, _pid, { signal }) =>
     new Promise((_resolve, reject) => signal.addEventListener("abort", reject));
@@ -141,7 +141,7 @@ function detectSplits() {
   return { change, clock, host, node, splits };
 }
 
-test("a split is suspected when a lost host returns, or a new host has already served calls", () => {
+test("a network partition is suspected when a lost host returns, or a new host has already served calls", () => {
   const { host, node, splits } = detectSplits();
   const views = [
     [host("a1")],

@@ -171,7 +171,7 @@ describe.each(["get", "look"])("state returned by %s is saved", (method) => {
   });
 });
 
-test("an object that was only read is stored only if state() is not deterministic", async () => {
+test("an object that was only read is stored only if its initial state is not deterministic", async () => {
   const { call, deploy, shells, stored } = await setUp("only read");
   await deploy({ state: async () => ({}) });
   await call("look");
@@ -182,7 +182,7 @@ test("an object that was only read is stored only if state() is not deterministi
   expect(await call("look")).toBe(createdAt);
 });
 
-test("an object's initial state is saved before an error can expose it", async () => {
+test("an object's initial state is saved before a failed call's error is returned", async () => {
   const { call, deploy, shells } = await setUp("thrown");
   const guess = (self: Self<unknown>) => Promise.reject(new Error(`it is ${self.state}`));
   const attempt = async () => {
@@ -260,19 +260,16 @@ describe("state schema", () => {
   test.each([
     ["repaired", ["put", "count", 3], 3],
     ["deleted", ["forget"], 0],
-  ] as const)(
-    "a stored state that fails the schema can be %s, but not otherwise used",
-    async (_, [name, ...args], count) => {
-      const { call, deploy } = await setUp("damaged");
-      await deploy({});
-      await call("put", "count", -1);
-      const started: unknown[] = [];
-      await deploy({ schema, state: () => ({ count: 0 }), onStart: (self) => void started.push(self.state) });
-      for (const method of ["get", "look"])
-        await expect(call(method)).rejects.toThrow("does not fit its schema");
-      await call(name, ...args);
-      expect(await call("look")).toEqual({ count });
-      expect(started).toEqual([{ count }]);
-    },
-  );
+  ] as const)("a stored state that fails the schema can still be %s", async (_, [name, ...args], count) => {
+    const { call, deploy } = await setUp("damaged");
+    await deploy({});
+    await call("put", "count", -1);
+    const started: unknown[] = [];
+    await deploy({ schema, state: () => ({ count: 0 }), onStart: (self) => void started.push(self.state) });
+    for (const method of ["get", "look"])
+      await expect(call(method)).rejects.toThrow("does not fit its schema");
+    await call(name, ...args);
+    expect(await call("look")).toEqual({ count });
+    expect(started).toEqual([{ count }]);
+  });
 });

@@ -40,20 +40,23 @@ test("reusing a call id with different arguments warns once per method, without 
 test.each([
   ["reload", memoryObjects()],
   ["move", undefined],
-])("after a %s, a reused call id warns only if the arguments differ", async (_, store) => {
-  const { nodes, shells } = await startCluster("ids", "a", "b");
-  const [a, b] = nodes;
-  a.host(Cart, { store });
-  const cart = b.object(Cart, "x", { id: "request" });
-  await shells.until(cart.add({ name: "milk", count: 1 }));
-  for (let id = 0; id < 40; id += 1) await shells.until(b.object(Cart, "x", { id: `${id}` }).add(id));
-  b.host(Cart, { store });
-  await shells.until(a.drain());
-  await shells.until(cart.add({ count: 1, name: "milk" }));
-  expect(warningsOf(shells)).toEqual([]);
-  await shells.until(cart.add({ count: 2, name: "milk" }));
-  expect(warningsOf(shells)).toHaveLength(1);
-});
+])(
+  "after a %s, reusing a call's idempotency id logs a warning only if the arguments differ",
+  async (_, store) => {
+    const { nodes, shells } = await startCluster("ids", "a", "b");
+    const [a, b] = nodes;
+    a.host(Cart, { store });
+    const cart = b.object(Cart, "x", { id: "request" });
+    await shells.until(cart.add({ name: "milk", count: 1 }));
+    for (let id = 0; id < 40; id += 1) await shells.until(b.object(Cart, "x", { id: `${id}` }).add(id));
+    b.host(Cart, { store });
+    await shells.until(a.drain());
+    await shells.until(cart.add({ count: 1, name: "milk" }));
+    expect(warningsOf(shells)).toEqual([]);
+    await shells.until(cart.add({ count: 2, name: "milk" }));
+    expect(warningsOf(shells)).toHaveLength(1);
+  },
+);
 
 test("a reused call id with different arguments warns even if the cached result was dropped", async () => {
   const shells = new Shells("ids");

@@ -7,7 +7,7 @@ import { Shells } from "../../../support/shells.ts";
 
 const Counter = defineObject("counter", { state: () => 0, calls: { add: (self) => (self.state += 1) } });
 
-test("calls on a new host go to the host that took their shard while the new host's store was connecting", async () => {
+test("a newly added host forwards its calls to the shard's current owner instead of waiting", async () => {
   const shells = new Shells("rolling");
   const [staying, added] = await shells.startAll("staying", "added");
   const store = memoryObjects();

@@ -57,7 +57,7 @@ test("hosting a strict object type without a lease store throws", async () => {
   expect(() => nodes[0].host(Strict)).toThrow(/leases/);
 });
 
-test("the error names `together` when it does not return a string", async () => {
+test("the error names the `together` option when that function does not return a string", async () => {
   const { nodes, shells } = await startCluster("bad together", "a");
   const [a] = nodes;
   const Bad = defineObject("bad", {
@@ -77,7 +77,7 @@ test("setting an alarm fails if the object type has no onAlarm", async () => {
   expect(String(await shells.until(failureOf(a.object(Mute, "x").set())))).toContain("onAlarm");
 });
 
-test("a host runs objects after recovering from a failure to open its scope", async () => {
+test("a host runs objects after recovering from a failure to join its process group scope", async () => {
   const shells = new Shells("objects late scope");
   const a = await shells.start("a", { limits: { startMs: 2_000 } });
   await shells.start("b");
@@ -89,7 +89,7 @@ test("a host runs objects after recovering from a failure to open its scope", as
   expect(await shells.until(a.object(Plain, "x").go())).toBe(true);
 });
 
-test("hosts with different together() functions do not bounce a call between them without a delay", async () => {
+test("hosts that disagree on a key's shard do not redirect a call back and forth in a tight loop", async () => {
   const shells = new Shells("objects disagree");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   for (const node of [a, b])

@@ -14,7 +14,7 @@ const Session = defineObject("session", {
   reads: { devices: (state) => state.devices },
 });
 
-test("a simulated strict object keeps its state when a node crashes between two calls", async () => {
+test("a lease-backed object keeps its state when a simulated node crashes between two calls", async () => {
   let kept = 0;
   await simulate({
     seeds: 5,

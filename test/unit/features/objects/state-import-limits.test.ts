@@ -34,11 +34,11 @@ test.each<[string, unknown]>([
   ['{"$sparse":[3,[[0,1],[1,2]]]}', Object.assign(Array(3), [1, 2])],
   ['{"$set":[],"other":1}', { $set: [], other: 1 }],
   ['[{"$ref":0},{"$shared":[0,{"$date":"1970-01-01T00:00:00Z"}]},1]', [shared, shared, 1]],
-])("importing %s stores the same bytes as a normal save", async (json, value) => {
+])("importing the JSON state %s stores the same bytes as a normal save", async (json, value) => {
   expect(await importState(json)).toBe(hexOf(encodeState(value).bytes));
 });
 
-test("importing a $ref before its $shared does not depend on uninitialized memory", async () => {
+test("importing a state with a forward reference ($ref before $shared) reads no uninitialized memory", async () => {
   const spy = vi.spyOn(Buffer, "allocUnsafe").mockImplementation((size) => Buffer.alloc(size, 0xd8));
   onTestFinished(() => spy.mockRestore());
   const point = { x: 1 };
@@ -63,7 +63,7 @@ test.each([
   await expect(importState(json)).rejects.toThrow(`${/\$\w+/.exec(json)?.[0]} is not valid`);
 });
 
-test("an import counts the holes of all sparse arrays in a state against one limit", async () => {
+test("a state import limits the total number of holes in sparse arrays", async () => {
   const withHoles = (holes: number) => `[{"$sparse":[${holes},[[0,1]]]},{"$sparse":[1,[]]}]`;
   await expect(importState(withHoles(MAX_HOLES))).resolves.toBeDefined();
   await expect(importState(withHoles(MAX_HOLES + 1))).rejects.toThrow("too many holes");
@@ -73,20 +73,20 @@ test.each([
   ['{"$set":[', "]}"],
   ['{"$map":[[1,', "]]}"],
   ['{"$map":[[', ",1]]}"],
-])("an import counts %s as one level of nesting", async (open, close) => {
+])("a state import counts %s as one level of nesting", async (open, close) => {
   const nested = (depth: number) => `${"[".repeat(depth - 2)}${open}[]${close}${"]".repeat(depth - 2)}`;
   await expect(importState(nested(200))).resolves.toBeDefined();
   await expect(importState(nested(201))).rejects.toThrow("nested more than 200");
 });
 
-test("an import rejects UTF-16 input that ends in the middle of a character", async () => {
+test("a state import rejects UTF-16 input that ends in the middle of a character", async () => {
   const bytes = Buffer.from('\ufeff{"key":"k","state":1}\n', "utf16le");
   await expect(read(bytes.subarray(0, -1))).rejects.toThrow("not valid UTF-16");
 });
 
 const lineWith = (fields: object): Buffer => Buffer.from(JSON.stringify({ key: "k", state: 1, ...fields }));
 
-test("an imported line defaults to the hosts' version, and null means a missing field", async () => {
+test("an imported state without a version gets the version that the hosts run", async () => {
   const [line] = await read(lineWith({ type: null, alarmMs: null, answers: null }));
   expect(line?.record).toMatchObject({ version: 3, alarmMs: undefined });
   const [other] = await read(lineWith({ type: "cart", version: 1, alarmMs: 0 }), { anyType: true });
@@ -100,7 +100,7 @@ test.each([
   { alarmMs: -1 },
   { type: 1 },
   { answers: 1 },
-])("an import rejects a line with %j", async (fields) => {
+])("a state import rejects an input line with %j", async (fields) => {
   await expect(read(lineWith(fields), { anyType: true })).rejects.toThrow(`Line 1: ${Object.keys(fields)} `);
 });
 

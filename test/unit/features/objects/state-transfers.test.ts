@@ -43,7 +43,7 @@ test("an unfinished state transfer is dropped 10 s after its latest chunk", asyn
   }
 });
 
-test("a host buffers a chunked reply until its last chunk is read, if there is room", async () => {
+test("a host with enough memory buffers a chunked reply until its last chunk is read", async () => {
   const { begin, clock, send } = setUp();
   const request = Uint8Array.from(pack({ kind: "read", key: "k" }));
   await send("a", 0, request.length, request);

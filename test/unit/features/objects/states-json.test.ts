@@ -124,7 +124,7 @@ test("a displayed state is indented like JSON.stringify, with terminal control c
   expect([...indentJson(line)].join("")).toBe(`${expected}\n`);
 });
 
-test("a Buffer is exported as $bytes with a marker that no other value has", async () => {
+test("a Buffer is exported as $bytes with a type tag, so that it is imported as a Buffer again", async () => {
   const bytes = Buffer.from("hi");
   const marked = { $bytes: "aGk=", as: { $view: "Buffer" } };
   expect(JSON.parse(await lineOf(bytes)).state).toStrictEqual(marked);
@@ -142,7 +142,7 @@ test("a huge bigint is converted exactly, without blocking the event loop", asyn
   await expectState(withState(`{"$bigint":"-${"0".repeat(30)}5"}`), -5n);
 });
 
-test("a bigint that must be split more than once for conversion keeps its digits", async () => {
+test("a very large bigint keeps its digits when it is converted in chunks", async () => {
   const converter = new DecimalConverter(new StepCounter());
   const value = await runSteps(converter.parse("9".repeat(1_300_000)), pace);
   expect(value === 10n ** 1_300_000n - 1n).toBe(true);
@@ -169,13 +169,13 @@ test("an expensive regular expression is validated without blocking the event lo
     await expect(read(withState(bad))).rejects.toThrow("$regexp is not valid");
 });
 
-test("an imported $ref may come before the $shared value it points to", async () => {
+test("an imported state may refer to a value ($ref) before that value is defined ($shared)", async () => {
   const state = '{"a":{"$ref":2},"b":{"$shared":[1,[{"$shared":[2,{"n":1}]}]]},"c":{"$ref":1}}';
   const list = [shared];
   await expectState(`{"key":"k","state":${state}}`, { a: shared, b: list, c: list });
 });
 
-test("an import has the same state size limit as a save", async () => {
+test("an imported state has the same size limit as a saved state", async () => {
   const largest = "x".repeat(MAX_STATE_BYTES - 5);
   expect(encodeState(largest).bytes).toHaveLength(MAX_STATE_BYTES);
   expect(() => encodeState(`${largest}x`)).toThrow("too large");
@@ -183,7 +183,7 @@ test("an import has the same state size limit as a save", async () => {
   await expect(read(`{"key":"k","state":"${largest}x"}`)).rejects.toThrow("Line 1: It is too large");
 });
 
-test("an import does not count a Buffer's marker against the size limit", async () => {
+test("a state import does not count a Buffer's type tag against the size limit", async () => {
   const text = "x".repeat(MAX_STATE_BYTES - 9);
   expect(() => encodeState([Buffer.of(1), `${text}x`])).toThrow("too large");
   expect(await read(await lineOf([Buffer.of(1), text]))).toHaveLength(1);
@@ -242,11 +242,14 @@ test.each([
     '{"$error":{"class":"secret","hidden":{},"fields":{}}}',
     '{"$error":{"class":"Error"}}',
   ].map((state) => [withState(state), `${/\$\w+/.exec(state)?.[0]} is not valid`]),
-])("an import error does not quote the values of the invalid line (%#)", async (line, problem) => {
-  const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
-  expect(message).toContain(problem);
-  expect(message).not.toMatch(/secret|1234567/);
-});
+])(
+  "a state import's error message does not reveal the values in the invalid line (%#)",
+  async (line, problem) => {
+    const { message } = (await read(line as string).catch((error: unknown) => error)) as Error;
+    expect(message).toContain(problem);
+    expect(message).not.toMatch(/secret|1234567/);
+  },
+);
 
 test("importing the wrong kind of file gives an error that names the kind", async () => {
   await expect(read(gzipSync("{}"))).rejects.toThrow("It is a gzip file");
@@ -254,7 +257,7 @@ test("importing the wrong kind of file gives an error that names the kind", asyn
   await expect(read(`${"a.jsonl".padEnd(257, "\0")}ustar  \0`)).rejects.toThrow("It is a tar archive");
 });
 
-test("an import accepts files as editors and Windows save them", async () => {
+test("a state import accepts files as text editors and Windows save them", async () => {
   for (const end of ["\n", "\r\n", "\r"])
     for (const start of ["", "\ufeff"]) {
       const text = ['{"key":"é😀","state":1}', " ", '{"key":"b",', '"state":2}']

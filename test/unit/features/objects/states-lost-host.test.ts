@@ -53,13 +53,13 @@ test("an export of in-memory objects is complete if its hosts drain just as anot
   expect(await exportWith(() => void replaceHosts())).toEqual({ resolved: KEYS });
 });
 
-test("an export of in-memory objects fails if the last hosts drain before another starts", async () => {
+test("an export of in-memory objects fails if all hosts drain before a new one starts", async () => {
   const { a, b, exportWith, reader } = await setUp();
   const replaceHosts = () => Promise.all([a.drain(), b.drain()]).then(() => reader.host(Counter));
   expect(await exportWith(replaceHosts)).toMatchObject(INCOMPLETE);
 });
 
-test("a listing of in-memory objects fails on any node if a host is lost between pages, even after another listing starts", async () => {
+test("a paged listing of in-memory objects fails if a host is lost between pages", async () => {
   const { a, b, firstPage, reader, restOf, shells } = await setUp();
   const { next } = await firstPage(reader);
   await shells.until(b.stop());

@@ -130,7 +130,7 @@ test("importing an export restores state versions and call ids", async () => {
   expect(await shells.until(counter("old").count())).toBe(7);
 });
 
-test("an export succeeds when many large states follow small ones", async () => {
+test("a state export succeeds when many large states follow small ones", async () => {
   const { shells, states, store } = await open("large");
   const keys = Array.from({ length: 63 }, (_, index) => `k${100 + index}`);
   await shells.until(states.import(keys.map((key) => line(key, 0))));
@@ -151,7 +151,7 @@ test("an export succeeds when many large states follow small ones", async () => 
   expect(await shells.until(count())).toBe(63);
 });
 
-test("an import larger than its in-flight byte limit completes", async () => {
+test("a state import completes even if it is larger than the limit on bytes in flight", async () => {
   const { shells, states } = await open("window");
   // The window is 16 MiB, so the last state has to wait for the release of an earlier one.
   const lines = ["a", "b"].map((key) => line(key, "x".repeat(8 * 1_048_576)));
@@ -166,14 +166,14 @@ test("importing a valid state repairs an object that cannot start", async () => 
   expect(await shells.until(counter("k").add())).toBe(2);
 });
 
-test("one invalid line prevents the whole import", async () => {
+test("one invalid line makes a whole state import fail", async () => {
   const { shells, states } = await open("bad");
   const failure = await shells.until(failureOf(states.import(`${line("a", 1)}\n{"key":"b"}`)));
   expect(failure).toMatchObject({ code: "INVALID_ARGUMENT", message: expect.stringContaining("Line 3") });
   expect(await shells.until(states.list())).toStrictEqual({ keys: [] });
 });
 
-test("an import into in-memory objects survives the drain of a host", async () => {
+test("a state import into in-memory objects survives the drain of a host", async () => {
   const { nodes, shells, states } = await open("drain", false);
   const lines = Array.from({ length: 100 }, (_, count) => line(`k${count}`, { count }));
   const onProgress = (done: number, total?: number): void => {
@@ -216,14 +216,14 @@ test("errors from states() name the missing host, method or release", async () =
     });
 });
 
-test("a host rejects a state request that consists only of JSON values", async () => {
+test("a host rejects a request to modify object state that is forged from plain JSON values", async () => {
   const { nodes, shells } = await open("json");
   const host = nodes[2].groups.members(groupOf("counter"))[0]?.pid;
   const failure = await shells.until(failureOf(nodes[2].call(host as never, [6, "id", 0, 2, [1]])));
   expect(failure).toMatchObject({ code: "CALL_FAILED", message: expect.stringContaining("not a request") });
 });
 
-test("an object without a store keeps its state if the replacement exceeds the memory limit", async () => {
+test("an in-memory object keeps its state if an imported replacement exceeds the memory limit", async () => {
   const { Counter, shells } = await open("no room");
   const Small = defineObject("small", Counter.definition);
   const node = await shells.start("d", { limits: { objectBytes: 1_048_576 } });

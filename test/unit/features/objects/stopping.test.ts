@@ -33,7 +33,7 @@ test("a stopped node fires no alarms, saves nothing, and notifies its objects", 
   expect(seen).toEqual(["aborted", "not saved"]);
 });
 
-test("a call that ignores its abort signal delays its shard's move for 11 s, and cannot change the state later", async () => {
+test("a call that ignores its abort signal delays its shard's move by only 11 s", async () => {
   const { nodes, shells, store } = await startCluster("ignores", "a", "b");
   const [a, b] = nodes;
   let late: unknown;
@@ -131,7 +131,7 @@ test("calls that wait for an object to start are limited in number, and dropped 
   expect(ran).toEqual(new Array(5).fill("second"));
 });
 
-test("an in-memory object keeps its handed-over state if its start fails or its node leaves", async () => {
+test("an in-memory object keeps the state from its previous host if its start fails or its node leaves", async () => {
   const { nodes, shells } = await startCluster("handed on", "a", "b", "c");
   const [a, b, c] = nodes;
   let start = (): unknown => undefined;
@@ -238,7 +238,7 @@ test("a key that no store can hold is rejected at once", async () => {
   expect(failure).toMatchObject({ outcome: "none", cause: { code: "INVALID_ARGUMENT" } });
 });
 
-test("an abandoned onStop that calls another object leaks no process", async () => {
+test("a timed-out onStop hook that calls another object leaks no process", async () => {
   const { nodes, shells, store } = await startCluster("late onStop", "a");
   const [a] = nodes;
   const Log = defineObject("log", { state: () => 0, calls: { add: (self) => ++self.state } });

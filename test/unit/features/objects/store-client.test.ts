@@ -104,7 +104,7 @@ test("a store health check that times out counts as a failure unless other reque
   expect(await check()).toEqual({ request: "check", reason: "The store did not answer within 3000 ms." });
 });
 
-test("answered, rejected and lost store requests all release their slot and bytes", async () => {
+test("a store request releases its concurrency slot whether it is answered, rejected or lost", async () => {
   const { client, shells } = setUp(2);
   const ends = [() => pause(shells.clock, 10), () => Promise.reject(new Error("no")), never];
   const sentAtMs: number[] = [];
@@ -118,7 +118,7 @@ test("answered, rejected and lost store requests all release their slot and byte
   expect([sentAtMs.length, client.saves.isIdle, shells.clock.pending]).toEqual([6, true, 0]);
 });
 
-test("the store queue alternates retries with first attempts, and gives abandoned requests every tenth slot", () => {
+test("the store request queue alternates between retries and first attempts", () => {
   const backlog = new StoreBacklog(new ByteBudget("storeBytes", 1_000), 10);
   const names = new Map<unknown, string>();
   const dropped: string[] = [];

@@ -33,7 +33,7 @@ test("an alarm search throws for a damaged record only if it found no alarms", a
 test.each([
   [undefined, 1],
   [0, 2],
-])("a store check cached for %s ms runs %i times, and again after a reset", async (validMs, times) => {
+])("a store health check cached for %s ms runs %i times, and again after a reset", async (validMs, times) => {
   const runs: unknown[] = [];
   const check = new CachedCheck(async (request) => void runs.push(request), validMs);
   const ensure = () => check.ensure({ timeoutMs: 60_000 });

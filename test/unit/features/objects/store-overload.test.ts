@@ -114,7 +114,7 @@ test.each([
   },
 );
 
-test("a steady stream of calls is not refused while the store keeps up", async () => {
+test("a steady stream of object calls is not refused while the store keeps up", async () => {
   const { counter, pool, shells, store, tally } = await start(200);
   store.behaviour = pool(1, 25);
   const calls = [];
@@ -176,7 +176,7 @@ test("a burst of saves delays neither loads nor calls that change nothing", asyn
   expect(await tally(saves)).toEqual({ answered: 1_000 });
 });
 
-test("a host with a saturated store sheds calls only after a timeout, and not calls with longer timeouts", async () => {
+test("a host with a saturated store starts shedding calls only after a call has timed out", async () => {
   const { burst, counter, pool, seen, shells, store, tally } = await start(500);
   store.behaviour = pool(1, 20);
   const saves = burst(400, 30_000);
@@ -282,7 +282,7 @@ test.each([
   ["10 loads a second", 10, "claim", 1],
   ["20 loads and saves a second", 10, "both", 1],
 ] as const)(
-  "at ten times a store capacity of %s, every call is answered or refused",
+  "every call is answered or refused when the load is ten times the store's capacity of %s",
   async (_, perSecond, slow, size) => {
     const { counter, pool, seen, shells, store, tally, throttled } = await start(0);
     const latencyMs = (size * 1_000) / perSecond / (slow === "both" ? 2 : 1);

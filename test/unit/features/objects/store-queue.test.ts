@@ -45,7 +45,7 @@ function saturate(rate: StoreRate): void {
   }
 }
 
-test("concurrency for an unresponsive store rises after 250 ms, then by one a second up to the limit", async () => {
+test("the concurrency limit for an unresponsive store rises slowly, by one request a second", async () => {
   const { run, sent, submit } = setUp(258);
   submit(300);
   const counts: number[] = [];
@@ -64,7 +64,7 @@ test.each([
   expect(sent).toHaveLength(count);
 });
 
-test("a store request with a long deadline frees its slot after the normal timeout", async () => {
+test("a store request with a long deadline frees its concurrency slot after the normal timeout", async () => {
   const { run, sent, submit } = setUp(1);
   submit(2, { bytes: () => 100_000 });
   await run(5_099);
@@ -73,7 +73,7 @@ test("a store request with a long deadline frees its slot after the normal timeo
   expect(sent).toHaveLength(2);
 });
 
-test("a store request keeps its slot while the store is answering earlier requests", async () => {
+test("a store request keeps its concurrency slot while the store is answering earlier requests", async () => {
   const { run, sent, submit } = setUp(2);
   submit(4);
   await run(4_000);
@@ -88,7 +88,7 @@ test.each([
   [false, 2],
   [true, 3],
 ])(
-  "a rejected store request frees its slot at once only if it is a retry (retry: %s)",
+  "a rejected store request frees its concurrency slot at once only if it is a retry (retry: %s)",
   async (isRetry, count) => {
     const { run, sent, submit } = setUp(1);
     submit(3, { isRetry });
@@ -126,7 +126,7 @@ test("object loads have their own byte limit, and small requests are exempt from
   expect([10, 11].map((bytes) => backlog.chargedBytes(bytes))).toEqual([0, 11]);
 });
 
-test("a call is admitted if the store queue needs at most 95 % of its timeout, or 70 % under overload", () => {
+test("a call is admitted only if the expected wait for the store fits within its timeout", () => {
   const { client, submit } = setUp(2);
   const needs = { load: false, save: true, savePlace: undefined, hasWaited: false };
   submit(9);
@@ -180,7 +180,7 @@ test("an abandoned store request is dropped once its result is no longer needed"
   expect([backlog.length, results]).toEqual([0, [undefined]]);
 });
 
-test("concurrency for a high-latency store grows faster, and decays less when idle", () => {
+test("the concurrency limit grows faster for a high-latency store", () => {
   const window = new StoreWindow(1_000);
   const load = { own: 1, all: 1 };
   const sizes = [500, 5_000].map((ms) => {
@@ -209,7 +209,7 @@ test("only replies to earlier store requests count as progress for a waiting req
   expect([2, 11].map((order) => progress.lastBeforeMs(order))).toEqual([-Infinity, 10_000]);
 });
 
-test("the first valid late store reply ends the wait, and skips the next retry delay", async () => {
+test("a valid late reply from the store completes the request without waiting for a retry", async () => {
   const clock = new VirtualClock();
   const late = new LateReply<string>();
   const lateResult = (answer: string) => ({ failure: "timeout", late: Promise.resolve({ answer }) });

@@ -143,7 +143,7 @@ test("a save with a malformed reply is retried", async () => {
   expect(replies).toEqual([]);
 });
 
-test("a shared store check does not cache a hang or a failure", async () => {
+test("a shared store health check does not cache a hang or a failure", async () => {
   const results = [() => NEVER, () => Promise.reject(new Error("refused")), () => Promise.resolve()];
   const check = new CachedCheck(() => results.shift()?.() ?? NEVER);
   const request = { timeoutMs: 10 };

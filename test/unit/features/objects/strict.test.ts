@@ -19,7 +19,7 @@ const Session = defineObject("session", {
   onStart: (self) => void running.set(self.pid, 1),
 });
 
-test("a strict object has one owner with an increasing fencing token, even during a partition", async () => {
+test("a lease-backed object has one owner with an increasing fencing token, even during a partition", async () => {
   const { shells, start, store: leases } = setUp("strict objects");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const store = new SimulatedObjects(shells.clock, new SeededRandom("strict objects"));
@@ -57,7 +57,7 @@ test("a strict object has one owner with an increasing fencing token, even durin
   }
 });
 
-test("an owner that loses the bus releases its leases, and other nodes take over its objects", async () => {
+test("a host disconnected from the message bus releases its leases, so other nodes take over its objects", async () => {
   const { shells, start } = setUp("strict without a bus");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const store = new SimulatedObjects(shells.clock, new SeededRandom("strict without a bus"));
@@ -74,7 +74,7 @@ test("an owner that loses the bus releases its leases, and other nodes take over
   for (const key of keys) expect(await shells.until(a.object(Session, key).devices())).toHaveLength(2);
 });
 
-test("a call is notified of its node's lost lease before another node runs the object", async () => {
+test("a running call is notified of its node's lost lease before another node runs the object", async () => {
   const { shells, start, store: leases } = setUp("strict aborts");
   const [a, b, c] = [await start("a"), await start("b"), await start("c")];
   const seen: string[] = [];

@@ -54,7 +54,7 @@ test("an unknown method is recorded as _OTHER in both spans and in the host's me
   });
 });
 
-test("a caller without the definition records a method's name only after the host confirms it exists", async () => {
+test("a caller's telemetry records a method's name only after the host confirms that the method exists", async () => {
   const { call } = await start();
   expect(await call("add")).toContain("caller cart/add cart add");
   expect(await call("fail")).toContain("caller cart/fail cart fail");
@@ -64,14 +64,14 @@ test("a caller without the definition records a method's name only after the hos
   expect(await call("hang", "cart", "two")).toEqual(["caller cart/hang cart hang"]);
 });
 
-test("telemetry does not treat a method as known after an error from together()", async () => {
+test("telemetry does not record an unverified method name when the sharding function throws", async () => {
   const { call, host, shells } = await start();
   host.host(defineObject("line", { state: () => ({}), calls: {}, together: () => JSON.parse("{") }));
   await shells.run(100);
   expect(await call("order-17", "line")).toEqual(["caller line/_OTHER line _OTHER order-17"]);
 });
 
-test("telemetry names a method that times out if the caller's node has the definition", async () => {
+test("telemetry records the name of a timed-out method if the caller's node has the object definition", async () => {
   const { caller, host, spansOf } = await start();
   expect(await spansOf(caller.object(Cart, "one").hang())).toEqual(["caller cart/hang cart hang"]);
   expect(await spansOf(host.call({ object: "cart", key: "two" }, { call: "hang" }))).toEqual([
@@ -79,7 +79,7 @@ test("telemetry names a method that times out if the caller's node has the defin
   ]);
 });
 
-test("an unhosted object type is recorded as _OTHER, unless the caller has its definition", async () => {
+test("telemetry records an object type that is unknown to the caller and has no host as _OTHER", async () => {
   const { call, caller, spansOf } = await start();
   expect(await call("add", "user-17")).toEqual(["caller _OTHER/_OTHER _OTHER _OTHER add"]);
   expect(await spansOf(caller.object(objectNamed<typeof Cart>("user-18"), "ann").add())).toEqual([

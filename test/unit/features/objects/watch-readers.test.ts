@@ -20,7 +20,7 @@ async function setUp() {
   return { add, open: () => node.watch(List, "k", "items"), shells };
 }
 
-test("a closed watch reports stale, and other watches of the same read continue", async () => {
+test("closing one object watch does not affect other watches of the same value", async () => {
   const { add, open, shells } = await setUp();
   const [ended, kept] = [open(), open()];
   await shells.until(Promise.all([ended.next(), kept.next()]));

@@ -53,7 +53,7 @@ test.each([
   expect(watch.current).toEqual({ status: "live", value: "new" });
 });
 
-test("a watch refresh rejects a value from an owner older than the one that served this node's last call", async () => {
+test("refreshing an object watch does not accept a value from the object's former owner", async () => {
   const { caller, reply, shells, watch } = await startLive("saved call");
   const call = caller.object(Thing, "x", { id: "1" }).run();
   await reply([RETURNED, encode(1), 6n]);
@@ -74,7 +74,7 @@ test("a watch refresh ignores replies to requests sent before the refresh", asyn
   expect([(await first).value, (await second).value]).toEqual(["two", "three"]);
 });
 
-test("a watch refresh without a reply reports stale after 2 s", async () => {
+test("an object watch is marked stale when a refresh gets no reply for 2 s", async () => {
   const { shells, watch } = await startLive("silent");
   const refreshed = watch.refresh();
   await shells.run(1_900);
@@ -124,7 +124,7 @@ test.each<[HostReply, string]>([
   expect(watch.current).toEqual({ status: "live", value: "one" });
 });
 
-test("a watch turns stale and warns when the last host has left", async () => {
+test("an object watch is marked stale when no host is left for its object", async () => {
   const { a, host, reply, shells, watch } = await startLive("no host");
   a.groups.leave("objects:thing", host.process);
   await reply([NOT_OWNER, 0], 1_500);
@@ -159,7 +159,7 @@ async function startScale(seed: string, limits: NodeOptions["limits"]) {
   return { a, shells };
 }
 
-test("watches that differ in key, read or arguments are separate, up to objectWatches", async () => {
+test("object watches that differ in key, method or arguments are tracked separately, up to a limit", async () => {
   const { a, shells } = await startScale("separate", { objectWatches: 4 });
   await shells.until(a.object(Scale, "x").set(10));
   const watches = [
@@ -179,7 +179,7 @@ test("watches that differ in key, read or arguments are separate, up to objectWa
   expect(a.stats().objects.byType["scale"]?.mailboxBytes).toBe(0);
 });
 
-test("an object accepts at most `mailbox` waiting watch requests", async () => {
+test("an object limits its waiting watch requests to its mailbox size", async () => {
   const { a, shells } = await startScale("many", { mailbox: 2 });
   for (const factor of [1, 2, 3]) {
     expect(a.stats().objects.byType["scale"]?.refusals).toEqual({});

@@ -86,7 +86,7 @@ test.each([true, false])(
   },
 );
 
-test("watches of the same read share requests, and leak nothing when closed", async () => {
+test("object watches of the same read method share their requests", async () => {
   const { a, c, doc, shells } = await start("shared");
   const controller = new AbortController();
   const all = Array.from({ length: 5 }, () =>
@@ -103,7 +103,7 @@ test("watches of the same read share requests, and leak nothing when closed", as
   expect([c.stats().objects.watches, c.stats().pendingCalls, a.stats().objects.active]).toEqual([0, 0, 0]);
 });
 
-test("a watch turns stale if its read throws, and ends if the read is refused", async () => {
+test("an object watch is marked stale if its read method throws, and ends if access is refused", async () => {
   const { c, doc, shells } = await start("errors");
   const seen = collect(c.watch(Doc, "x", "text", { args: ["bob"] }));
   for (const call of [
@@ -119,7 +119,7 @@ test("a watch turns stale if its read throws, and ends if the read is refused", 
   expect(c.stats().objects.watches).toBe(0);
 });
 
-test("a watch refresh reflects every call that has already returned", async () => {
+test("refreshing an object watch shows the effect of every call that has already returned", async () => {
   const { b, c, shells } = await start("refresh");
   const watch = c.watch(Doc, "x", "text");
   await shells.until(watch.refresh());
@@ -128,7 +128,7 @@ test("a watch refresh reflects every call that has already returned", async () =
   expect(watch.version).toMatch(/^\d+\.2$/);
 });
 
-test("a watch starts over when the store has lost its data", async () => {
+test("an object watch starts over when the store has lost its data", async () => {
   const { a, c, host, shells, store } = await start("lost");
   for (let claims = 0; claims < 50; claims += 1)
     await shells.until(store.claim({ type: "doc", key: "y", shard: 0 }, undefined));
@@ -157,7 +157,7 @@ test("checked() passes the schema's output and any further arguments to the meth
   expect(await shells.until(doc.sign("input" as never, "ann"))).toEqual([null, "ann"]);
 });
 
-test("a call with an id runs once, even when retried after 64 or 1,024 other calls", async () => {
+test("a call with an idempotency id runs once, even when retried after 64 or 1,024 other calls", async () => {
   const { c, shells } = await start("repeats");
   const touch = (id: string, ageMs?: number) => c.object(Doc, "x", { id, ageMs }).touch();
   const others = (name: string, length: number) =>

@@ -108,7 +108,7 @@ describe("a presence", () => {
     expect(new Set(refs.map(({ phx_ref }) => phx_ref)).size).toBe(5);
   });
 
-  test("presence references are unique across differently named instances on one node", async () => {
+  test("presence references are unique across separate presence trackers on one node", async () => {
     const { a } = await setUp("references");
     const [one, other] = ["one", "other"].map((name) => createPresence(createPubSub(a, { name })));
     const metas = [one, other, one].map((presence) => presence?.track(a.spawn(), "room", "ann"));
@@ -267,7 +267,7 @@ describe("watching", () => {
     expect(diff?.kind === "diff" && Object.keys(diff.leaves).sort()).toEqual([...keys].sort());
   });
 
-  test("a presence watch reports only the changed keys of a process, and skips a join that is undone at once", async () => {
+  test("a presence watch reports only the keys that have changed", async () => {
     const { shells, a, onA, onB } = await setUp("several keys");
     const process = a.spawn();
     const ann = onA.track(process, "room", "ann");

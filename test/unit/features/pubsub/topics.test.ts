@@ -40,7 +40,7 @@ describe("a topic", () => {
     expect(take()).toEqual([]);
   });
 
-  test("a topic needs one bus message and one group member per node with subscribers", async () => {
+  test("a broadcast sends one message per subscribing node, not one per subscriber", async () => {
     const { shells, a, b, onA, onB, note } = await setUp("one each");
     for (let index = 0; index < 20; index += 1) onB.subscribe("x", note("b"));
     await shells.run(20);
@@ -115,7 +115,7 @@ describe("a topic", () => {
     expect(() => onA.directBroadcast("nonsense" as NodeId, "x", 1)).toThrow(InvalidArgumentError);
   });
 
-  test("pub-subs with different names are isolated, and those with the same name share messages", async () => {
+  test("pub-sub instances share messages only if they have the same name", async () => {
     const { shells, a, b, onA, note, take } = await setUp("names");
     const other = createPubSub(b, { name: "other" });
     const again = createPubSub(a);

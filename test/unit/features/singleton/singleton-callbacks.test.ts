@@ -58,7 +58,7 @@ test("a singleton's cleanup function may return an unserializable value, and han
   expect([await shells.until(a.call({ name: "adder" }, { count: 1 })), shells.log]).toEqual([2, []]);
 });
 
-test("each singleton start gets its own mutable copy of the handed-over state", async () => {
+test("each start of a singleton gets its own mutable copy of the previous instance's state", async () => {
   const { a, b, shells } = await twoNodes("handed");
   const first = a.singleton("job", () => ({ stop: () => ({ done: [1] }) }));
   await shells.run(500);
@@ -98,7 +98,7 @@ test.each(["start", "stop"])(
   },
 );
 
-test("a singleton that starts slowly on every node runs on the last one, and the late instance is stopped", async () => {
+test("a singleton that starts too slowly on every node ends up running on the last node tried", async () => {
   const { a, b, shells } = await twoNodes("slow everywhere");
   const running = new Set<string>();
   let starts = 0;
@@ -173,7 +173,7 @@ test("a singleton hands over its state even if start() and stop() take 45 s each
   expect(starts).toEqual(["a", ["b", 7]]);
 });
 
-test("a node that lost a singleton's name does not call start() again while the first call hangs", async () => {
+test("a node does not start a singleton again while its previous start() call still hangs", async () => {
   const { a, b, shells } = await withStandby(never);
   let starts = 0;
   a.singleton("other job", () => {
@@ -210,7 +210,7 @@ test("a drain stops waiting for a singleton's hanging handler in time to hand ov
   expect(handed).toEqual([7]);
 });
 
-test("a strict singleton keeps its name while stop() hangs, and reports the hang", async () => {
+test("a lease-backed singleton keeps its name while its stop() hangs", async () => {
   const { shells, start } = setUp("strict stop");
   const [a, b] = [await start("a"), await start("b")];
   const first = a.singleton("job", () => ({ stop: never }), { strict: true });

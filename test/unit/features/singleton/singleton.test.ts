@@ -43,7 +43,7 @@ test("a singleton runs once, is reachable by name, and hands over its state when
   expect(await shells.until(other.call({ name: "counter" }, "go on"))).toBe(3);
 });
 
-test("a singleton restarts on another node without a handed-over state after a crash", async () => {
+test("after a crash, a singleton restarts on another node without its previous state", async () => {
   const shells = new Shells("singleton crash");
   const nodes = await shells.startAll("a", "b");
   const seen: Seen[] = [];
@@ -95,7 +95,7 @@ test("a singleton's handed-over state passes from a node whose start() throws to
   expect(seen.slice(1)).toMatchObject([{ at: "c", handed: 1 }]);
 });
 
-test("a node whose singleton start() failed passes the state on once, and reuses it if no other node is left", async () => {
+test("a node whose singleton failed to start reuses the inherited state if no other node is left", async () => {
   const shells = new Shells("singleton offers once");
   const [a, b, c] = await shells.startAll("a", "b", "c");
   const seen: Seen[] = [];
@@ -191,7 +191,7 @@ test("singletons spread across nodes that start together", async () => {
   for (const { name } of nodes) expect(seen.filter(({ at }) => at === name).length).toBeGreaterThan(3);
 });
 
-test("a strict singleton gets an increasing fencing token, and hands over its state", async () => {
+test("a lease-backed singleton gets a higher fencing token and the previous state when it moves", async () => {
   const { shells, start } = setUp("strict singleton");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];
@@ -206,7 +206,7 @@ test("a strict singleton gets an increasing fencing token, and hands over its st
   expect(seen[1]?.token).toBeGreaterThan(seen[0]?.token ?? 0n);
 });
 
-test("a node cannot join a singleton that runs with a different strict option", async () => {
+test("a node cannot join a singleton if it disagrees with other nodes about the `strict` option", async () => {
   const { shells, start } = setUp("mixed singletons");
   const [a, b] = [await start("a"), await start("b")];
   const seen: Seen[] = [];
@@ -223,7 +223,7 @@ test("a node cannot join a singleton that runs with a different strict option", 
   expect([seen.map(({ at }) => at), second.runsHere]).toEqual([["a", "b"], true]);
 });
 
-test("a singleton's handover survives a stale view of the previous holder", async () => {
+test("a singleton's state handover succeeds even if a node has outdated information about the previous holder", async () => {
   const { shells, start } = setUp("singleton given away");
   const [a, b, c, d] = [await start("a"), await start("b"), await start("c"), await start("d")];
   const seen: Seen[] = [];
@@ -248,7 +248,7 @@ test("a singleton's handover survives a stale view of the previous holder", asyn
   expect(seen.slice(1)).toMatchObject([{ at: "c", handed: 1 }]);
 });
 
-test("a strict singleton fails over from a partitioned node without ever running twice", async () => {
+test("a lease-backed singleton fails over from a partitioned node without ever running twice", async () => {
   const { shells, store, start } = setUp("strict singleton cut off");
   const nodes = [await start("a"), await start("b"), await start("c")];
   const running = new Set<string>();
@@ -293,7 +293,7 @@ test("a singleton whose start() returns nothing is started once", async () => {
   expect([starts, singleton.runsHere]).toEqual([1, true]);
 });
 
-test("a strict singleton wins over a non-strict one started at the same time, which runs after it leaves", async () => {
+test("a lease-backed singleton wins over an ordinary one that starts at the same time under the same name", async () => {
   const { shells, start } = setUp("singleton differs at once");
   const [a, b] = [await start("a"), await start("b")];
   const strict = count(a, "counter", [], { strict: true });
@@ -340,7 +340,7 @@ test("a singleton that hits the watch limit reports the failure and backs off", 
   ]);
 });
 
-test("a strict singleton's isHeld() is false after a stall past its lease, before any timer fires", async () => {
+test("a lease-backed singleton's isHeld() is false right after a stall that outlasts its lease", async () => {
   const { shells, start } = setUp("stood still");
   const roles: Role<unknown>[] = [];
   (await start("a")).singleton("job", (role) => void roles.push(role), { strict: true });

@@ -34,7 +34,7 @@ test("the client throws for an invalid URL", () => {
   for (const url of [[], "localhost:3000", "http://"]) expect(() => connect(url)).toThrow(TypeError);
 });
 
-test("server-side rendering opens no socket and sets no timer", () => {
+test("the browser client opens no socket and sets no timer during server-side rendering", () => {
   const { client, sockets } = scripted({}, "/socket");
   expect(client.live("a").get()).toEqual({ status: "stale" });
   client.channel("b").on("said", ignore);
@@ -57,7 +57,7 @@ test("each connection attempt gets a fresh token, even after token() throws or h
   expect([second.protocols, new URL(second.url).searchParams.get("token")]).toEqual([undefined, "zoë?"]);
 });
 
-test("close() during token() leaves no socket and no timer", async () => {
+test("closing the client while it waits for an auth token leaves no socket or timer", async () => {
   let give = (_token: string) => {};
   const { client, sockets } = scripted({ token: () => new Promise((resolve) => (give = resolve)) });
   const pushed = failure(client.channel("a").push("say", {}));

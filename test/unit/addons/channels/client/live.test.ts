@@ -14,7 +14,7 @@ async function liveList() {
   return { ...fixture, list, shown, socket, add: (input: unknown) => failure(list.calls["add"]?.(input)) };
 }
 
-test("a patch creates a new value, and a new listener gets the current value", async () => {
+test("the client applies a patch to a new copy of the value, without mutating the old one", async () => {
   const { list, shown, socket } = await liveList();
   const before = list.get();
   expect(list.get()).toBe(before);
@@ -51,26 +51,29 @@ test.each([
   { op: "replace", path: "/5", value: 0 },
   { op: "remove", path: "/5" },
   { op: "add", path: "/5/text", value: 0 },
-])("the client rejoins when a patch's $op cannot be applied", async (operation) => {
+])("the client rejoins its channel when a patch's $op operation cannot be applied", async (operation) => {
   const { shown, socket } = await liveList();
   socket.push("patch", { ops: [operation], version: "9.10" });
   await advance(500);
   expect([shown, socket.sent("phx_join").length]).toEqual([["live [1]", "stale [1]"], 2]);
 });
 
-test.each(["9.8", "8.100"])("the client ignores the older version %s until it rejoins", async (version) => {
-  const { shown, socket } = await liveList();
-  socket.push("value", { value: [], version });
-  await advance(600);
-  socket.push("patch", { ops: [{ op: "add", path: "/0", value: 0 }], version });
-  await advance(400);
-  expect(socket.sent("phx_join")).toHaveLength(2);
-  socket.admit();
-  socket.push("value", { value: [3], version: "tag.1" });
-  expect(shown).toEqual(["live [1]", "stale [1]", "live [3]"]);
-});
+test.each(["9.8", "8.100"])(
+  "the client ignores a value with the older version %s until it rejoins the channel",
+  async (version) => {
+    const { shown, socket } = await liveList();
+    socket.push("value", { value: [], version });
+    await advance(600);
+    socket.push("patch", { ops: [{ op: "add", path: "/0", value: 0 }], version });
+    await advance(400);
+    expect(socket.sent("phx_join")).toHaveLength(2);
+    socket.admit();
+    socket.push("value", { value: [3], version: "tag.1" });
+    expect(shown).toEqual(["live [1]", "stale [1]", "live [3]"]);
+  },
+);
 
-test("the client resends calls in order, with their id and age", async () => {
+test("the browser client resends unanswered calls in their original order", async () => {
   const { socket, accept, add } = await liveList();
   const input = { text: "a" };
   const results = [add(input), add("b")];
@@ -125,7 +128,7 @@ test("awaiting or printing the `calls` proxy sends no call", async () => {
   expect(socket.sent("call")).toEqual([]);
 });
 
-test("after a successful call, the client accepts an older version from a store that lost data", async () => {
+test("the client accepts a lower state version after the server's store has lost data", async () => {
   const { list, shown, socket } = await liveList();
   socket.push("value", { value: [], version: "1.0" });
   const added = list.calls["add"]?.(2);

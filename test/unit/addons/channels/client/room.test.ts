@@ -3,7 +3,7 @@ import { advance, failure, scripted } from "./scripted-server.ts";
 
 const ignore = () => {};
 
-test("a shared channel handle joins once, and leaves a second after its last listener is removed", async () => {
+test("listeners of one channel share a single join, which ends a second after the last is removed", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a", { colour: "red" });
   expect(client.channel("a")).toBe(room);
@@ -26,7 +26,7 @@ test("a shared channel handle joins once, and leaves a second after its last lis
   expect(get().status).toBe("stale");
 });
 
-test("only messages and resets of the current join advance the history cursor", async () => {
+test("the client's history cursor ignores messages that belong to an earlier join", async () => {
   const { client, accept, logged } = scripted();
   const heard: unknown[] = [];
   const room = client.channel("a");
@@ -115,7 +115,7 @@ test.each(["refused", "unmatched topic"])(
   },
 );
 
-test("client pushes report their outcome and are never resent", async () => {
+test("the client never resends an event that it has pushed to a channel", async () => {
   const { client, accept } = scripted();
   const room = client.channel("a");
   room.subscribe(ignore);

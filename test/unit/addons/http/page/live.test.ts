@@ -96,7 +96,7 @@ describe("the dashboard's event stream", () => {
     await settle("live");
   };
 
-  test("the dashboard's event stream turns live on a response, and delivers events", async () => {
+  test("the dashboard's event stream delivers events once the server has responded", async () => {
     live.start();
     await accepted();
     last().say("id: 1\ndata: one\n\ndata: tw");

@@ -51,7 +51,7 @@ describe("the dashboard model", () => {
     return { tone, headline, details: toPlainText(details) };
   };
 
-  test("the dashboard counts a strict singleton once, on the node that runs it", () => {
+  test("the dashboard counts a lease-backed singleton once, on the node that runs it", () => {
     const candidate = (city: string, runs: boolean) => ({
       ...member("singleton:job", city),
       meta: { strict: true, runs },
@@ -101,7 +101,7 @@ describe("the dashboard model", () => {
     expect([...model.names.keys()]).toEqual(["b"]);
   });
 
-  test("the dashboard reports a resync of a table, but not an initial state or a timeline resync", () => {
+  test("the dashboard reports when a table is resynchronized, but not when it is first loaded", () => {
     state("names", []);
     state("events", [], "resync");
     expect(model.resyncedAtMs).toBe(Number.NEGATIVE_INFINITY);
@@ -136,7 +136,7 @@ describe("the dashboard model", () => {
     expect(model.holdings(nodeOf("lima")).strict).toBe(0);
   });
 
-  test("the dashboard restarts the timeline for a new service instance, and resumes it for the same one", () => {
+  test("the dashboard resets its timeline only when it connects to a new server instance", () => {
     const timelineEvent = new EventBuilder().registered("a", "oslo");
     applyEvent("events", "registered", timelineEvent);
     model.applyEvent("hello", JSON.stringify(HELLO), START_MS);

@@ -33,7 +33,7 @@ describe("the timeline", () => {
     expect(tones()).toEqual(["calm", "bad", "warn", "good"]);
   });
 
-  test("the timeline groups a lost node's interleaved name and membership removals into two entries", () => {
+  test("the dashboard timeline groups a lost node's removals into one entry for names and one for members", () => {
     for (let index = 0; index < 1_000; index += 1) {
       timeline.add(builder.unregistered(`shard/${index}`, "perth", silent("perth"), index));
       timeline.add(
@@ -56,7 +56,7 @@ describe("the timeline", () => {
     expect(timeline.entries).toHaveLength(5);
   });
 
-  test("the timeline reports a failover when a lost name gets a new holder", () => {
+  test("the dashboard timeline reports a failover when a lost name gets a new holder", () => {
     timeline.add(builder.unregistered("billing", "delhi", silent("delhi")));
     builder.atMs += 1_200;
     timeline.add(builder.registered("billing", "cairo"));
@@ -64,7 +64,7 @@ describe("the timeline", () => {
     expect(tones()[0]).toBe("moved");
   });
 
-  test("the timeline reports no failover if a name was released, returns to its node, or moves a minute later", () => {
+  test("the dashboard timeline reports no failover for a name that is released, returns, or moves much later", () => {
     timeline.add(builder.unregistered("a", "delhi", { kind: "released" }));
     timeline.add(builder.registered("a", "cairo"));
     expect(words()[0]).toBe("a moved from delhi to cairo");
@@ -77,7 +77,7 @@ describe("the timeline", () => {
     expect(words()[0]).toBe("c (AP) registered by cairo");
   });
 
-  test("the timeline shows a lease's current holder and token", () => {
+  test("the dashboard timeline shows a lease's current holder and fencing token", () => {
     const lease = (event: string, city: string, token: string) =>
       builder.event("strict-names", event, { name: "ledger", node: nodeOf(city), pid: pidOf(city), token });
     timeline.add(lease("granted", "perth", "17"));
@@ -104,7 +104,7 @@ describe("the timeline", () => {
     expect(timeline.clashes).toHaveLength(1);
   });
 
-  test("the timeline infers a name conflict from its outcome, and does not list it twice", () => {
+  test("the dashboard timeline lists a name conflict once, even if it was inferred from its outcome", () => {
     const clashes = () =>
       timeline.clashes.map(
         ({ timelineEvent }) => `${timelineEvent.name}: ${toPlainText(describeVerdict(timelineEvent))}`,
@@ -135,7 +135,7 @@ describe("the timeline", () => {
     expect(timeline.clashes).toHaveLength(3);
   });
 
-  test("the timeline counts gained, lost and other events per second", () => {
+  test("the dashboard timeline counts events per second by category", () => {
     timeline.add(builder.registered("a", "oslo"));
     timeline.add(builder.unregistered("b", "lima", silent("lima")));
     builder.atMs += 1_000;
@@ -150,7 +150,7 @@ describe("the timeline", () => {
     ]);
   });
 
-  test("the timeline counts missed events from gaps in their numbers, except after a restart", () => {
+  test("the dashboard timeline counts missed events from gaps in their sequence numbers", () => {
     timeline.add(builder.registered("a", "oslo"));
     builder.skip(5_000);
     timeline.add(builder.registered("b", "oslo"));

@@ -13,7 +13,7 @@ const bySignal = new WeakMap<AbortSignal, SignalListeners>();
 export class AbortListeners {
   size = 0;
 
-  /** @param onAbort called once, if the signal aborts before `remove`. It must be removed in either case */
+  /** @param onAbort called once if the signal aborts, but never after `remove`, even during the abort. It must be removed in either case */
   add(signal: AbortSignal, onAbort: () => void): void {
     (bySignal.get(signal) ?? listen(signal)).callbacks.add(onAbort);
     this.size += 1;
@@ -32,7 +32,7 @@ export class AbortListeners {
 function listen(signal: AbortSignal): SignalListeners {
   const callbacks = new Set<() => void>();
   const run = (): void => {
-    for (const callback of [...callbacks]) callback();
+    for (const callback of [...callbacks]) if (callbacks.has(callback)) callback();
   };
   const listening = { callbacks, run };
   bySignal.set(signal, listening);

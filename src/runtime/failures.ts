@@ -8,7 +8,7 @@ import { isThenable } from "../kernel/user-code.ts";
 const CAPTURES_PER_WINDOW = 100;
 const WINDOW_MS = 100;
 
-/** These errors are shared by many requests, or already say which argument of which function is wrong. */
+/** These errors are not about the callee, or already say which argument of which function is wrong. */
 const UNNAMED_CODES = new Set(["BUS_CLOSED", "INVALID_ARGUMENT"]);
 
 /** The stack of a caller, captured when it began a request. */

@@ -1,4 +1,4 @@
-import { inspect, types } from "node:util";
+import { types } from "node:util";
 import { messageOf } from "./errors.ts";
 import { inTraceOnly, type TracePosition } from "./span-context.ts";
 import { runCaught } from "./user-code.ts";
@@ -13,7 +13,10 @@ export interface Logger {
 
 type LogLevel = keyof Logger;
 
+const ignore = (): void => undefined;
 const MAX_CAUSES = 4;
+/** JSON repeats the shared parts of a value, so a small value can take minutes to print. */
+const MAX_FIELD_CHARS = 100_000;
 /** Under Jest, the errors of Node.js itself belong to another realm, where `instanceof` fails. */
 const isError = (value: unknown): value is Error => value instanceof Error || types.isNativeError(value);
 
@@ -25,8 +28,8 @@ export type TracingLogger = Record<
 
 /** The default logger. It writes one line of JSON to standard error for each warning and error, and ignores the other levels. */
 export const warningsToStderr: Logger = {
-  debug() {},
-  info() {},
+  debug: ignore,
+  info: ignore,
   warn: (details, message) => writeLine("warn", details, message),
   error: (details, message) => writeLine("error", details, message),
 };
@@ -34,31 +37,41 @@ export const warningsToStderr: Logger = {
 function writeLine(level: LogLevel, details: object, message: string): void {
   const fields = Object.entries({ level, library: "rollcall", message, ...details });
   const printable = Object.fromEntries(fields.map(([key, value]) => [key, toPrintable(value)]));
-  process.stderr.write(`${JSON.stringify(printable)}\n`);
+  const line = `${JSON.stringify(printable)}\n`;
+  // A failed write, as to a closed pipe, also emits an `error` event, which would end the OS process if it had no listener.
+  process.stderr.write(line, (error) => error && process.stderr.off("error", ignore).once("error", ignore));
 }
 
 /** Users' code can throw anything, such as a cycle. A value that JSON cannot hold must not cost the line its other fields. */
 function toPrintable(value: unknown): unknown {
+  let chars = 0;
+  const replace = (key: string, part: unknown): unknown => {
+    if (chars > MAX_FIELD_CHARS) throw new RangeError("too large to print");
+    const json = toJson(part);
+    chars += key.length + (typeof json === "string" ? json.length : 1);
+    return json;
+  };
   try {
-    return JSON.parse(JSON.stringify({ value }, jsonReplacer)).value;
+    return JSON.parse(JSON.stringify({ value }, replace)).value;
   } catch {
-    try {
-      return inspect(value, { depth: 1 });
-    } catch {
-      return messageOf(value);
-    }
+    // Not `inspect`: a circular object is often a request or a client, whose fields hold credentials.
+    return messageOf(value);
   }
 }
 
-function jsonReplacer(_key: string, value: unknown): unknown {
-  if (isError(value)) return stackOf(value, MAX_CAUSES);
+function toJson(value: unknown): unknown {
+  if (isError(value)) return `${value.stack ?? value.message}${causesOf(value, MAX_CAUSES)}`;
   if (typeof value === "bigint" || typeof value === "symbol") return value.toString();
-  return value instanceof Map || value instanceof Set ? [...value] : value;
+  return value instanceof Map ? [...value] : value;
 }
 
-function stackOf({ cause, message, stack }: Error, causes: number): string {
-  const own = typeof stack === "string" ? stack : message;
-  return causes > 0 && isError(cause) ? `${own}\nCaused by: ${stackOf(cause, causes - 1)}` : own;
+/** Leaves out the messages. An error is often wrapped because its message repeats the input, as that of `JSON.parse` does. */
+function causesOf({ cause }: Error, depth: number): string {
+  if (depth === 0 || !isError(cause)) return "";
+  const title = "code" in cause ? `${cause.name} ${String(cause.code)}` : cause.name;
+  const stack = String(cause.stack).replace(cause.message, "");
+  const frames = stack.match(/\n {4}at .*/g) ?? [];
+  return `\nCaused by: ${title}${frames.join("")}${causesOf(cause, depth - 1)}`;
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */
@@ -68,9 +81,6 @@ export function safeLogger(logger: Logger): TracingLogger {
     (details: object, message: string, trace?: TracePosition): void =>
       // Drop the current async context, or a logger that adds request ids would blame an unrelated request. Its errors cannot be
       // reported.
-      void runCaught(
-        () => inTraceOnly(trace, () => logger[level](details, message)),
-        () => undefined,
-      );
+      void runCaught(() => inTraceOnly(trace, () => logger[level](details, message)), ignore);
   return { debug: guard("debug"), info: guard("info"), warn: guard("warn"), error: guard("error") };
 }

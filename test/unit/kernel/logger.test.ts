@@ -1,8 +1,10 @@
+import { Writable } from "node:stream";
+import { setImmediate } from "node:timers/promises";
 import { runInNewContext } from "node:vm";
 import { expect, test, vi } from "vitest";
 import { warningsToStderr } from "../../../src/kernel/logger.ts";
 
-const cycle: Record<string, unknown> = { reason: "the clue" };
+const cycle: Record<string, unknown> = { message: "the clue" };
 cycle["self"] = cycle;
 
 const ownCause = new Error("the clue");
@@ -12,22 +14,65 @@ function fail(): never {
   throw new Error("unreadable");
 }
 
+function lineOf(error: unknown): string {
+  using write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
+  warningsToStderr.warn({ pid: "a/1", error }, "Failed.");
+  return String(write.mock.calls[0]?.[0]);
+}
+
 test.each([
   ["a circular object", cycle],
-  ["an object whose toJSON throws", { reason: "the clue", toJSON: fail }],
+  ["an object whose toJSON throws", { code: "the clue", toJSON: fail }],
   [
     "an object that cannot be inspected",
     Object.defineProperty({ message: "the clue", toJSON: fail }, Symbol.toStringTag, { get: fail }),
   ],
   ["a symbol", Symbol("the clue")],
-  ["a set", new Set(["the clue"])],
   ["an error from another realm", runInNewContext("new Error('the clue')")],
-  ["an error's cause", new Error("fetch failed", { cause: new Error("the clue") })],
+  ["the code of a cause", new Error("", { cause: Object.assign(new Error(), { code: "the clue" }) })],
   ["an error that is its own cause", ownCause],
 ])("the default logger prints %s and keeps the other fields", (_what, error) => {
-  using write = vi.spyOn(process.stderr, "write").mockReturnValue(true);
-  warningsToStderr.warn({ pid: "a/1", error }, "Failed.");
-  const line = JSON.parse(String(write.mock.calls[0]?.[0]));
+  const line = JSON.parse(lineOf(error));
   expect(line).toMatchObject({ message: "Failed.", pid: "a/1" });
   expect(JSON.stringify(line.error)).toContain("the clue");
+});
+
+test.each([
+  ["a field of a circular object", { headers: { authorization: "hunter2" }, cycle }],
+  ["a field that toJSON leaves out", { password: "hunter2", toJSON: () => cycle }],
+  ["a member of a set", { tokens: new Set(["hunter2"]) }],
+  [
+    "a field of an error with an unreadable cause",
+    Object.defineProperty(Object.assign(new Error(), { password: "hunter2" }), "cause", { get: fail }),
+  ],
+  ["the message of a cause", new Error("bad token", { cause: new SyntaxError("cannot parse hunter2") })],
+  ["a cause's message that looks like a stack", new Error("", { cause: new Error("in:\n    at hunter2") })],
+])("the default logger does not print a secret in %s", (_what, error) => {
+  const line = lineOf(error);
+  expect(line).toContain("a/1");
+  expect(line).not.toContain("hunter2");
+});
+
+test("the default logger prints the class and the stack frames of a cause", () => {
+  const parseToken = () => new SyntaxError("hunter2");
+  const { error } = JSON.parse(lineOf(new Error("bad token", { cause: parseToken() })));
+  expect(error).toMatch(/\nCaused by: SyntaxError\n {4}at parseToken /);
+});
+
+test("the default logger stops expanding an object whose shared parts make its JSON huge", () => {
+  let error = {};
+  for (let depth = 0; depth < 17; depth += 1) error = { left: error, right: error };
+  expect(JSON.parse(lineOf(error)).error).toBe("an object");
+});
+
+test("the default logger raises no uncaught error when standard error is a closed pipe", async () => {
+  const closedPipe = new Writable({ write: (_chunk, _encoding, done) => done(new Error("EPIPE")) });
+  const listenersAtError: number[] = [];
+  closedPipe.emit = (event: string) =>
+    event === "error" && listenersAtError.push(closedPipe.listenerCount(event)) > 0;
+  using _stderr = vi.spyOn(process, "stderr", "get").mockReturnValue(closedPipe as typeof process.stderr);
+  warningsToStderr.warn({}, "First.");
+  warningsToStderr.warn({}, "Second.");
+  await setImmediate();
+  expect(listenersAtError).toEqual([1]);
 });

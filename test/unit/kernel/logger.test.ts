@@ -76,3 +76,9 @@ test("the default logger raises no uncaught error when standard error is a close
   await setImmediate();
   expect(listenersAtError).toEqual([1]);
 });
+
+test("the default logger prints only the first four causes of an error", () => {
+  let error = new Error("the root cause");
+  for (let count = 0; count < 9; count += 1) error = new Error("wrapped", { cause: error });
+  expect(lineOf(error).match(/Caused by: /g)).toHaveLength(4);
+});

@@ -81,6 +81,15 @@ describe("joins", () => {
     expect(vi.getTimerCount()).toBe(0);
   });
 
+  test("a closed connection's channels end even if fake timers have replaced queueMicrotask", async () => {
+    const { connection } = await join("room:1");
+    expect(here.app.stats()).toMatchObject({ channels: 1, topics: 1 });
+    using _fake = vi.spyOn(globalThis, "queueMicrotask").mockImplementation(() => {});
+    connection.closed();
+    await shells.run(10);
+    expect(here.app.stats()).toMatchObject({ channels: 0, topics: 0 });
+  });
+
   test.each([
     [true, ["phx_reply", "hello", "presence_state", "phx_reply"]],
     [false, ["phx_reply"]],

@@ -1,8 +1,9 @@
 import { immutableJSONPatch } from "immutable-json-patch";
 import { expect, test } from "vitest";
+import { z } from "zod";
 import { LiveObjects } from "../../../../src/addons/channels/live/live-objects.ts";
 import { patchBetween } from "../../../../src/addons/channels/live/patch.ts";
-import { defineObject } from "../../../../src/features/objects/define.ts";
+import { checked, defineObject } from "../../../../src/features/objects/define.ts";
 import { startCluster } from "../../features/objects/cluster.ts";
 
 const logger = { debug() {}, info() {}, warn() {}, error() {} };
@@ -96,6 +97,31 @@ test("clients keep sharing one object watch after a previously refused client le
   expect(live.size).toBe(1);
   accepted.leave();
   expect(live.size).toBe(0);
+});
+
+test("a client's queued calls to an object do not run after the client leaves the channel", async () => {
+  const { nodes, shells } = await startCluster("left", "a");
+  const [node] = nodes;
+  const ran: string[] = [];
+  const Notes = defineObject("notes", {
+    state: () => ({}),
+    calls: { add: checked(z.string(), (_self, text) => void ran.push(text)) },
+    reads: { all: (state) => state },
+  });
+  node.host(Notes);
+  const live = new LiveObjects({ node, clock: shells.clock, logger, limits: { outboundBytes: 100_000 } });
+  const subscription = live.subscribe(
+    { type: Notes, key: "x", read: "all", args: [], calls: ["add"] },
+    { push() {}, refuse() {} },
+  );
+  subscription.start();
+  await shells.run(1_000);
+  for (const input of ["sent", "queued"]) void subscription.call({ name: "add", input }, { id: "ann" });
+  // Lets the first call be sent. The second waits for its reply.
+  await Promise.resolve();
+  subscription.leave();
+  await shells.run(1_000);
+  expect(ran).toEqual(["sent"]);
 });
 
 test.each(["-", "__proto__", "constructor", "toJSON", "hasOwnProperty", "", "a/b", "~1", "0", "length"])(

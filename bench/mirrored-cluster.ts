@@ -4,7 +4,7 @@ import { type ClusterMessage, clusterMessages } from "../src/machine/protocol.ts
 import { DEFAULT_TIMES } from "../src/monitor/settings.ts";
 import { VirtualClock } from "../src/testing/virtual-clock.ts";
 import { SEGMENT_BYTES } from "../src/wire/frame.ts";
-import { type NodeWorld, SimNode } from "../tools/sim/machine/node.ts";
+import { SimNode, type SimNodeEnvironment } from "../tools/sim/machine/node.ts";
 import type { Plan } from "../tools/sim/plan.ts";
 
 const DELAY_MS = [0.1, 5] as const;
@@ -33,12 +33,12 @@ const PLAN: Plan = {
  * A cluster of which only one node is simulated: all others do what it does, each from its own place. What it says to the node
  * `n` places on, the node `n` places back has said to it. So a thousand idle nodes cost no more than one of them.
  */
-export class MirroredCluster implements NodeWorld {
+export class MirroredCluster implements SimNodeEnvironment {
   readonly plan = PLAN;
   readonly random = new SeededRandom(PLAN.seed);
   readonly clock = new VirtualClock();
-  readonly effective: NodeWorld["effective"] = new Set();
-  events = 0;
+  readonly effectiveFaults: SimNodeEnvironment["effectiveFaults"] = new Set();
+  eventCount = 0;
   /** What the node has received, in messages of the bus. */
   frames = 0;
   bytes = 0;
@@ -56,7 +56,7 @@ export class MirroredCluster implements NodeWorld {
     const [self] = this.#ids;
     if (self === undefined) throw new Error("a cluster has at least one node");
     this.#node = new SimNode(this, self, 0, { ...DEFAULT_TIMES, arbiterTimeoutMs: ARBITER_TIMEOUT_MS });
-    this.#node.feed({ kind: "start", serverId: this.#node.serverId, replaces: true });
+    this.#node.feedInput({ kind: "start", serverId: this.#node.serverId, replaces: true });
   }
 
   get nowMs(): number {
@@ -67,7 +67,7 @@ export class MirroredCluster implements NodeWorld {
     return this.#node.isReady;
   }
 
-  transmit(
+  transmitMessages(
     _from: SimNode,
     to: NodeId | undefined,
     _scope: string | undefined,
@@ -85,7 +85,7 @@ export class MirroredCluster implements NodeWorld {
   #hear(place: number, messages: readonly ClusterMessage[]): void {
     const from = this.#ids[place];
     if (from === undefined) throw new Error(`nobody is at place ${place}`);
-    const stamp = this.#node.machine.stamp(this.#node.clock.now());
+    const stamp = this.#node.stateMachine.stamp(this.#node.clock.now());
     const [least, most] = DELAY_MS;
     const delayMs = least + fraction(this.random) * (most - least);
     // Frames of one node never overtake each other.
@@ -97,7 +97,7 @@ export class MirroredCluster implements NodeWorld {
       );
       this.frames += 1;
       this.bytes += HEADER_BYTES + from.length + SEGMENT_BYTES + body.length;
-      this.#node.feed({ kind: "frame", from, stamp, messages: clusterMessages.decodeAll(body) });
+      this.#node.feedInput({ kind: "frame", from, stamp, messages: clusterMessages.decodeAll(body) });
     });
   }
 
@@ -121,18 +121,18 @@ export class MirroredCluster implements NodeWorld {
   }
 
   afterStep(): void {
-    this.events += 1;
+    this.eventCount += 1;
   }
 
   afterEffects(): void {}
 
-  ready(): void {}
+  onNodeReady(): void {}
 
-  ended(): void {}
+  onNodeEnded(): void {}
 
-  resolve(): void {}
+  runResolver(): void {}
 
-  fail(invariant: string, seen: string): never {
+  failInvariant(invariant: string, seen: string): never {
     throw new Error(`${invariant}: ${seen}`);
   }
 }

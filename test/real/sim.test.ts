@@ -3,15 +3,15 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { afterAll, beforeAll, expect, test } from "vitest";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
-import type { AnyPlan } from "../../tools/sim/any-plan.ts";
+import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
 import { readOptions } from "../../tools/sim/cli/options.ts";
 import type { LeasePlan } from "../../tools/sim/leases/plan.ts";
 import type { Plan } from "../../tools/sim/plan.ts";
 import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
-import { runMany } from "../../tools/sim/run-many.ts";
-import type { Summary } from "../../tools/sim/summary.ts";
-import type { Tier } from "../../tools/sim/tier.ts";
-import { TIERS, type TierName, withTier } from "../../tools/sim/tiers.ts";
+import { runSeedBatch } from "../../tools/sim/run-seed-batch.ts";
+import type { SimulationSummary } from "../../tools/sim/summary.ts";
+import type { SimulationTier } from "../../tools/sim/tier.ts";
+import { SIMULATION_TIERS, type SimulationTierName, withSimulationTier } from "../../tools/sim/tiers.ts";
 import { shippedProgram } from "../programs/program.ts";
 import { STDERR_AS_TERMINAL, TEST_WORKER_FLAGS } from "../support/node-flags.ts";
 import { OsProcess } from "../support/os-process.ts";
@@ -74,7 +74,7 @@ const TOO_SLOW: LeasePlan = {
   ],
 };
 
-const NAMES = ["machine", "shell", "leases"] as const satisfies readonly TierName[];
+const NAMES = ["machine", "shell", "leases"] as const satisfies readonly SimulationTierName[];
 
 let folder = "";
 const inFolder = (name: string, text: string): string => {
@@ -139,7 +139,7 @@ test.each<[what: string, text: string, message: RegExp]>([
   ],
   ["lacks its nodes", JSON.stringify({ ...TOO_LATE, nodes: undefined }), /expected number[\s\S]*at nodes/],
 ])("the simulator rejects a scenario file that %s, and says where the error is", (_what, text, message) => {
-  expect(() => TIERS.machine.parse(text)).toThrow(message);
+  expect(() => SIMULATION_TIERS.machine.parse(text)).toThrow(message);
 });
 
 test("the simulator's --help lists every option", async () => {
@@ -150,23 +150,24 @@ test("the simulator's --help lists every option", async () => {
 });
 
 /** The summary as another process would print it, without machine-dependent timings. */
-const untimed = (summary: Summary): unknown =>
+const untimed = (summary: SimulationSummary): unknown =>
   JSON.parse(JSON.stringify({ ...summary, elapsedMs: 0, seedsPerSecond: 0 }));
 
 test.each(NAMES)("the %s simulation gives the same summary in several processes as in one", async (name) => {
-  const { options } = TIERS[name];
+  const { options } = SIMULATION_TIERS[name];
   const { code, stdout } = await run(...options, "--seeds", "3", "--from", "40", "--jobs", "2", "--json");
   expect(code).toBe(0);
-  const summary = JSON.parse(stdout) as Summary;
+  const summary = JSON.parse(stdout) as SimulationSummary;
   expect(summary).toMatchObject({ seeds: 3, failures: {}, violations: [] });
   const clock = new VirtualClock();
-  const here = await withTier(name, (tier) => runMany({ from: 40, seeds: 3, tier, clock }));
+  const here = await withSimulationTier(name, (tier) => runSeedBatch({ from: 40, seeds: 3, tier, clock }));
   expect(untimed(summary)).toEqual(untimed(here));
 });
 
 test.each(NAMES)("the %s simulation gives the same run for one seed in two processes", async (name) => {
-  const hashOf = (seed: string) => withTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
-  const { code, stdout } = await run(...TIERS[name].options, "--seed", "s7", "--json");
+  const hashOf = (seed: string) =>
+    withSimulationTier(name, async (tier) => (await tier.run(tier.generate(seed))).hash);
+  const { code, stdout } = await run(...SIMULATION_TIERS[name].options, "--seed", "s7", "--json");
   expect(code).toBe(0);
   expect(JSON.parse(stdout)).toEqual({
     tier: name,
@@ -193,7 +194,7 @@ test.each([
 ] as const)(
   "the $name simulation shrinks a failing scenario to a smaller one with the same failure",
   async ({ fault, invariant, kinds, name, plan, seen }) => {
-    const expectReport = async <P extends AnyPlan>(tier: Tier<P>): Promise<void> => {
+    const expectReport = async <P extends AnySimulationPlan>(tier: SimulationTier<P>): Promise<void> => {
       const report = await buildFailureReport(tier.parse(JSON.stringify(plan)), tier);
       if (report === undefined) throw new Error("it does not fail");
       expect(report).toMatchObject({ seed: plan.seed, invariant, seen: expect.stringMatching(seen) });
@@ -202,7 +203,7 @@ test.each([
       expect(new Set(shrunk.faults.map(({ kind }) => kind))).toEqual(new Set(kinds));
       expect((await tier.run(shrunk)).violation).toMatchObject({ invariant });
     };
-    await withTier(name, expectReport);
+    await withSimulationTier(name, expectReport);
   },
 );
 
@@ -227,7 +228,7 @@ test("the simulator reports a failing scenario and exits with 1", async () => {
     seen: expect.stringMatching(SLOW.seen),
     atMs: expect.any(Number),
   });
-  expect(TIERS.leases.parse(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
+  expect(SIMULATION_TIERS.leases.parse(JSON.stringify(plan)).seed).toBe(TOO_SLOW.seed);
 });
 
 test("the simulator explains that it draws no diagram for a scenario that passes", async () => {
@@ -252,7 +253,7 @@ test("the simulator prints a partial summary when a two-process run is interrupt
   await simulator.says(" of 1000000 seeds");
   simulator.signal("SIGINT");
   expect(await simulator.ended()).toBe(130);
-  const summary = JSON.parse(simulator.stdout) as Summary;
+  const summary = JSON.parse(simulator.stdout) as SimulationSummary;
   expect(summary.seeds).toBeGreaterThan(0);
   expect(summary.seeds).toBeLessThan(1_000_000);
   expect(summary).toMatchObject({ failures: {}, violations: [] });

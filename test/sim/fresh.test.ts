@@ -1,12 +1,12 @@
 import { readdirSync, readFileSync } from "node:fs";
 import { describe, expect, test } from "vitest";
-import type { AnyPlan } from "../../tools/sim/any-plan.ts";
+import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
 import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
-import type { Tier } from "../../tools/sim/tier.ts";
-import { type TierName, withTier } from "../../tools/sim/tiers.ts";
+import type { SimulationTier } from "../../tools/sim/tier.ts";
+import { type SimulationTierName, withSimulationTier } from "../../tools/sim/tiers.ts";
 
 interface TierConfig {
-  readonly name: TierName;
+  readonly name: SimulationTierName;
   readonly folder: string;
   readonly freshSeeds: number;
 }
@@ -24,7 +24,10 @@ const TIER_CONFIGS: readonly TierConfig[] = [
 /** Seeds derive from a hash of the source, so each change tries new seeds and every failure is reproducible. */
 const SOURCE_HASH = readFileSync(new URL("../../dist/.built-of", import.meta.url), "utf8").slice(0, 8);
 
-async function runFreshSeeds<P extends AnyPlan>(tier: Tier<P>, seeds: number): Promise<void> {
+async function runFreshSeeds<P extends AnySimulationPlan>(
+  tier: SimulationTier<P>,
+  seeds: number,
+): Promise<void> {
   for (let seed = 0; seed < seeds; seed += 1) {
     const plan = tier.generate(`fresh-${SOURCE_HASH}-${seed}`);
     if ((await tier.run(plan)).violation === undefined) continue;
@@ -33,13 +36,16 @@ async function runFreshSeeds<P extends AnyPlan>(tier: Tier<P>, seeds: number): P
   }
 }
 
-async function replayPlan<P extends AnyPlan>({ parse, run }: Tier<P>, text: string): Promise<void> {
+async function replayPlan<P extends AnySimulationPlan>(
+  { parse, run }: SimulationTier<P>,
+  text: string,
+): Promise<void> {
   expect((await run(parse(text))).violation).toBeUndefined();
 }
 
 describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds }) => {
   test("the simulation violates no invariant on new seeds derived from a hash of the source code", async () => {
-    await withTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
+    await withSimulationTier(name, (tier) => runFreshSeeds(tier, freshSeeds));
   });
 
   const regressions = new URL(folder, import.meta.url);
@@ -47,7 +53,7 @@ describe.each(TIER_CONFIGS)("simulator tier $name", ({ name, folder, freshSeeds 
     "the simulation passes the saved regression scenario %s",
     async (file) => {
       const text = readFileSync(new URL(file, regressions), "utf8");
-      await withTier(name, (tier) => replayPlan(tier, text));
+      await withSimulationTier(name, (tier) => replayPlan(tier, text));
     },
   );
 });

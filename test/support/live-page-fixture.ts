@@ -1,7 +1,7 @@
 import { type Service, startService } from "../../src/http.ts";
 import { type ClusterNode, embeddedBus, startNode } from "../../src/index.ts";
 import { type MemoryLeaseStore, memoryLeases } from "../../src/testing.ts";
-import { type PartitionableBus, partitionableBus } from "../../tools/demo/partitionable-bus.ts";
+import { createPartitionableBus, type PartitionableBus } from "../../tools/demo/partitionable-bus.ts";
 import { eventually } from "./eventually.ts";
 import { freePort } from "./free-port.ts";
 
@@ -44,7 +44,7 @@ export class LivePageFixture {
     const buses = new Map<City, PartitionableBus>();
     const nodes = new Map<City, ClusterNode>();
     for (const name of [...NORTH, ...SOUTH]) {
-      const bus = partitionableBus(embeddedBus({ port }));
+      const bus = createPartitionableBus(embeddedBus({ port }));
       buses.set(name, bus);
       const options = { cluster: "harbour", name, bus, leases, failureDetection: DETECTION };
       nodes.set(name, await startNode({ ...options, limits: { metadataBytes: METADATA_BYTES } }));

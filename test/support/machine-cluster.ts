@@ -9,10 +9,10 @@ import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../../tools/sim/invariant.ts";
 import { NodesConverge } from "../../tools/sim/invariants/convergence.ts";
 import type { SimNode } from "../../tools/sim/machine/node.ts";
-import { type ResolverCall, World } from "../../tools/sim/machine/world.ts";
+import { type ResolverCall, SimulatedCluster } from "../../tools/sim/machine/world.ts";
 import type { Plan } from "../../tools/sim/plan.ts";
 import { listUnfinishedWork } from "../../tools/sim/unfinished-work.ts";
-import { Violation } from "../../tools/sim/violation.ts";
+import { InvariantViolation } from "../../tools/sim/violation.ts";
 
 type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
@@ -60,7 +60,7 @@ export class MachineCluster {
         if (winner === "none") return { kind: "none", notify: true };
         return { kind: "keep", winner, meta: undefined, losers };
       },
-      times,
+      timingOverrides: times,
       maxEvents: Number.POSITIVE_INFINITY,
     });
     this.random = this.#world.random;
@@ -89,7 +89,7 @@ export class MachineCluster {
 
   /** Starts a node and returns at once; it is ready some virtual time later. */
   start(name: string): MachineNode {
-    const node = this.#nodeOf(this.#world.start(this.#started, name));
+    const node = this.#nodeOf(this.#world.startNode(this.#started, name));
     this.#started += 1;
     this.nodes.set(node.id, node);
     return node;
@@ -120,8 +120,8 @@ export class MachineCluster {
     const rest = [...this.nodes.values()].filter((node) => !sides.some((side) => side.includes(node)));
     const nodeIndexes = [...sides, rest].map((side) => side.map(({ sim }) => sim.nodeIndex));
     const { silent } = this;
-    network.cut(nodeIndexes, 1, silent);
-    this.#healing = () => network.cut(nodeIndexes, -1, silent);
+    network.partitionNodes(nodeIndexes, 1, silent);
+    this.#healing = () => network.partitionNodes(nodeIndexes, -1, silent);
   }
 
   heal(): void {
@@ -145,10 +145,10 @@ export class MachineCluster {
     try {
       new NodesConverge(this.#world).atQuiescence();
     } catch (error) {
-      if (error instanceof Violation) return error.message;
+      if (error instanceof InvariantViolation) return error.message;
       throw error;
     }
-    return this.#world.present.flatMap(({ id, machine }) =>
+    return this.#world.presentNodes.flatMap(({ id, stateMachine: machine }) =>
       listUnfinishedWork(machine.counters()).map((left) => `${left} on ${id}`),
     )[0];
   }
@@ -183,25 +183,25 @@ const EMPTY = {
 } as const satisfies Partial<Plan>;
 
 /** A simulated cluster that encodes and decodes every message, and whose nodes run no workload of their own. */
-class TestWorld extends World {
+class TestWorld extends SimulatedCluster {
   frames = 0;
   bytes = 0;
 
-  override transmit(
+  override transmitMessages(
     from: SimNode,
     to: NodeId | undefined,
     scope: string | undefined,
     messages: readonly ClusterMessage[],
   ): void {
     const body = Buffer.concat(messages.map((message) => clusterMessages.encode(message)));
-    const receivers = to === undefined ? this.present.length - 1 : 1;
+    const receivers = to === undefined ? this.presentNodes.length - 1 : 1;
     this.frames += receivers;
     this.bytes += receivers * body.length;
-    super.transmit(from, to, scope, clusterMessages.decodeAll(body));
+    super.transmitMessages(from, to, scope, clusterMessages.decodeAll(body));
   }
 
   /** Overridden so that a ready node starts no processes or watches. */
-  override ready(): void {}
+  override onNodeReady(): void {}
 }
 
 /** One node's state machine, and the effects that it has produced. */
@@ -227,8 +227,8 @@ export class MachineNode {
     return this.sim.id;
   }
 
-  get machine(): SimNode["machine"] {
-    return this.sim.machine;
+  get machine(): SimNode["stateMachine"] {
+    return this.sim.stateMachine;
   }
 
   get ready(): boolean {
@@ -240,7 +240,7 @@ export class MachineNode {
   }
 
   feed(input: NodeInput): void {
-    this.sim.feed(input);
+    this.sim.feedInput(input);
   }
 
   spawn(): Pid {
@@ -294,7 +294,7 @@ export class MachineNode {
 
   /** Leaves the cluster gracefully, after sending all pending messages. */
   leave(): void {
-    this.sim.depart();
+    this.sim.leaveCluster();
     this.#gone();
   }
 

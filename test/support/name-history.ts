@@ -1,4 +1,4 @@
-import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizable.ts";
+import { findLinearizabilityViolation, type NameOperation } from "../../tools/sim/linearizability-checker.ts";
 import type { Note, Span } from "./worker/fenced-resource-client.ts";
 
 /** A granted registration, as reported by the process that requested it. */

@@ -6,17 +6,17 @@ export const STEP_TIMEOUT_MS = 5_000;
 export const FAILURE_DETECTION_TIMEOUT_MS = 20_000;
 
 // oslo hosts the embedded bus, so the demo kills another node first.
-export const OSLO = "oslo";
-export const LIMA = "lima";
-export const CAIRO = "cairo";
-export const DELHI = "delhi";
-export const PERTH = "perth";
-export const ALL_NODES = [OSLO, LIMA, CAIRO, DELHI, PERTH];
+export const OSLO_NODE = "oslo";
+export const LIMA_NODE = "lima";
+export const CAIRO_NODE = "cairo";
+export const DELHI_NODE = "delhi";
+export const PERTH_NODE = "perth";
+export const ALL_NODES = [OSLO_NODE, LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE];
 /** The nodes on each side of the network partition. */
-export const NORTH = [OSLO, CAIRO];
-export const SOUTH = [DELHI, PERTH];
+export const NORTH_PARTITION_NODES = [OSLO_NODE, CAIRO_NODE];
+export const SOUTH_PARTITION_NODES = [DELHI_NODE, PERTH_NODE];
 /** All nodes except lima, which the demo kills. */
-export const SURVIVORS = [...NORTH, ...SOUTH];
+export const SURVIVING_NODES = [...NORTH_PARTITION_NODES, ...SOUTH_PARTITION_NODES];
 
 /** Calls a named service from one node, and checks that the expected node replies. */
 export async function callService(

@@ -1,15 +1,15 @@
 import {
-  CAIRO,
+  CAIRO_NODE,
   callService,
-  DELHI,
+  DELHI_NODE,
   FAILURE_DETECTION_TIMEOUT_MS,
-  LIMA,
-  OSLO,
-  PERTH,
+  LIMA_NODE,
+  OSLO_NODE,
+  PERTH_NODE,
   STEP_TIMEOUT_MS,
-  SURVIVORS,
+  SURVIVING_NODES,
 } from "./cluster-layout.ts";
-import { type DemoCluster, StepFailed } from "./demo-cluster.ts";
+import { type DemoCluster, DemoStepError } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import {
   checkGroupMembers,
@@ -20,23 +20,23 @@ import {
 } from "./view-checks.ts";
 
 /** Timeout after which the demo retries a call that was lost when the bus went down. */
-const CALL_RETRY_MS = 200;
+const CALL_RETRY_TIMEOUT_MS = 200;
 
 export async function killOneNode(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.section("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
-  await demo.node(OSLO).request("monitor", { name: "billing" });
+  await demo.node(OSLO_NODE).request("monitor", { name: "billing" });
   printer.info('oslo monitors the process behind "billing"');
   const killedAtMs = demo.now();
-  await demo.node(LIMA).kill();
-  printer.fault(`kill -9 ${demo.node(LIMA).osPid}`);
+  await demo.node(LIMA_NODE).kill();
+  printer.fault(`kill -9 ${demo.node(LIMA_NODE).osPid}`);
   await demo.verify(
     "the four other nodes noticed, and each removed lima's names and members",
     STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, SURVIVORS),
+      ...checkNodesUp(views, SURVIVING_NODES),
       ...checkCleanupEvents(demo, killedAtMs),
-      ...checkGroupMembers(views, [CAIRO, DELHI, PERTH, PERTH]),
+      ...checkGroupMembers(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE]),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
@@ -54,7 +54,7 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
   await demo.verify(
     '"billing" failed over: all four nodes see it on delhi',
     STEP_TIMEOUT_MS,
-    (views) => checkNameHolder(views, "billing", DELHI),
+    (views) => checkNameHolder(views, "billing", DELHI_NODE),
     () => {
       const moved = demo
         .eventsOfKind("registered", killedAtMs)
@@ -63,7 +63,7 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
         printer.event(atMs, `${nodeName}: "billing" is on delhi, ${formatElapsed(killedAtMs, atMs, "kill")}`);
     },
   );
-  await callService(demo, OSLO, "billing", DELHI);
+  await callService(demo, OSLO_NODE, "billing", DELHI_NODE);
 }
 
 function checkCleanupEvents(demo: DemoCluster, sinceMs: number): string[] {
@@ -71,14 +71,14 @@ function checkCleanupEvents(demo: DemoCluster, sinceMs: number): string[] {
   const freed = demo.eventsOfKind("unregistered", sinceMs);
   const left = demo.eventsOfKind("left", sinceMs);
   return [
-    ...checkObservedOnce(down, "that lima is down", SURVIVORS, ({ node }) => node === LIMA),
+    ...checkObservedOnce(down, "that lima is down", SURVIVING_NODES, ({ node }) => node === LIMA_NODE),
     ...checkObservedOnce(
       freed,
       "that billing is free",
-      SURVIVORS,
-      ({ name, node }) => name === "billing" && node === LIMA,
+      SURVIVING_NODES,
+      ({ name, node }) => name === "billing" && node === LIMA_NODE,
     ),
-    ...checkObservedOnce(left, "that lima's member left", SURVIVORS, ({ node }) => node === LIMA),
+    ...checkObservedOnce(left, "that lima's member left", SURVIVING_NODES, ({ node }) => node === LIMA_NODE),
   ];
 }
 
@@ -86,26 +86,26 @@ export async function killBusHost(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.section("oslo is killed too. It hosted the bus, so another node takes over.");
   const killedAtMs = demo.now();
-  await demo.node(OSLO).kill();
-  printer.fault(`kill -9 ${demo.node(OSLO).osPid}`);
-  await callUntilAnswered(demo, PERTH, "billing");
+  await demo.node(OSLO_NODE).kill();
+  printer.fault(`kill -9 ${demo.node(OSLO_NODE).osPid}`);
+  await callUntilAnswered(demo, PERTH_NODE, "billing");
   printer.info(
     `perth calls "billing", over the new bus: answered ${formatElapsed(killedAtMs, demo.now(), "kill")}`,
   );
-  await demo.node(DELHI).request("serve", { name: "audit" });
+  await demo.node(DELHI_NODE).request("serve", { name: "audit" });
   printer.info('delhi registers "audit"');
   await demo.verify(
     "the three other nodes lost only oslo, and continue",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, [CAIRO, DELHI, PERTH]),
+      ...checkNodesUp(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE]),
       ...demo
         .eventsOfKind("nodeDown", killedAtMs)
-        .filter(({ event }) => event.node !== OSLO)
+        .filter(({ event }) => event.node !== OSLO_NODE)
         .map(({ nodeName, event }) => `${nodeName} not to declare ${event.node} down`),
-      ...checkNameHolder(views, "billing", CAIRO),
-      ...checkNameHolder(views, "search", CAIRO),
-      ...checkNameHolder(views, "audit", DELHI),
+      ...checkNameHolder(views, "billing", CAIRO_NODE),
+      ...checkNameHolder(views, "search", CAIRO_NODE),
+      ...checkNameHolder(views, "audit", DELHI_NODE),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
@@ -123,12 +123,12 @@ async function callUntilAnswered(demo: DemoCluster, from: string, name: string):
   const deadlineMs = demo.now() + FAILURE_DETECTION_TIMEOUT_MS;
   for (;;) {
     try {
-      await demo.node(from).request("call", { name, timeoutMs: CALL_RETRY_MS });
+      await demo.node(from).request("call", { name, timeoutMs: CALL_RETRY_TIMEOUT_MS });
       return;
     } catch (error) {
       if (!(error instanceof RequestError)) throw error;
-      if (demo.now() > deadlineMs) throw new StepFailed("no answer", { cause: error });
-      await demo.pause(CALL_RETRY_MS / 10);
+      if (demo.now() > deadlineMs) throw new DemoStepError("no answer", { cause: error });
+      await demo.pause(CALL_RETRY_TIMEOUT_MS / 10);
     }
   }
 }

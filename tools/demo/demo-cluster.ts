@@ -9,7 +9,7 @@ const POLL_INTERVAL_MS = 25;
 const STOP_TIMEOUT_MS = 5_000;
 
 /** A demo step failed. The failure has already been printed. */
-export class StepFailed extends Error {}
+export class DemoStepError extends Error {}
 
 /** Each node's view of the cluster, by node name. */
 export type ClusterViews = ReadonlyMap<string, ClusterView>;
@@ -18,7 +18,7 @@ export type ClusterViews = ReadonlyMap<string, ClusterView>;
 export class DemoCluster {
   readonly printer: DemoPrinter;
   readonly #clock: Clock;
-  readonly #children = new Map<string, NodeProcess>();
+  readonly #nodeProcesses = new Map<string, NodeProcess>();
 
   constructor(printer: DemoPrinter, clock: Clock) {
     this.printer = printer;
@@ -26,7 +26,7 @@ export class DemoCluster {
   }
 
   get alive(): readonly NodeProcess[] {
-    return [...this.#children.values()].filter((child) => child.alive);
+    return [...this.#nodeProcesses.values()].filter((child) => child.alive);
   }
 
   now(): number {
@@ -35,13 +35,13 @@ export class DemoCluster {
 
   async start(setup: NodeSetup): Promise<NodeProcess> {
     const child = new NodeProcess(setup, this.#clock);
-    this.#children.set(setup.name, child);
+    this.#nodeProcesses.set(setup.name, child);
     await child.ready;
     return child;
   }
 
   node(name: string): NodeProcess {
-    const child = this.#children.get(name);
+    const child = this.#nodeProcesses.get(name);
     if (child === undefined) throw new Error(`there is no node ${name}`);
     return child;
   }
@@ -79,7 +79,7 @@ export class DemoCluster {
       }
       if (this.#clock.now().monotonicMs > deadlineMs) {
         this.printer.failed(claim, unmet);
-        throw new StepFailed(claim);
+        throw new DemoStepError(claim);
       }
       await this.pause(POLL_INTERVAL_MS);
     }
@@ -99,7 +99,7 @@ export class DemoCluster {
 
   /** Prints the nodes' latest warnings and errors, which may explain why a step failed. */
   printNodeLogs(): void {
-    for (const { name, stderr } of this.#children.values()) {
+    for (const { name, stderr } of this.#nodeProcesses.values()) {
       for (const line of stderr) this.printer.plain(`  ${name}: ${line}`);
     }
   }

@@ -4,8 +4,8 @@ import { parseArgs } from "node:util";
 import { EXIT, exitCodeOfSignal } from "../../src/cli/exit-codes.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
 import { readVariable } from "../../src/kernel/variables.ts";
-import { DemoCluster, StepFailed } from "./demo-cluster.ts";
-import { DemoPrinter, outputFor } from "./printer.ts";
+import { DemoCluster, DemoStepError } from "./demo-cluster.ts";
+import { createTerminalOutput, DemoPrinter } from "./printer.ts";
 import { runScenario } from "./scenario.ts";
 
 /*
@@ -13,22 +13,22 @@ import { runScenario } from "./scenario.ts";
  * step. `npm run demo -- --once` exits after the last step, with exit code 0 only if every step succeeded.
  */
 
-const HELP = `Usage: npm run demo [-- --once]
+const HELP_TEXT = `Usage: npm run demo [-- --once]
 
 Starts five nodes on this machine and shows how they react to faults. They use the embedded bus, or NATS if
 NATS_URL is set. At the end the nodes keep running until Ctrl-C, so that you can try things. With --once they stop.`;
 
 async function main(): Promise<number> {
-  const mode = parseMode();
+  const mode = parseDemoMode();
   if (mode === "help" || mode === "invalid") {
-    process.stdout.write(`${HELP}\n`);
+    process.stdout.write(`${HELP_TEXT}\n`);
     return mode === "help" ? 0 : EXIT.usage;
   }
-  const printer = new DemoPrinter(outputFor(process.stdout, process.env), realClock);
+  const printer = new DemoPrinter(createTerminalOutput(process.stdout, process.env), realClock);
   const demo = new DemoCluster(printer, realClock);
-  const interrupted = untilInterrupted();
+  const interrupted = waitForInterrupt();
   const natsUrl = readVariable(process.env, "NATS_URL");
-  const bus = natsUrl === undefined ? { port: await freePort() } : { servers: natsUrl.split(",") };
+  const bus = natsUrl === undefined ? { port: await findFreePort() } : { servers: natsUrl.split(",") };
   // A unique cluster name and port keep the demo apart from other demos and from the user's own clusters.
   const cluster = `demo-${process.pid}-${realClock.now().wallMs.toString(36)}`;
   printer.title(
@@ -42,10 +42,10 @@ async function main(): Promise<number> {
     ]);
     if (ended === "interrupted") return exitCodeOfSignal("SIGINT");
     printer.plain(`\nDone. All ${printer.passedChecks} claims were checked.`);
-    if (mode === "stay") await keepRunning(demo, interrupted);
+    if (mode === "stay") await keepClusterRunning(demo, interrupted);
     return 0;
   } catch (error) {
-    if (!(error instanceof StepFailed)) printer.error(String(error));
+    if (!(error instanceof DemoStepError)) printer.error(String(error));
     demo.printNodeLogs();
     return 1;
   } finally {
@@ -54,7 +54,7 @@ async function main(): Promise<number> {
   }
 }
 
-function parseMode(): "once" | "stay" | "help" | "invalid" {
+function parseDemoMode(): "once" | "stay" | "help" | "invalid" {
   try {
     const { values } = parseArgs({
       options: { once: { type: "boolean" }, help: { type: "boolean", short: "h" } },
@@ -67,7 +67,7 @@ function parseMode(): "once" | "stay" | "help" | "invalid" {
 }
 
 /** Returns a port that was free a moment ago. The OS does not reuse a port immediately. */
-async function freePort(): Promise<number> {
+async function findFreePort(): Promise<number> {
   const server = createServer().listen(0, "127.0.0.1");
   await once(server, "listening");
   const { port } = server.address() as AddressInfo;
@@ -76,14 +76,14 @@ async function freePort(): Promise<number> {
   return port;
 }
 
-function untilInterrupted(): Promise<"interrupted"> {
+function waitForInterrupt(): Promise<"interrupted"> {
   return new Promise((resolve) => {
     for (const signal of ["SIGINT", "SIGTERM"] as const) process.once(signal, () => resolve("interrupted"));
   });
 }
 
 /** Keeps the nodes running so that the user can experiment, and prints the events that they observe. */
-async function keepRunning(demo: DemoCluster, interrupted: Promise<unknown>): Promise<void> {
+async function keepClusterRunning(demo: DemoCluster, interrupted: Promise<unknown>): Promise<void> {
   const { printer } = demo;
   printer.plain(
     "\nThe nodes keep running. Try this in another terminal, and see here what the other nodes notice:",

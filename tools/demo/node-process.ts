@@ -6,7 +6,7 @@ import type {
   CommandArgs,
   CommandKind,
   CommandResult,
-  NodeMessage,
+  MessageToParent,
   NodeSetup,
   ObservedEvent,
 } from "./protocol.ts";
@@ -47,10 +47,10 @@ export class NodeProcess {
   onEvent: ((observed: TimedEvent) => void) | undefined;
 
   readonly #clock: Clock;
-  readonly #child: ChildProcess;
-  readonly #pending = new Map<number, PendingRequest>();
-  #lastId = 0;
-  #alive = true;
+  readonly #childProcess: ChildProcess;
+  readonly #pendingRequests = new Map<number, PendingRequest>();
+  #lastRequestId = 0;
+  #isAlive = true;
 
   constructor(
     readonly setup: NodeSetup,
@@ -59,23 +59,23 @@ export class NodeProcess {
     this.#clock = clock;
     // The child's program has the same extension as this file: .ts from source, .js when compiled.
     const program = new URL(`./node${extname(import.meta.url)}`, import.meta.url);
-    this.#child = fork(fileURLToPath(program), {
+    this.#childProcess = fork(fileURLToPath(program), {
       stdio: ["ignore", "inherit", "pipe", "ipc"],
       // The demo runs its own cluster, without a shared secret.
       env: { ...process.env, ROLLCALL_SECRET: "" },
     });
-    this.#child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#appendLog(text));
+    this.#childProcess.stderr?.setEncoding("utf8").on("data", (text: string) => this.#appendLog(text));
     this.ready = this.#awaitReply(0);
     this.exited = new Promise((resolve) => {
-      this.#child.once("exit", () => {
-        this.#alive = false;
-        for (const id of [...this.#pending.keys()])
-          this.#takePending(id)?.reject(new Error(`${this.name} has ended`));
+      this.#childProcess.once("exit", () => {
+        this.#isAlive = false;
+        for (const id of [...this.#pendingRequests.keys()])
+          this.#takePendingRequest(id)?.reject(new Error(`${this.name} has ended`));
         resolve();
       });
     });
-    this.#child.on("message", (nodeMessage) => this.#onMessage(nodeMessage as NodeMessage));
-    this.#child.send(setup);
+    this.#childProcess.on("message", (nodeMessage) => this.#onMessage(nodeMessage as MessageToParent));
+    this.#childProcess.send(setup);
   }
 
   get name(): string {
@@ -83,36 +83,36 @@ export class NodeProcess {
   }
 
   get osPid(): number | undefined {
-    return this.#child.pid;
+    return this.#childProcess.pid;
   }
 
   get alive(): boolean {
-    return this.#alive;
+    return this.#isAlive;
   }
 
   /** @throws RequestError if the node replies with an error; Error if it exits or does not reply in time */
   request<K extends CommandKind>(kind: K, args: CommandArgs<K>): Promise<CommandResult<K>> {
-    this.#lastId += 1;
-    const id = this.#lastId;
+    this.#lastRequestId += 1;
+    const id = this.#lastRequestId;
     const answer = this.#awaitReply(id);
-    this.#child.send({ ...args, kind, id }, (error) => {
-      if (error !== null) this.#takePending(id)?.reject(error);
+    this.#childProcess.send({ ...args, kind, id }, (error) => {
+      if (error !== null) this.#takePendingRequest(id)?.reject(error);
     });
     return answer as Promise<CommandResult<K>>;
   }
 
   /** Kills the process as the OOM killer would: it cannot notify its peers or clean up. */
   async kill(): Promise<void> {
-    this.#child.kill("SIGKILL");
+    this.#childProcess.kill("SIGKILL");
     await this.exited;
   }
 
   /** Stops the node gracefully, and kills it if that takes too long. */
   async stop(timeoutMs: number): Promise<void> {
-    if (!this.#alive) return;
-    const cancel = this.#clock.after(timeoutMs, () => this.#child.kill("SIGKILL"));
+    if (!this.#isAlive) return;
+    const cancel = this.#clock.after(timeoutMs, () => this.#childProcess.kill("SIGKILL"));
     // The child exits right after it replies, or has exited already.
-    void this.request("stop", {}).catch(() => this.#child.kill("SIGKILL"));
+    void this.request("stop", {}).catch(() => this.#childProcess.kill("SIGKILL"));
     await this.exited;
     cancel();
   }
@@ -120,35 +120,39 @@ export class NodeProcess {
   #awaitReply(id: number): Promise<never> {
     const answer = new Promise<never>((resolve, reject) => {
       const cancel = this.#clock.after(REPLY_TIMEOUT_MS, () => {
-        this.#takePending(id)?.reject(new Error(`${this.name} did not answer within ${REPLY_TIMEOUT_MS} ms`));
+        this.#takePendingRequest(id)?.reject(
+          new Error(`${this.name} did not answer within ${REPLY_TIMEOUT_MS} ms`),
+        );
       });
-      this.#pending.set(id, { resolve: resolve as (value: unknown) => void, reject, cancel });
+      this.#pendingRequests.set(id, { resolve: resolve as (value: unknown) => void, reject, cancel });
     });
     // Prevents an unhandled rejection when no caller awaits the reply any more, such as after a failed step.
     answer.catch(() => {});
     return answer;
   }
 
-  #takePending(id: number): PendingRequest | undefined {
-    const pending = this.#pending.get(id);
-    this.#pending.delete(id);
+  #takePendingRequest(id: number): PendingRequest | undefined {
+    const pending = this.#pendingRequests.get(id);
+    this.#pendingRequests.delete(id);
     pending?.cancel();
     return pending;
   }
 
-  #onMessage(nodeMessage: NodeMessage): void {
+  #onMessage(nodeMessage: MessageToParent): void {
     switch (nodeMessage.kind) {
       case "ready":
-        this.#takePending(0)?.resolve(undefined);
+        this.#takePendingRequest(0)?.resolve(undefined);
         return;
       case "failed":
-        this.#takePending(0)?.reject(new Error(`${this.name} did not start: ${nodeMessage.text}`));
+        this.#takePendingRequest(0)?.reject(new Error(`${this.name} did not start: ${nodeMessage.text}`));
         return;
       case "answer":
-        this.#takePending(nodeMessage.id)?.resolve(nodeMessage.value);
+        this.#takePendingRequest(nodeMessage.id)?.resolve(nodeMessage.value);
         return;
       case "error":
-        this.#takePending(nodeMessage.id)?.reject(new RequestError(nodeMessage.code, nodeMessage.text));
+        this.#takePendingRequest(nodeMessage.id)?.reject(
+          new RequestError(nodeMessage.code, nodeMessage.text),
+        );
         return;
       case "event":
         this.#recordEvent({ atMs: nodeMessage.atMs, event: nodeMessage.event });

@@ -13,16 +13,16 @@ import {
 } from "../../src/index.ts";
 import { nameOfNode } from "../../src/kernel/ids.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
-import { type PartitionableBus, partitionableBus } from "./partitionable-bus.ts";
+import { createPartitionableBus, type PartitionableBus } from "./partitionable-bus.ts";
 import type {
   ClusterView,
   CommandArgs,
   CommandKind,
+  CommandRequest,
   CommandResult,
-  NodeMessage,
+  MessageToParent,
   NodeSetup,
   ObservedEvent,
-  Request,
   ServiceReply,
 } from "./protocol.ts";
 
@@ -36,11 +36,11 @@ interface ServiceMeta {
   readonly orders: number;
 }
 
-type Handlers = {
+type CommandHandlers = {
   readonly [K in CommandKind]: (args: CommandArgs<K>) => Promise<CommandResult<K>> | CommandResult<K>;
 };
 
-function sendToParent(nodeMessage: NodeMessage): void {
+function sendToParent(nodeMessage: MessageToParent): void {
   // The IPC channel closes when the parent dies. This process then exits too.
   if (process.connected) process.send?.(nodeMessage);
 }
@@ -79,13 +79,13 @@ function parseServiceMeta(meta: unknown): ServiceMeta {
 }
 
 class DemoNode {
-  readonly handlers: Handlers = {
+  readonly handlers: CommandHandlers = {
     serve: ({ name }) => this.#serve(name),
     standBy: ({ name }) => {
       void this.#standBy(name);
       return true;
     },
-    join: ({ group }) => this.#join(group),
+    join: ({ group }) => this.#joinGroup(group),
     call: ({ name, timeoutMs }) => this.#node.call<ServiceReply>({ name }, "order", { timeoutMs }),
     publish: ({ group, message }) => this.#node.groups.publish(group, message),
     monitor: ({ name }) => {
@@ -151,7 +151,7 @@ class DemoNode {
     }
   }
 
-  #join(group: string): string {
+  #joinGroup(group: string): string {
     const member = this.#node.spawn((message) =>
       reportEvent({ kind: "received", pid: member.pid, message: String(message) }),
     );
@@ -238,8 +238,8 @@ function nodeNameOf(address: string | undefined): string {
   return address === undefined ? "nobody" : nameOfNode(address as NodeId);
 }
 
-async function handleRequest(node: DemoNode, request: Request): Promise<void> {
-  const handle = node.handlers[request.kind] as (args: Request) => unknown;
+async function handleRequest(node: DemoNode, request: CommandRequest): Promise<void> {
+  const handle = node.handlers[request.kind] as (args: CommandRequest) => unknown;
   try {
     sendToParent({ kind: "answer", id: request.id, value: await handle(request) });
   } catch (error) {
@@ -254,8 +254,8 @@ function forwardLog(level: string) {
     reportEvent({ kind: "log", level, text: `${message} ${JSON.stringify(details)}` });
 }
 
-async function start(setup: NodeSetup): Promise<void> {
-  const bus = partitionableBus("port" in setup.bus ? embeddedBus(setup.bus) : natsBus(setup.bus));
+async function startDemoNode(setup: NodeSetup): Promise<void> {
+  const bus = createPartitionableBus("port" in setup.bus ? embeddedBus(setup.bus) : natsBus(setup.bus));
   const node = await startNode({
     cluster: setup.cluster,
     name: setup.name,
@@ -264,7 +264,7 @@ async function start(setup: NodeSetup): Promise<void> {
     logger: { debug() {}, info() {}, warn: forwardLog("warn"), error: forwardLog("error") },
   });
   const demoNode = new DemoNode(node, bus);
-  process.on("message", (request) => void handleRequest(demoNode, request as Request));
+  process.on("message", (request) => void handleRequest(demoNode, request as CommandRequest));
   sendToParent({ kind: "ready" });
 }
 
@@ -273,5 +273,7 @@ process.on("disconnect", () => process.exit(1));
 // Ctrl-C reaches every process of the terminal. Ignore it here, so that the parent can stop the nodes gracefully.
 process.on("SIGINT", () => {});
 process.once("message", (setup) => {
-  start(setup as NodeSetup).catch((error: unknown) => sendToParent({ kind: "failed", text: String(error) }));
+  startDemoNode(setup as NodeSetup).catch((error: unknown) =>
+    sendToParent({ kind: "failed", text: String(error) }),
+  );
 });

@@ -1,14 +1,14 @@
 import {
-  CAIRO,
+  CAIRO_NODE,
   callService,
-  DELHI,
+  DELHI_NODE,
   FAILURE_DETECTION_TIMEOUT_MS,
-  NORTH,
-  OSLO,
-  PERTH,
-  SOUTH,
+  NORTH_PARTITION_NODES,
+  OSLO_NODE,
+  PERTH_NODE,
+  SOUTH_PARTITION_NODES,
   STEP_TIMEOUT_MS,
-  SURVIVORS,
+  SURVIVING_NODES,
 } from "./cluster-layout.ts";
 import type { DemoCluster, EventOnNode } from "./demo-cluster.ts";
 import {
@@ -17,7 +17,7 @@ import {
   checkNodesUp,
   formatContenders,
   formatElapsed,
-  viewsOf,
+  selectNodeViews,
 } from "./view-checks.ts";
 
 export async function partitionNetwork(demo: DemoCluster): Promise<void> {
@@ -26,18 +26,22 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
   printer.info("All nodes share one bus, so the demo tells them to drop messages from the other side.");
   printer.info("Each side only notices that the other one does not answer any more.");
   const cutAtMs = demo.now();
-  await setPartition(demo, NORTH, SOUTH);
+  await setPartition(demo, NORTH_PARTITION_NODES, SOUTH_PARTITION_NODES);
   printer.fault("cut. The other side counts as down after 8 s (deadAfterMs)");
   await demo.verify(
     "each side sees only its own nodes, names and members",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(viewsOf(views, NORTH), NORTH),
-      ...checkNodesUp(viewsOf(views, SOUTH), SOUTH),
-      ...checkGroupMembers(viewsOf(views, NORTH), [CAIRO]),
-      ...checkGroupMembers(viewsOf(views, SOUTH), [DELHI, PERTH, PERTH]),
-      ...checkNameHolder(viewsOf(views, NORTH), "billing", undefined),
-      ...checkNameHolder(viewsOf(views, SOUTH), "search", undefined),
+      ...checkNodesUp(selectNodeViews(views, NORTH_PARTITION_NODES), NORTH_PARTITION_NODES),
+      ...checkNodesUp(selectNodeViews(views, SOUTH_PARTITION_NODES), SOUTH_PARTITION_NODES),
+      ...checkGroupMembers(selectNodeViews(views, NORTH_PARTITION_NODES), [CAIRO_NODE]),
+      ...checkGroupMembers(selectNodeViews(views, SOUTH_PARTITION_NODES), [
+        DELHI_NODE,
+        PERTH_NODE,
+        PERTH_NODE,
+      ]),
+      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", undefined),
+      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "search", undefined),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
@@ -49,24 +53,24 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     },
   );
   printer.info('both sides continue. In the north, "billing" is free, so cairo registers it too');
-  await demo.node(CAIRO).request("serve", { name: "billing" });
+  await demo.node(CAIRO_NODE).request("serve", { name: "billing" });
   await demo.verify(
     '"billing" is held twice: by cairo in the north, by delhi in the south',
     STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(viewsOf(views, NORTH), "billing", CAIRO),
-      ...checkNameHolder(viewsOf(views, SOUTH), "billing", DELHI),
+      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE),
+      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE),
     ],
   );
-  for (let order = 0; order < 3; order += 1) await demo.node(OSLO).request("call", { name: "billing" });
-  await demo.node(PERTH).request("call", { name: "billing" });
+  for (let order = 0; order < 3; order += 1) await demo.node(OSLO_NODE).request("call", { name: "billing" });
+  await demo.node(PERTH_NODE).request("call", { name: "billing" });
   printer.info("oslo calls cairo's three times, perth calls delhi's once");
   await demo.verify(
     "each service counts its own orders: 3 for cairo, 2 for delhi",
     STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(viewsOf(views, NORTH), "billing", CAIRO, 3),
-      ...checkNameHolder(viewsOf(views, SOUTH), "billing", DELHI, 2),
+      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE, 3),
+      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE, 2),
     ],
   );
 }
@@ -82,9 +86,9 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     "all four see each other again, and all members of the group",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, SURVIVORS),
-      ...checkGroupMembers(views, [CAIRO, DELHI, PERTH, PERTH]),
-      ...checkNameHolder(views, "search", CAIRO),
+      ...checkNodesUp(views, SURVIVING_NODES),
+      ...checkGroupMembers(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE]),
+      ...checkNameHolder(views, "search", CAIRO_NODE),
     ],
   );
   await demo.verify(
@@ -117,9 +121,9 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     },
   );
   await demo.verify('all four agree: "billing" is cairo\'s, with 5 orders', STEP_TIMEOUT_MS, (views) =>
-    checkNameHolder(views, "billing", CAIRO, 5),
+    checkNameHolder(views, "billing", CAIRO_NODE, 5),
   );
-  await callService(demo, PERTH, "billing", CAIRO);
+  await callService(demo, PERTH_NODE, "billing", CAIRO_NODE);
 }
 
 function servicesEndedByClash(demo: DemoCluster, sinceMs: number): readonly EventOnNode<"serviceEnded">[] {

@@ -12,7 +12,7 @@ export interface PartitionableBus extends Bus {
  * When both sides do this, each sees the other go silent, as with a broken switch. The last token of a message's
  * subject identifies its sender.
  */
-export function partitionableBus(bus: Bus): PartitionableBus {
+export function createPartitionableBus(bus: Bus): PartitionableBus {
   let blockedTokens: ReadonlySet<string> = new Set();
   return {
     kind: bus.kind,

@@ -1,7 +1,7 @@
 import type { Clock } from "../../src/kernel/clock.ts";
 
 /** The destination of the demo's output, and whether it supports colour. */
-interface Output {
+interface TerminalOutput {
   write(text: string): void;
   readonly colour: boolean;
 }
@@ -9,7 +9,7 @@ interface Output {
 type TextStyle = "bold" | "dim" | "red" | "green" | "yellow" | "cyan";
 
 /** The ANSI codes that switch each text style on and off. Early releases of Node 20 lack `util.styleText`. */
-const STYLE_CODES: Readonly<Record<TextStyle, readonly [on: number, off: number]>> = {
+const ANSI_STYLE_CODES: Readonly<Record<TextStyle, readonly [on: number, off: number]>> = {
   bold: [1, 22],
   dim: [2, 22],
   red: [31, 39],
@@ -18,7 +18,7 @@ const STYLE_CODES: Readonly<Record<TextStyle, readonly [on: number, off: number]
   cyan: [36, 39],
 };
 
-const TIME_WIDTH = 7;
+const TIME_COLUMN_WIDTH = 7;
 
 const SYMBOL_LEGEND = [
   "! a fault that the demo causes",
@@ -29,16 +29,16 @@ const SYMBOL_LEGEND = [
 
 /** Prints the demo's output line by line, each line with the seconds since the start. */
 export class DemoPrinter {
-  readonly #output: Output;
+  readonly #output: TerminalOutput;
   readonly #clock: Clock;
   readonly #startMs: number;
-  #sections = 0;
+  #sectionCount = 0;
   #passedChecks = 0;
   /** The timestamp of the last printed line. */
   #lastLineMs: number;
   #isMuted = false;
 
-  constructor(output: Output, clock: Clock) {
+  constructor(output: TerminalOutput, clock: Clock) {
     this.#output = output;
     this.#clock = clock;
     this.#startMs = clock.now().wallMs;
@@ -51,44 +51,45 @@ export class DemoPrinter {
   }
 
   title(text: string, subtitle: string): void {
-    this.#write(`\n${this.#styled("bold", text)}\n${this.#styled("dim", subtitle)}\n`);
-    for (const line of SYMBOL_LEGEND) this.#write(`${this.#styled("dim", `  ${line}`)}\n`);
+    this.#write(`\n${this.#applyStyle("bold", text)}\n${this.#applyStyle("dim", subtitle)}\n`);
+    for (const line of SYMBOL_LEGEND) this.#write(`${this.#applyStyle("dim", `  ${line}`)}\n`);
   }
 
   section(text: string): void {
-    this.#sections += 1;
-    this.#write(`\n${this.#styled("bold", `${this.#sections}. ${text}`)}\n`);
+    this.#sectionCount += 1;
+    this.#write(`\n${this.#applyStyle("bold", `${this.#sectionCount}. ${text}`)}\n`);
   }
 
   /** Prints an action of the demo, or an explanation. */
   info(text: string): void {
-    this.#line(this.#now(), " ", text);
+    this.#printLine(this.#now(), " ", text);
   }
 
   /** Prints an event that a node observed, with the time of the event. */
   event(atMs: number, text: string): void {
-    this.#line(atMs, this.#styled("cyan", "·"), text);
+    this.#printLine(atMs, this.#applyStyle("cyan", "·"), text);
   }
 
   /** Prints a fault that the demo injects on purpose. */
   fault(text: string): void {
-    this.#line(this.#now(), this.#styled("yellow", "!"), this.#styled("yellow", text));
+    this.#printLine(this.#now(), this.#applyStyle("yellow", "!"), this.#applyStyle("yellow", text));
   }
 
   /** Prints a check that passed on every node. */
   passed(text: string): void {
     this.#passedChecks += 1;
-    this.#line(this.#now(), this.#styled("green", "✓"), this.#styled("green", text));
+    this.#printLine(this.#now(), this.#applyStyle("green", "✓"), this.#applyStyle("green", text));
   }
 
   failed(text: string, unmet: readonly string[]): void {
     this.error(`FAILED: ${text}`);
-    for (const each of unmet) this.#line(this.#now(), " ", `  ${this.#styled("yellow", `expected ${each}`)}`);
+    for (const each of unmet)
+      this.#printLine(this.#now(), " ", `  ${this.#applyStyle("yellow", `expected ${each}`)}`);
   }
 
   /** Prints an error that ends the demo. */
   error(text: string): void {
-    this.#line(this.#now(), this.#styled("red", "✗"), this.#styled("red", text));
+    this.#printLine(this.#now(), this.#applyStyle("red", "✗"), this.#applyStyle("red", text));
   }
 
   plain(text: string): void {
@@ -108,24 +109,27 @@ export class DemoPrinter {
    * Events are printed a little after they happen, possibly below newer lines, so timestamps are clamped to never
    * decrease.
    */
-  #line(atMs: number, symbol: string, text: string): void {
+  #printLine(atMs: number, symbol: string, text: string): void {
     this.#lastLineMs = Math.max(this.#lastLineMs, atMs);
     const seconds = ((this.#lastLineMs - this.#startMs) / 1_000).toFixed(2);
-    this.#write(`${this.#styled("dim", `${seconds.padStart(TIME_WIDTH)} s`)} ${symbol} ${text}\n`);
+    this.#write(`${this.#applyStyle("dim", `${seconds.padStart(TIME_COLUMN_WIDTH)} s`)} ${symbol} ${text}\n`);
   }
 
   #now(): number {
     return this.#clock.now().wallMs;
   }
 
-  #styled(style: TextStyle, text: string): string {
-    const [on, off] = STYLE_CODES[style];
+  #applyStyle(style: TextStyle, text: string): string {
+    const [on, off] = ANSI_STYLE_CODES[style];
     return this.#output.colour ? `\u001b[${on}m${text}\u001b[${off}m` : text;
   }
 }
 
 /** Enables colour only on a terminal, and only if NO_COLOR is not set (see no-color.org). */
-export function outputFor(stream: NodeJS.WriteStream, environment: NodeJS.ProcessEnv): Output {
+export function createTerminalOutput(
+  stream: NodeJS.WriteStream,
+  environment: NodeJS.ProcessEnv,
+): TerminalOutput {
   const { NO_COLOR = "", TERM } = environment;
   return {
     write: (text) => stream.write(text),

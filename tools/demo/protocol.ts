@@ -12,7 +12,7 @@ export interface NodeSetup {
 }
 
 /** The commands that the parent can send to a node, each with its arguments and result. */
-interface Commands {
+interface DemoCommands {
   /** Starts and registers a service: a process that answers calls and counts them. Returns its pid. */
   serve: { readonly args: { readonly name: string }; readonly result: string };
   /** Starts a service under the name whenever the name becomes free. */
@@ -32,11 +32,11 @@ interface Commands {
   stop: { readonly args: object; readonly result: true };
 }
 
-export type CommandKind = keyof Commands;
-export type CommandArgs<K extends CommandKind> = Commands[K]["args"];
-export type CommandResult<K extends CommandKind> = Commands[K]["result"];
+export type CommandKind = keyof DemoCommands;
+export type CommandArgs<K extends CommandKind> = DemoCommands[K]["args"];
+export type CommandResult<K extends CommandKind> = DemoCommands[K]["result"];
 
-export type Request = {
+export type CommandRequest = {
   [K in CommandKind]: { readonly id: number; readonly kind: K } & CommandArgs<K>;
 }[CommandKind];
 
@@ -86,7 +86,7 @@ export type ObservedEvent =
  * A message from a node process to the parent. `atMs` is wall-clock time, comparable because all nodes share one
  * machine.
  */
-export type NodeMessage =
+export type MessageToParent =
   | { readonly kind: "ready" }
   | { readonly kind: "failed"; readonly text: string }
   | { readonly kind: "answer"; readonly id: number; readonly value: unknown }

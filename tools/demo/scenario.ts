@@ -1,11 +1,11 @@
 import {
   ALL_NODES,
-  CAIRO,
+  CAIRO_NODE,
   callService,
-  DELHI,
-  LIMA,
-  OSLO,
-  PERTH,
+  DELHI_NODE,
+  LIMA_NODE,
+  OSLO_NODE,
+  PERTH_NODE,
   STEP_TIMEOUT_MS,
 } from "./cluster-layout.ts";
 import { killBusHost, killOneNode } from "./crash-steps.ts";
@@ -32,11 +32,11 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
   const start = async (name: string): Promise<void> => {
     const { osPid } = await demo.start({ ...setup, name });
     printer.info(
-      `${name} is up: OS process ${osPid}${name === OSLO && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
+      `${name} is up: OS process ${osPid}${name === OSLO_NODE && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
     );
   };
-  await start(OSLO);
-  await Promise.all([LIMA, CAIRO, DELHI, PERTH].map(start));
+  await start(OSLO_NODE);
+  await Promise.all([LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE].map(start));
   await demo.verify("each of the five sees all five", STEP_TIMEOUT_MS, (views) =>
     checkNodesUp(views, ALL_NODES),
   );
@@ -45,19 +45,19 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
 async function registerNames(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.section("They register names, and call each other by name.");
-  await demo.node(LIMA).request("serve", { name: "billing" });
+  await demo.node(LIMA_NODE).request("serve", { name: "billing" });
   printer.info('lima registers "billing"');
-  await demo.node(CAIRO).request("serve", { name: "search" });
+  await demo.node(CAIRO_NODE).request("serve", { name: "search" });
   printer.info('cairo registers "search"');
   printer.info('delhi and perth both register "leader", at the same time');
-  const leader = await registerConcurrently(demo, "leader", [DELHI, PERTH]);
+  const leader = await registerConcurrently(demo, "leader", [DELHI_NODE, PERTH_NODE]);
   await demo.verify("all five agree who holds the three names", STEP_TIMEOUT_MS, (views) => [
-    ...checkNameHolder(views, "billing", LIMA),
-    ...checkNameHolder(views, "search", CAIRO),
+    ...checkNameHolder(views, "billing", LIMA_NODE),
+    ...checkNameHolder(views, "search", CAIRO_NODE),
     ...checkNameHolder(views, "leader", leader),
   ]);
-  await callService(demo, OSLO, "billing", LIMA);
-  await demo.node(DELHI).request("standBy", { name: "billing" });
+  await callService(demo, OSLO_NODE, "billing", LIMA_NODE);
+  await demo.node(DELHI_NODE).request("standBy", { name: "billing" });
   printer.info('delhi waits until "billing" is free, to register it then');
 }
 
@@ -84,7 +84,7 @@ async function registerConcurrently(
 async function joinGroups(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.section("Processes join a group, and one message reaches all of them.");
-  const memberNodes = [LIMA, CAIRO, DELHI, PERTH, PERTH];
+  const memberNodes = [LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE];
   const pids = await Promise.all(
     memberNodes.map((nodeName) => demo.node(nodeName).request("join", { group: "workers" })),
   );
@@ -93,7 +93,7 @@ async function joinGroups(demo: DemoCluster): Promise<void> {
     checkGroupMembers(views, memberNodes),
   );
   const message = "prices have changed";
-  const count = await demo.node(OSLO).request("publish", { group: "workers", message });
+  const count = await demo.node(OSLO_NODE).request("publish", { group: "workers", message });
   printer.info(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
   await demo.verify("each of the five members got it, once", STEP_TIMEOUT_MS, () => {
     const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);

@@ -3,7 +3,7 @@ import type { ServiceReply } from "./protocol.ts";
 
 /* Each check returns its unmet expectations as text, one per node whose view of the cluster differs. */
 
-export function viewsOf(views: ClusterViews, names: readonly string[]): ClusterViews {
+export function selectNodeViews(views: ClusterViews, names: readonly string[]): ClusterViews {
   return new Map([...views].filter(([name]) => names.includes(name)));
 }
 

@@ -7,7 +7,7 @@ export interface PlannedAction {
 }
 
 /** The fields that the plans of all workloads share. */
-export interface AnyPlan {
+export interface AnySimulationPlan {
   readonly seed: string;
   /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
   readonly restAtMs: number;
@@ -15,29 +15,34 @@ export interface AnyPlan {
   readonly faults: readonly PlannedAction[];
 }
 
-export const CLUSTER = "cluster";
-export const LEASES = "leases";
-export const OBJECTS = "objects";
-export const CHANNELS = "channels";
-export const WORKLOADS = [CLUSTER, LEASES, OBJECTS, CHANNELS] as const;
+export const CLUSTER_WORKLOAD = "cluster";
+export const LEASES_WORKLOAD = "leases";
+export const OBJECTS_WORKLOAD = "objects";
+export const CHANNELS_WORKLOAD = "channels";
+export const SIMULATION_WORKLOADS = [
+  CLUSTER_WORKLOAD,
+  LEASES_WORKLOAD,
+  OBJECTS_WORKLOAD,
+  CHANNELS_WORKLOAD,
+] as const;
 /** The part of the product that a plan tests. A plan without a `workload` field tests the cluster. */
-export type Workload = (typeof WORKLOADS)[number];
+export type Workload = (typeof SIMULATION_WORKLOADS)[number];
 
 /**
  * Parses and validates the JSON text of a plan.
  *
  * @throws SyntaxError if the text is not JSON; Error if the plan is invalid or belongs to another workload
  */
-export function parseWorkloadPlan<P extends AnyPlan>(
+export function parseWorkloadPlan<P extends AnySimulationPlan>(
   text: string,
   schema: z.ZodType<P>,
   workload: Workload,
 ): P {
   const value: unknown = JSON.parse(text);
   if (isObject(value)) {
-    const { workload: planWorkload = CLUSTER } = value;
+    const { workload: planWorkload = CLUSTER_WORKLOAD } = value;
     // Check the workload first: errors about single fields would hide that the whole plan is of the wrong kind.
-    if (planWorkload !== workload && WORKLOADS.some((known) => known === planWorkload))
+    if (planWorkload !== workload && SIMULATION_WORKLOADS.some((known) => known === planWorkload))
       throw new Error(
         `it was written for --workload ${String(planWorkload)}, and this is --workload ${workload}`,
       );

@@ -1,26 +1,26 @@
-import type { LaneState, TraceLine } from "./machine/trace-lines.ts";
+import type { DiagramLaneState, TraceLine } from "./machine/trace-lines.ts";
 import type { Plan } from "./plan.ts";
 
-interface Span {
-  readonly state: LaneState;
+interface LaneStateSpan {
+  readonly state: DiagramLaneState;
   readonly laneIndex: number | undefined;
   readonly fromMs: number;
   readonly untilMs: number;
 }
 
 /** The state of each diagram lane (up, paused, offline or absent) over time. */
-export interface Lanes {
-  stateAt(laneIndex: number, atMs: number): LaneState;
+export interface DiagramLanes {
+  stateAt(laneIndex: number, atMs: number): DiagramLaneState;
 }
 
 /** Derives the lane state of each cluster node from the trace and the plan's faults. */
-export class ClusterLanes implements Lanes {
-  readonly #lifetimes: readonly Span[];
-  readonly #spans: readonly Span[];
+export class ClusterDiagramLanes implements DiagramLanes {
+  readonly #nodeLifetimes: readonly LaneStateSpan[];
+  readonly #stateSpans: readonly LaneStateSpan[];
 
   constructor(lines: readonly TraceLine[], plan: Plan) {
-    this.#lifetimes = lifetimes(lines);
-    this.#spans = plan.faults.flatMap((fault): Span[] => {
+    this.#nodeLifetimes = findNodeLifetimes(lines);
+    this.#stateSpans = plan.faults.flatMap((fault): LaneStateSpan[] => {
       const { atMs } = fault;
       switch (fault.kind) {
         case "pause":
@@ -36,20 +36,20 @@ export class ClusterLanes implements Lanes {
     });
   }
 
-  stateAt(laneIndex: number, atMs: number): LaneState {
-    const coversTime = (span: Span): boolean =>
+  stateAt(laneIndex: number, atMs: number): DiagramLaneState {
+    const coversTime = (span: LaneStateSpan): boolean =>
       (span.laneIndex === undefined || span.laneIndex === laneIndex) &&
       span.fromMs <= atMs &&
       atMs < span.untilMs;
-    if (!this.#lifetimes.some(coversTime)) return "absent";
-    return this.#spans.find(coversTime)?.state ?? "up";
+    if (!this.#nodeLifetimes.some(coversTime)) return "absent";
+    return this.#stateSpans.find(coversTime)?.state ?? "up";
   }
 }
 
 /** Returns the time span from start to exit of each node incarnation. */
-function lifetimes(lines: readonly TraceLine[]): readonly Span[] {
+function findNodeLifetimes(lines: readonly TraceLine[]): readonly LaneStateSpan[] {
   const startTimes = new Map<number, number>();
-  const spans: Span[] = [];
+  const spans: LaneStateSpan[] = [];
   const end = (laneIndex: number, untilMs: number): void => {
     const fromMs = startTimes.get(laneIndex);
     if (fromMs !== undefined) spans.push({ state: "up", laneIndex, fromMs, untilMs });

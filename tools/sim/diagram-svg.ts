@@ -1,13 +1,13 @@
 import type { Diagram, DiagramRow } from "./diagram.ts";
 
-const LANE_WIDTH = 90;
-const ROW_HEIGHT = 18;
-const LEFT_MARGIN = 90;
-const TOP_MARGIN = 40;
+const DIAGRAM_LANE_WIDTH_PX = 90;
+const ROW_HEIGHT_PX = 18;
+const LEFT_MARGIN_PX = 90;
+const TOP_MARGIN_PX = 40;
 /** The width of the text column beside the lanes. */
-const TEXT_WIDTH = 620;
+const TEXT_WIDTH_PX = 620;
 
-const LANE_STYLES = {
+const DIAGRAM_LANE_STYLES = {
   up: 'stroke="#555" stroke-width="1.5"',
   paused: 'stroke="#c80" stroke-width="7" stroke-opacity="0.5"',
   offline: 'stroke="#888" stroke-width="1.5" stroke-dasharray="2 4"',
@@ -23,28 +23,35 @@ export function diagramToSvg({
   lanes,
   violation,
 }: Diagram): string {
-  const xOf = (laneIndex: number): number => LEFT_MARGIN + laneIndexes.indexOf(laneIndex) * LANE_WIDTH;
-  const textX = LEFT_MARGIN + laneIndexes.length * LANE_WIDTH;
-  const height = TOP_MARGIN + (rows.length + 2) * ROW_HEIGHT;
+  const xOf = (laneIndex: number): number =>
+    LEFT_MARGIN_PX + laneIndexes.indexOf(laneIndex) * DIAGRAM_LANE_WIDTH_PX;
+  const textX = LEFT_MARGIN_PX + laneIndexes.length * DIAGRAM_LANE_WIDTH_PX;
+  const height = TOP_MARGIN_PX + (rows.length + 2) * ROW_HEIGHT_PX;
   const titles = laneIndexes.map((laneIndex) =>
-    text(xOf(laneIndex), TOP_MARGIN - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
+    drawSvgText(xOf(laneIndex), TOP_MARGIN_PX - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
   );
-  const before = omittedRows > 0 ? [text(textX, TOP_MARGIN - 14, `… ${omittedRows} rows before these`)] : [];
+  const before =
+    omittedRows > 0 ? [drawSvgText(textX, TOP_MARGIN_PX - 14, `… ${omittedRows} rows before these`)] : [];
   const body = rows.map((row, index) => {
-    const y = TOP_MARGIN + index * ROW_HEIGHT;
+    const y = TOP_MARGIN_PX + index * ROW_HEIGHT_PX;
     const pieces = laneIndexes.map((laneIndex) =>
       drawLaneSegment(xOf(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
     );
-    const times = row.times > 1 ? ` (${row.times} times)` : "";
+    const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
     return [
       ...pieces,
-      text(8, y + 4, row.atMs.toFixed(3)),
+      drawSvgText(8, y + 4, row.atMs.toFixed(3)),
       drawMarker(row, y, xOf, laneIndexes),
-      text(textX, y + 4, row.text + times),
+      drawSvgText(textX, y + 4, row.text + times),
     ].join("");
   });
-  const end = text(8, height - ROW_HEIGHT, `${violation.invariant}: ${violation.seen}`, 'fill="#b00"');
-  const width = textX + TEXT_WIDTH;
+  const end = drawSvgText(
+    8,
+    height - ROW_HEIGHT_PX,
+    `${violation.invariant}: ${violation.seen}`,
+    'fill="#b00"',
+  );
+  const width = textX + TEXT_WIDTH_PX;
   return [
     `<svg xmlns="http://www.w3.org/2000/svg" width="${width}" height="${height}" font-family="monospace" font-size="11">`,
     '<defs><marker id="head" markerWidth="8" markerHeight="8" refX="7" refY="4" orient="auto"><path d="M0 0 8 4 0 8z" fill="#06c"/></marker></defs>',
@@ -57,10 +64,10 @@ export function diagramToSvg({
   ].join("\n");
 }
 
-function drawLaneSegment(x: number, y: number, state: keyof typeof LANE_STYLES): string {
-  const style = LANE_STYLES[state];
+function drawLaneSegment(x: number, y: number, state: keyof typeof DIAGRAM_LANE_STYLES): string {
+  const style = DIAGRAM_LANE_STYLES[state];
   if (style === undefined) return "";
-  return `<line x1="${x}" y1="${y - ROW_HEIGHT / 2}" x2="${x}" y2="${y + ROW_HEIGHT / 2}" ${style}/>`;
+  return `<line x1="${x}" y1="${y - ROW_HEIGHT_PX / 2}" x2="${x}" y2="${y + ROW_HEIGHT_PX / 2}" ${style}/>`;
 }
 
 function drawMarker(
@@ -77,10 +84,10 @@ function drawMarker(
   if (!row.isLost)
     return `<line x1="${fromX}" y1="${y}" x2="${x}" y2="${y}" stroke="#06c" marker-end="url(#head)"/>`;
   const tipX = x - Math.sign(x - fromX) * 20;
-  return `<line x1="${fromX}" y1="${y}" x2="${tipX}" y2="${y}" stroke="#b00" stroke-dasharray="4 3"/>${text(tipX, y + 4, "✗", 'fill="#b00" text-anchor="middle"')}`;
+  return `<line x1="${fromX}" y1="${y}" x2="${tipX}" y2="${y}" stroke="#b00" stroke-dasharray="4 3"/>${drawSvgText(tipX, y + 4, "✗", 'fill="#b00" text-anchor="middle"')}`;
 }
 
-function text(x: number, y: number, words: string, style = ""): string {
+function drawSvgText(x: number, y: number, words: string, style = ""): string {
   const safe = words.replaceAll("&", "&amp;").replaceAll("<", "&lt;").replaceAll(">", "&gt;");
   return `<text x="${x}" y="${y}" ${style}>${safe}</text>`;
 }

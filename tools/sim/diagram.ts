@@ -1,11 +1,11 @@
-import { createIdShortener, type IdShortener, type Lanes } from "./diagram-lanes.ts";
+import { createIdShortener, type DiagramLanes, type IdShortener } from "./diagram-lanes.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
 import type { ViolationData } from "./run.ts";
 
 /** Keeps a diagram short enough to read. */
-const MAX_ROWS = 120;
-const TIME_WIDTH = 11;
-const LANE_WIDTH = 9;
+const MAX_DIAGRAM_ROWS = 120;
+const TIME_COLUMN_WIDTH = 11;
+const DIAGRAM_LANE_WIDTH = 9;
 
 /** One diagram row: an event on a node, or a message between two nodes. */
 export interface DiagramRow {
@@ -15,7 +15,7 @@ export interface DiagramRow {
   readonly isLost: boolean;
   readonly text: string;
   /** How many identical consecutive rows were merged into this one. */
-  times: number;
+  repeatCount: number;
 }
 
 export interface Diagram {
@@ -25,14 +25,14 @@ export interface Diagram {
   readonly omittedRows: number;
   /** Returns the heading of a lane. */
   readonly laneTitle: (laneIndex: number) => string;
-  readonly lanes: Lanes;
+  readonly lanes: DiagramLanes;
   readonly violation: ViolationData;
 }
 
 /** Describes how to draw the runs of one workload as a diagram. */
 export interface DiagramLegend<P> {
   readonly laneTitle: (laneIndex: number) => string;
-  readonly lanesOf: (lines: readonly TraceLine[], plan: P) => Lanes;
+  readonly lanesOf: (lines: readonly TraceLine[], plan: P) => DiagramLanes;
   /** True for trace lines that every diagram shows, such as faults and node starts. */
   readonly isLifecycleEvent: (line: TraceLine) => boolean;
   /** True for repetitive trace lines that diagrams leave out. */
@@ -48,10 +48,10 @@ export function drawDiagram<P>(
 ): Diagram {
   const { laneTitle, lanesOf } = legend;
   const short = createIdShortener(lines);
-  const subjects = subjectsOf(lines, violation.seen);
-  const chosen = lines.filter((line) => isRelevant(line, subjects, legend));
-  const rows = mergeRepeatedRows(chosen.map((line) => rowOf(line, short, laneTitle)));
-  const shown = rows.slice(-MAX_ROWS);
+  const subjects = findRelevantIds(lines, violation.seen);
+  const chosen = lines.filter((line) => isRelevantTraceLine(line, subjects, legend));
+  const rows = mergeRepeatedRows(chosen.map((line) => toDiagramRow(line, short, laneTitle)));
+  const shown = rows.slice(-MAX_DIAGRAM_ROWS);
   const laneIndexes = [
     ...new Set(lines.map(({ laneIndex }) => laneIndex).filter((laneIndex) => laneIndex >= 0)),
   ].sort((left, right) => left - right);
@@ -77,32 +77,34 @@ export function diagramToText({
   lanes,
   violation,
 }: Diagram): string {
-  const head = `${"ms".padStart(TIME_WIDTH)}  ${laneIndexes.map((laneIndex) => laneTitle(laneIndex).padEnd(LANE_WIDTH)).join("")}`;
+  const head = `${"ms".padStart(TIME_COLUMN_WIDTH)}  ${laneIndexes.map((laneIndex) => laneTitle(laneIndex).padEnd(DIAGRAM_LANE_WIDTH)).join("")}`;
   const body = rows.map((row) => {
     const cells = laneIndexes.map((laneIndex) => lanes.stateAt(laneIndex, row.atMs));
-    const times = row.times > 1 ? ` (${row.times} times)` : "";
-    return `${row.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${drawRow(laneIndexes, cells, row)}${row.text}${times}`;
+    const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
+    return `${row.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${drawRow(laneIndexes, cells, row)}${row.text}${times}`;
   });
-  const cut = omittedRows > 0 ? [`${" ".repeat(TIME_WIDTH)}  … ${omittedRows} rows before these`] : [];
-  const end = `${violation.atMs.toFixed(3).padStart(TIME_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
+  const cut = omittedRows > 0 ? [`${" ".repeat(TIME_COLUMN_WIDTH)}  … ${omittedRows} rows before these`] : [];
+  const end = `${violation.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
   return [head, ...cut, ...body, end].map((line) => line.trimEnd()).join("\n");
 }
 
-const LANE_SIGNS = { up: "│", paused: "▒", offline: "┊", absent: " " } as const;
+const DIAGRAM_LANE_SYMBOLS = { up: "│", paused: "▒", offline: "┊", absent: " " } as const;
 
 function drawRow(
   laneIndexes: readonly number[],
-  states: readonly (keyof typeof LANE_SIGNS)[],
+  states: readonly (keyof typeof DIAGRAM_LANE_SYMBOLS)[],
   row: DiagramRow,
 ): string {
-  const signs = Array.from(states.map((state) => LANE_SIGNS[state].padEnd(LANE_WIDTH)).join(""));
-  const at = laneIndexes.indexOf(row.laneIndex) * LANE_WIDTH;
+  const signs = Array.from(
+    states.map((state) => DIAGRAM_LANE_SYMBOLS[state].padEnd(DIAGRAM_LANE_WIDTH)).join(""),
+  );
+  const at = laneIndexes.indexOf(row.laneIndex) * DIAGRAM_LANE_WIDTH;
   if (at < 0) return signs.join("");
   if (row.from === undefined) {
     signs[at] = "●";
     return signs.join("");
   }
-  const begin = laneIndexes.indexOf(row.from) * LANE_WIDTH;
+  const begin = laneIndexes.indexOf(row.from) * DIAGRAM_LANE_WIDTH;
   const step = begin < at ? 1 : -1;
   for (let index = begin + step; index !== at; index += step) signs[index] = signs[index] === " " ? "─" : "┼";
   signs[begin] = "○";
@@ -112,7 +114,7 @@ function drawRow(
 }
 
 /** Returns the names, groups and processes that the violation mentions. If there are none, the violation is about nodes. */
-function subjectsOf(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
+function findRelevantIds(lines: readonly TraceLine[], seen: string): ReadonlySet<string> {
   const known = new Set(lines.flatMap(({ about }) => about));
   const words = new Set(seen.split(/[\s:,;"'{}[\]()]+/));
   // Ignore bare node ids: they occur in nearly every trace line.
@@ -120,7 +122,7 @@ function subjectsOf(lines: readonly TraceLine[], seen: string): ReadonlySet<stri
   return new Set(subjects);
 }
 
-function isRelevant(
+function isRelevantTraceLine(
   line: TraceLine,
   subjects: ReadonlySet<string>,
   { isLifecycleEvent, isNoise }: Pick<DiagramLegend<never>, "isLifecycleEvent" | "isNoise">,
@@ -131,7 +133,7 @@ function isRelevant(
   return subjects.size === 0 && (line.kind === "lost" || line.kind === "receive" || line.kind === "input");
 }
 
-function rowOf(
+function toDiagramRow(
   { atMs, laneIndex, kind, text, from }: TraceLine,
   short: IdShortener,
   laneTitle: Diagram["laneTitle"],
@@ -145,7 +147,7 @@ function rowOf(
     from: isMessage ? from : undefined,
     isLost: kind === "lost",
     text: way + short(what),
-    times: 1,
+    repeatCount: 1,
   };
 }
 
@@ -154,7 +156,8 @@ function mergeRepeatedRows(rows: readonly DiagramRow[]): DiagramRow[] {
   const kept: DiagramRow[] = [];
   for (const row of rows) {
     const last = kept.at(-1);
-    if (last !== undefined && last.text === row.text && last.laneIndex === row.laneIndex) last.times += 1;
+    if (last !== undefined && last.text === row.text && last.laneIndex === row.laneIndex)
+      last.repeatCount += 1;
     else kept.push(row);
   }
   return kept;

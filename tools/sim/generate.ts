@@ -1,5 +1,5 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { type Fault, type Operation, type Plan, RESOLVERS } from "./plan.ts";
+import { type Fault, type Operation, type Plan, RESOLVER_BEHAVIOURS } from "./plan.ts";
 import { RandomPicker } from "./random-picker.ts";
 import {
   generateBriefLosses,
@@ -33,11 +33,11 @@ const DISRUPTIVE_FAULTS: readonly FaultKind[] = [
 ];
 
 /** Fault durations: long enough for a node to be declared down, or too short for that. */
-const LONG_FAULT_MS = [9_000, 12_000] as const;
-const SHORT_FAULT_MS = [50, 3_000] as const;
+const LONG_FAULT_DURATION_RANGE_MS = [9_000, 12_000] as const;
+const SHORT_FAULT_DURATION_RANGE_MS = [50, 3_000] as const;
 
 /** A resolver delay that exceeds the resolver timeout even with the worst clock drift. */
-const LATE_RESOLVER_MS = [6_000, 9_000] as const;
+const LATE_RESOLVER_DELAY_RANGE_MS = [6_000, 9_000] as const;
 
 type FaultGenerator = (
   picker: RandomPicker,
@@ -50,9 +50,12 @@ type FaultGenerator = (
  *
  * @param generateSuccessorFaults generates, for a few plans, faults that replace all the usual ones
  */
-export function generate(seed: string, generateSuccessorFaults?: FaultGenerator): Plan {
+export function generateClusterPlan(seed: string, generateSuccessorFaults?: FaultGenerator): Plan {
   const random = new SeededRandom(seed);
-  const { common, kinds, isLossless, slowest } = pickShape(seed, new RandomPicker(random.fork("shape")));
+  const { common, kinds, isLossless, slowest } = pickPlanSettings(
+    seed,
+    new RandomPicker(random.fork("shape")),
+  );
   const { nodes, restAtMs } = common;
   const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const timed = { ...common, slowestMs: slowest };
@@ -93,7 +96,9 @@ export function generate(seed: string, generateSuccessorFaults?: FaultGenerator)
     ...(timeouts.withProbability(0.3) ? { patienceMs: timeouts.pick([3, 40, 300, 2_000]) } : {}),
     delayMs: [0.1, slowest],
     turnMs: [...common.turnMs],
-    resolverMs: lateResolver.withProbability(0.1) ? [...LATE_RESOLVER_MS] : [...common.resolverMs],
+    resolverMs: lateResolver.withProbability(0.1)
+      ? [...LATE_RESOLVER_DELAY_RANGE_MS]
+      : [...common.resolverMs],
     operations: [
       ...varyGroupOperations(picker("members"), operations, common),
       ...generateLargeGroup(picker("assembly"), common),
@@ -104,17 +109,17 @@ export function generate(seed: string, generateSuccessorFaults?: FaultGenerator)
       ...(briefLosses?.operations ?? []),
       ...generateRegistrationRaces(picker("bursts"), faults, timed),
       ...generateMessages(picker("messages"), workload),
-    ].sort(byTime),
+    ].sort(compareByTime),
     faults: [
       ...faults,
       ...scenarios.flatMap((scenario) => scenario.faults),
       ...generateDuplicateFrames(picker("repeats"), nodes, restAtMs),
-    ].sort(byTime),
+    ].sort(compareByTime),
   };
 }
 
 /** Picks the cluster size, the timing and the kinds of fault that a plan uses. */
-function pickShape(seed: string, shape: RandomPicker) {
+function pickPlanSettings(seed: string, shape: RandomPicker) {
   const swarm = shape.fraction();
   const isLossless = swarm < 0.3;
   const hasAllFaults = swarm > 0.8;
@@ -132,7 +137,7 @@ function pickShape(seed: string, shape: RandomPicker) {
     delayMs: [0.1, slowest],
     turnMs: [0, shape.pick([0, 1, 5])],
     probeEveryMs: isLossless ? 250 : shape.pick([100, 250, 500]),
-    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(RESOLVERS),
+    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(RESOLVER_BEHAVIOURS),
     resolverMs: [0, shape.pick([1, 100, 2_000])],
     restAtMs,
   } as const;
@@ -146,7 +151,7 @@ function pickLogSizes(picker: RandomPicker): Pick<Plan, "logSizes"> {
   };
 }
 
-export function byTime(left: { readonly atMs: number }, right: { readonly atMs: number }): number {
+export function compareByTime(left: { readonly atMs: number }, right: { readonly atMs: number }): number {
   return left.atMs - right.atMs;
 }
 
@@ -177,7 +182,7 @@ function generateFault(
   const most = restAtMs - atMs;
   const pickDuration = (range: readonly [number, number]): number => Math.min(most, picker.time(range));
   const pickAnyDuration = (): number =>
-    pickDuration(picker.withProbability(0.5) ? LONG_FAULT_MS : SHORT_FAULT_MS);
+    pickDuration(picker.withProbability(0.5) ? LONG_FAULT_DURATION_RANGE_MS : SHORT_FAULT_DURATION_RANGE_MS);
   switch (kind) {
     case "cut":
       return [
@@ -271,14 +276,14 @@ function pickPartitionSides(picker: RandomPicker, nodes: number): number[][] {
   return sides.filter((side) => side.length > 0);
 }
 
-interface WorkloadShape {
+interface WorkloadDimensions {
   readonly nodes: number;
   readonly processes: number;
   readonly restAtMs: number;
   readonly isDense: boolean;
 }
 
-function generateOperations(picker: RandomPicker, workload: WorkloadShape): Operation[] {
+function generateOperations(picker: RandomPicker, workload: WorkloadDimensions): Operation[] {
   const count = picker.between(15, workload.isDense ? 80 : 60);
   const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
   const groups = ["g", "h"].slice(0, picker.between(1, 2));
@@ -292,7 +297,12 @@ function generateOperations(picker: RandomPicker, workload: WorkloadShape): Oper
 function generateRegistrationRaces(
   picker: RandomPicker,
   faults: readonly Fault[],
-  { nodes, processes, restAtMs, slowestMs }: Omit<WorkloadShape, "isDense"> & { readonly slowestMs: number },
+  {
+    nodes,
+    processes,
+    restAtMs,
+    slowestMs,
+  }: Omit<WorkloadDimensions, "isDense"> & { readonly slowestMs: number },
 ): Operation[] {
   const operations: Operation[] = [];
   for (const [index, fault] of faults.entries()) {
@@ -337,7 +347,7 @@ function generateUnregisterRace(
 
 function generateOperation(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: WorkloadShape,
+  { nodes, processes, restAtMs }: WorkloadDimensions,
   names: readonly string[],
   groups: readonly string[],
 ): Operation {
@@ -372,7 +382,10 @@ function generateOperation(
   return { kind: "monitorNode", atMs, node, watched: owner };
 }
 
-function generateMessages(picker: RandomPicker, { nodes, processes, restAtMs }: WorkloadShape): Operation[] {
+function generateMessages(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: WorkloadDimensions,
+): Operation[] {
   return Array.from({ length: picker.between(0, 40) }, (): Operation => {
     const common = {
       atMs: picker.between(350, restAtMs),

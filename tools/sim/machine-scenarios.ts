@@ -1,21 +1,21 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { byTime, generate } from "./generate.ts";
+import { compareByTime, generateClusterPlan } from "./generate.ts";
 import type { Fault, Operation, Plan } from "./plan.ts";
 import { isPartitionFreePlan } from "./plan-predicates.ts";
 import { RandomPicker } from "./random-picker.ts";
 
-type PlanShape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
+type PlanDimensions = Pick<Plan, "nodes" | "processes" | "restAtMs">;
 
-interface Scenario {
+interface ScenarioActions {
   readonly operations: readonly Operation[];
   readonly faults: readonly Fault[];
 }
 
-const EMPTY_SCENARIO: Scenario = { operations: [], faults: [] };
+const EMPTY_SCENARIO: ScenarioActions = { operations: [], faults: [] };
 
 /** Generates a plan for the machine tier. Plans with disruptive faults get extra scenarios that only this tier runs. */
 export function generateMachinePlan(seed: string): Plan {
-  const plan = generate(seed, generateSuccessorFaults);
+  const plan = generateClusterPlan(seed, generateSuccessorFaults);
   if (isPartitionFreePlan(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   const random = new SeededRandom(seed).fork("machines");
   const ties = generateTiedRegistrations(new RandomPicker(random.fork("twins")), plan);
@@ -28,8 +28,8 @@ export function generateMachinePlan(seed: string): Plan {
   );
   return {
     ...plan,
-    operations: [...plan.operations, ...ties.operations, ...scoped].sort(byTime),
-    faults: [...plan.faults, ...ties.faults, ...losses].sort(byTime),
+    operations: [...plan.operations, ...ties.operations, ...scoped].sort(compareByTime),
+    faults: [...plan.faults, ...ties.faults, ...losses].sort(compareByTime),
   };
 }
 
@@ -40,7 +40,7 @@ export function generateMachinePlan(seed: string): Plan {
  */
 function generateSuccessorFaults(
   picker: RandomPicker,
-  { nodes, restAtMs }: PlanShape,
+  { nodes, restAtMs }: PlanDimensions,
 ): readonly Fault[] | undefined {
   if (!picker.withProbability(0.06)) return undefined;
   const node = picker.between(0, nodes - 1);
@@ -59,20 +59,23 @@ function generateSuccessorFaults(
 }
 
 /** The earliest time at which an isolated node is ready for operations. */
-const FIRST_OPERATION_MS = 350;
+const FIRST_OPERATION_AT_MS = 350;
 
 /**
  * Nodes start partitioned and register the same names at the same times. After the partition heals, neither timestamp
  * nor sequence number breaks the tie.
  */
-function generateTiedRegistrations(picker: RandomPicker, { nodes, processes }: PlanShape): Scenario {
+function generateTiedRegistrations(
+  picker: RandomPicker,
+  { nodes, processes }: PlanDimensions,
+): ScenarioActions {
   if (!picker.withProbability(0.04)) return EMPTY_SCENARIO;
   const sides = Array.from({ length: nodes }, (_, node) => [node]);
   const names = Array.from({ length: picker.between(1, 3) }, (_, index) => `twin ${index}`);
   const process = picker.between(0, processes - 1);
   const operations = names.flatMap((name, index) =>
     sides.map((_, node): Operation => {
-      return { kind: "register", atMs: FIRST_OPERATION_MS + index, node, name, owner: node, process };
+      return { kind: "register", atMs: FIRST_OPERATION_AT_MS + index, node, name, owner: node, process };
     }),
   );
   const forMs = picker.between(500, 4_000);
@@ -86,7 +89,7 @@ function generateTiedRegistrations(picker: RandomPicker, { nodes, processes }: P
 function generateSingleMessageLosses(
   picker: RandomPicker,
   operations: readonly Operation[],
-  { nodes, restAtMs }: PlanShape,
+  { nodes, restAtMs }: PlanDimensions,
 ): Fault[] {
   if (operations.length === 0 || !picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(1, 6) }, (): Fault => {
@@ -100,11 +103,14 @@ function generateSingleMessageLosses(
 /** Some nodes open one or two extra scopes, and join a process to a group there. */
 function generateExtraScopeJoins(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): Operation[] {
   if (!picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(2, 2 * nodes) }, (): Operation => {
-    const common = { atMs: picker.between(FIRST_OPERATION_MS, restAtMs), node: picker.between(0, nodes - 1) };
+    const common = {
+      atMs: picker.between(FIRST_OPERATION_AT_MS, restAtMs),
+      node: picker.between(0, nodes - 1),
+    };
     const of = picker.pick(["g", "h"]);
     return { kind: "aside", ...common, process: picker.between(0, processes - 1), as: "member", of };
   });

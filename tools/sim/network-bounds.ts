@@ -6,7 +6,7 @@ import type { Fault, Operation, Plan } from "./plan.ts";
 export type LinkFault = Extract<Fault, { kind: "stall" | "break" }>;
 
 /** An upper bound for the size of an operation without a payload, with all its protocol messages. */
-const OPERATION_BYTES = 200;
+const BYTES_PER_OPERATION = 200;
 
 export function isLinkFault(fault: Fault): fault is LinkFault {
   return fault.kind === "stall" || fault.kind === "break";
@@ -34,19 +34,19 @@ export function networkDelayMs(plan: Plan): number {
   const secondsPerByte = 1 / slowestLink + 2 / (network.nodeBytesPerSecond ?? Number.POSITIVE_INFINITY);
   // Each node that starts fetches the tables.
   const copies = plan.nodes + plan.faults.filter(({ kind }) => kind === "restart").length;
-  const bytes = operations.reduce((sum, operation) => sum + bytesOf(operation), 0);
+  const bytes = operations.reduce((sum, operation) => sum + estimateBytes(operation), 0);
   return linkDelayMs(plan) + 1_000 * copies * bytes * secondsPerByte;
 }
 
-function bytesOf(operation: Operation): number {
-  if (operation.kind === "bulk") return OPERATION_BYTES + operation.bytes;
-  if (operation.kind === "crowd") return OPERATION_BYTES * operation.groups;
+function estimateBytes(operation: Operation): number {
+  if (operation.kind === "bulk") return BYTES_PER_OPERATION + operation.bytes;
+  if (operation.kind === "crowd") return BYTES_PER_OPERATION * operation.groups;
   const times = "times" in operation ? operation.times : 1;
-  return times * (OPERATION_BYTES + (operation.kind === "ask" ? operation.answerBytes : 0));
+  return times * (BYTES_PER_OPERATION + (operation.kind === "ask" ? operation.answerBytes : 0));
 }
 
 /** The longest fault of a link that must not take a node down. After it, a heartbeat still has to be sent and to arrive. */
-export function survivableMs(kind: LinkFault["kind"], plan: Plan): number {
+export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: Plan): number {
   const { busGraceMs, deadAfterMs, heartbeatMs } = DEFAULT_TIMES;
   // A stall looks like silence, which may have begun with the heartbeat before it.
   const limitMs = kind === "break" ? busGraceMs : deadAfterMs - heartbeatMs;
@@ -54,13 +54,14 @@ export function survivableMs(kind: LinkFault["kind"], plan: Plan): number {
 }
 
 /** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
-export function isSurvivable(fault: LinkFault, plan: Plan): boolean {
+export function isSurvivableFault(fault: LinkFault, plan: Plan): boolean {
   const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
   const isCloseInTime = (other: LinkFault): boolean =>
     other !== fault &&
     other.atMs < fault.atMs + fault.forMs + recoveryMs &&
     fault.atMs < other.atMs + other.forMs + recoveryMs;
   return (
-    fault.forMs <= survivableMs(fault.kind, plan) && !plan.faults.filter(isLinkFault).some(isCloseInTime)
+    fault.forMs <= maxSurvivableFaultMs(fault.kind, plan) &&
+    !plan.faults.filter(isLinkFault).some(isCloseInTime)
   );
 }

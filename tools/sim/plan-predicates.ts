@@ -1,6 +1,6 @@
 import { LOSSLESS_FAULTS } from "./generate.ts";
 import type { Plan } from "./plan.ts";
-import { MAX_BRIEF_LOSS_MS } from "./scenarios.ts";
+import { MAX_BRIEF_LOSS_DURATION_MS } from "./scenarios.ts";
 
 /** True if the plan never partitions, pauses or crashes nodes, and loses no messages. Names never clash in such a plan. */
 export function isLosslessPlan(plan: Plan): boolean {
@@ -16,7 +16,7 @@ export function isLosslessPlan(plan: Plan): boolean {
     // A new node that finds no peer within `discoveryMs` starts alone, as if it were partitioned.
     if (fault.kind === "clog") return fault.byMs <= (hasNewNodes ? 90 : 500);
     // Adding a node is harmless, but replacing one that may still be running is a crash.
-    return fault.kind !== "restart" || isIndexVacant(fault.node, index, plan);
+    return fault.kind !== "restart" || isNodeIndexVacant(fault.node, index, plan);
   });
 }
 
@@ -30,23 +30,25 @@ export function isPartitionFreePlan(plan: Plan): boolean {
   if (plan.network !== undefined)
     return (
       plan.nodes === 1 &&
-      plan.faults.every((fault, index) => fault.kind === "restart" && isIndexVacant(fault.node, index, plan))
+      plan.faults.every(
+        (fault, index) => fault.kind === "restart" && isNodeIndexVacant(fault.node, index, plan),
+      )
     );
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  return lostMs <= MAX_BRIEF_LOSS_MS && isLosslessPlan({ ...plan, faults: others });
+  return lostMs <= MAX_BRIEF_LOSS_DURATION_MS && isLosslessPlan({ ...plan, faults: others });
 }
 
 /** The longest time that a graceful shutdown takes, plus a margin. */
-const SHUTDOWN_MS = 1_100;
+const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
 /** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
-function isIndexVacant(nodeIndex: number, index: number, { faults, nodes }: Plan): boolean {
+function isNodeIndexVacant(nodeIndex: number, index: number, { faults, nodes }: Plan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
     if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;
-    return fault.kind === "depart" && fault.atMs + SHUTDOWN_MS <= (faults[index]?.atMs ?? 0);
+    return fault.kind === "depart" && fault.atMs + MAX_SHUTDOWN_DURATION_MS <= (faults[index]?.atMs ?? 0);
   }
   return nodeIndex >= nodes;
 }

@@ -1,5 +1,5 @@
 import { z } from "zod";
-import { CLUSTER, parseWorkloadPlan } from "./any-plan.ts";
+import { CLUSTER_WORKLOAD, parseWorkloadPlan } from "./any-plan.ts";
 
 /**
  * A plan describes a simulated run as plain JSON: the nodes, the network timing, and timed lists of operations and
@@ -8,13 +8,22 @@ import { CLUSTER, parseWorkloadPlan } from "./any-plan.ts";
  */
 
 const indexSchema = z.number().int().min(0).max(63);
-const ms = z.number().min(0).max(600_000);
-const range = z.tuple([ms, ms]);
-const at = { atMs: ms };
+const millisecondsSchema = z.number().min(0).max(600_000);
+const timeRangeSchema = z.tuple([millisecondsSchema, millisecondsSchema]);
+const startTimeField = { atMs: millisecondsSchema };
 
 /** The behaviours that a simulated clash resolver can have. */
-export const RESOLVERS = ["oldest", "newest", "notify", "none", "moody", "throws", "never", "junk"] as const;
-export type ResolverBehaviour = (typeof RESOLVERS)[number];
+export const RESOLVER_BEHAVIOURS = [
+  "oldest",
+  "newest",
+  "notify",
+  "none",
+  "moody",
+  "throws",
+  "never",
+  "junk",
+] as const;
+export type ResolverBehaviour = (typeof RESOLVER_BEHAVIOURS)[number];
 
 /** The kinds of subscriber that a topic can have. */
 export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
@@ -23,10 +32,10 @@ export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
  * An application's action. A node is identified by its index, and a process by its node's index and its own index on
  * that node.
  */
-const operation = z.discriminatedUnion("kind", [
+const operationSchema = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("register"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -34,7 +43,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("takeover"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -42,7 +51,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("transfer"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
@@ -51,17 +60,23 @@ const operation = z.discriminatedUnion("kind", [
   /** With `of`, the name is unregistered only if that process holds it. */
   z.object({
     kind: z.literal("unregister"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     name: z.string(),
     of: z.object({ owner: indexSchema, process: indexSchema }).optional(),
   }),
-  z.object({ kind: z.literal("update"), ...at, node: indexSchema, name: z.string(), meta: z.number() }),
-  z.object({ kind: z.literal("exit"), ...at, node: indexSchema, process: indexSchema }),
+  z.object({
+    kind: z.literal("update"),
+    ...startTimeField,
+    node: indexSchema,
+    name: z.string(),
+    meta: z.number(),
+  }),
+  z.object({ kind: z.literal("exit"), ...startTimeField, node: indexSchema, process: indexSchema }),
   /** `with` lists more processes for the same call, and may repeat one. Without `meta`, a member keeps its metadata. */
   z.object({
     kind: z.literal("join"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -70,7 +85,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("leave"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -78,7 +93,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("updateMember"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     group: z.string(),
     process: indexSchema,
@@ -87,7 +102,7 @@ const operation = z.discriminatedUnion("kind", [
   /** One process joins many groups in one event loop turn, more than fit in one message. */
   z.object({
     kind: z.literal("crowd"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     groups: z.number().int().min(1).max(5_000),
@@ -98,24 +113,24 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("monitor"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     owner: indexSchema,
     process: indexSchema,
     former: z.boolean().optional(),
-    forMs: ms,
+    forMs: millisecondsSchema,
   }),
   z.object({
     kind: z.literal("monitorNode"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     watched: indexSchema,
-    forMs: ms.optional(),
+    forMs: millisecondsSchema.optional(),
   }),
   /** A process sends or calls `times` times in one event loop turn. Shell tier only. */
   z.object({
     kind: z.literal("say"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     how: z.enum(["send", "call"]),
@@ -128,13 +143,13 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("ask"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     to: z.object({ owner: indexSchema, process: indexSchema }),
-    withinMs: ms.min(1),
+    withinMs: millisecondsSchema.min(1),
     by: z.enum(["time", "signal"]),
-    holdMs: ms,
+    holdMs: millisecondsSchema,
     answerBytes: z.number().int().min(0).max(1_000_000),
     times: z.number().int().min(1).max(100),
   }),
@@ -144,7 +159,7 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("work"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     owner: indexSchema,
@@ -154,7 +169,7 @@ const operation = z.discriminatedUnion("kind", [
     concurrency: z.number().int().min(1).max(16).optional(),
     tasks: z.array(
       z.object({
-        afterMs: ms,
+        afterMs: millisecondsSchema,
         how: z.enum(["send", "call"]),
         does: z.enum(["answer", "slow", "throw", "exit"]),
         times: z.number().int().min(1).max(100),
@@ -167,15 +182,15 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("claim"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     name: z.string(),
     owner: indexSchema,
     process: indexSchema,
     waits: z.boolean(),
-    withinMs: ms.min(1),
+    withinMs: millisecondsSchema.min(1),
     by: z.enum(["time", "signal"]),
-    keepsMs: ms,
+    keepsMs: millisecondsSchema,
   }),
   /**
    * A process calls several pids at once. `former` selects the process that last exited at that index, if any. Shell
@@ -183,24 +198,30 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("askThese"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     to: z.array(z.object({ owner: indexSchema, process: indexSchema, former: z.boolean() })).max(16),
   }),
   /** Starts a second node with the name of a running node. Shell tier only. */
-  z.object({ kind: z.literal("namesake"), ...at, node: indexSchema }),
+  z.object({ kind: z.literal("namesake"), ...startTimeField, node: indexSchema }),
   /** Allocates each resource up to the node's limit, then releases it all. Shell tier only. */
-  z.object({ kind: z.literal("useUp"), ...at, node: indexSchema }),
+  z.object({ kind: z.literal("useUp"), ...startTimeField, node: indexSchema }),
   /** A process calls all members of a group. Shell tier only. */
-  z.object({ kind: z.literal("askAll"), ...at, node: indexSchema, process: indexSchema, group: z.string() }),
+  z.object({
+    kind: z.literal("askAll"),
+    ...startTimeField,
+    node: indexSchema,
+    process: indexSchema,
+    group: z.string(),
+  }),
   /**
    * Waits until all peers have the node's writes (`settled`), or the bus has its messages (`flushed`). With `thenDies`,
    * the node is killed as soon as the wait ends. Shell tier only.
    */
   z.object({
     kind: z.literal("await"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     what: z.enum(["settled", "flushed"]),
     thenDies: z.boolean().optional(),
@@ -211,35 +232,41 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("aside"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     as: z.enum(["name", "member", "speaker", "caller", "watcher"]),
     of: z.string(),
   }),
   /** Waits until a name has a holder. Shell tier only. */
-  z.object({ kind: z.literal("waitFor"), ...at, node: indexSchema, name: z.string(), withinMs: ms.min(1) }),
+  z.object({
+    kind: z.literal("waitFor"),
+    ...startTimeField,
+    node: indexSchema,
+    name: z.string(),
+    withinMs: millisecondsSchema.min(1),
+  }),
   /** Picks members of a group with every available strategy. Shell tier only. */
-  z.object({ kind: z.literal("pick"), ...at, node: indexSchema, group: z.string() }),
+  z.object({ kind: z.literal("pick"), ...startTimeField, node: indexSchema, group: z.string() }),
   /** Monitors the current holder of a name. Shell tier only. */
-  z.object({ kind: z.literal("monitorHolder"), ...at, node: indexSchema, name: z.string() }),
+  z.object({ kind: z.literal("monitorHolder"), ...startTimeField, node: indexSchema, name: z.string() }),
   /**
    * Adds a watcher of names, groups, nodes and presences for `forMs` (0 means forever), which takes `paceMs` per event.
    * With `one`, it watches a single name and a single group. Shell tier only.
    */
   z.object({
     kind: z.literal("look"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     one: z.boolean(),
-    forMs: ms,
-    paceMs: ms,
+    forMs: millisecondsSchema,
+    paceMs: millisecondsSchema,
     by: z.enum(["hand", "signal"]),
   }),
   /** A process registers a name or joins a group with `bytes` bytes of metadata. Shell tier only. */
   z.object({
     kind: z.literal("bulk"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     as: z.enum(["name", "member"]),
@@ -249,7 +276,7 @@ const operation = z.discriminatedUnion("kind", [
   /** A process tracks, updates or untracks its presence in a topic. Shell tier only. */
   z.object({
     kind: z.literal("present"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -263,7 +290,7 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("subscribe"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -271,7 +298,7 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("unsubscribe"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -284,7 +311,7 @@ const operation = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("broadcast"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     topic: z.string(),
@@ -296,25 +323,25 @@ const operation = z.discriminatedUnion("kind", [
   }),
   z.object({
     kind: z.literal("publish"),
-    ...at,
+    ...startTimeField,
     node: indexSchema,
     process: indexSchema,
     group: z.string(),
     times: z.number().int().min(1).max(1_000),
   }),
 ]);
-export type Operation = z.infer<typeof operation>;
+export type Operation = z.infer<typeof operationSchema>;
 
 /** An injected fault, or a node that joins or leaves. */
-const fault = z.discriminatedUnion("kind", [
+const faultSchema = z.discriminatedUnion("kind", [
   /**
    * Partitions the network into sides. With `blackHole`, probes across the partition are lost instead of getting "no
    * responders".
    */
   z.object({
     kind: z.literal("cut"),
-    ...at,
-    forMs: ms,
+    ...startTimeField,
+    forMs: millisecondsSchema,
     sides: z.array(z.array(indexSchema)),
     blackHole: z.boolean(),
   }),
@@ -324,66 +351,104 @@ const fault = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("deaf"),
-    ...at,
-    forMs: ms,
+    ...startTimeField,
+    forMs: millisecondsSchema,
     from: indexSchema,
     to: indexSchema,
     share: z.number().gt(0).max(1).optional(),
   }),
   /** Delays frames in one direction by `byMs`. */
-  z.object({ kind: z.literal("clog"), ...at, forMs: ms, from: indexSchema, to: indexSchema, byMs: ms }),
+  z.object({
+    kind: z.literal("clog"),
+    ...startTimeField,
+    forMs: millisecondsSchema,
+    from: indexSchema,
+    to: indexSchema,
+    byMs: millisecondsSchema,
+  }),
   /**
    * Duplicates frames in one direction. Nodes drop duplicates before their state machine, so the machine tier ignores
    * this fault.
    */
-  z.object({ kind: z.literal("repeat"), ...at, forMs: ms, from: indexSchema, to: indexSchema }),
+  z.object({
+    kind: z.literal("repeat"),
+    ...startTimeField,
+    forMs: millisecondsSchema,
+    from: indexSchema,
+    to: indexSchema,
+  }),
   /** Disconnects a node from the bus. It notices after `noticeMs`, and what it sends until then is silently lost. */
-  z.object({ kind: z.literal("disconnect"), ...at, forMs: ms, node: indexSchema, noticeMs: ms }),
+  z.object({
+    kind: z.literal("disconnect"),
+    ...startTimeField,
+    forMs: millisecondsSchema,
+    node: indexSchema,
+    noticeMs: millisecondsSchema,
+  }),
   /** Disconnects all nodes from the bus. Each reconnects at a random time within `spreadMs` after the outage. */
-  z.object({ kind: z.literal("busRestart"), ...at, forMs: ms, spreadMs: ms }),
+  z.object({
+    kind: z.literal("busRestart"),
+    ...startTimeField,
+    forMs: millisecondsSchema,
+    spreadMs: millisecondsSchema,
+  }),
   /** The server disconnects a node that reads too slowly. Frames in flight to it are lost. */
-  z.object({ kind: z.literal("slowConsumer"), ...at, node: indexSchema, forMs: ms }),
+  z.object({
+    kind: z.literal("slowConsumer"),
+    ...startTimeField,
+    node: indexSchema,
+    forMs: millisecondsSchema,
+  }),
   /** Pauses the node's OS process. */
-  z.object({ kind: z.literal("pause"), ...at, forMs: ms, node: indexSchema }),
-  z.object({ kind: z.literal("crash"), ...at, node: indexSchema }),
+  z.object({ kind: z.literal("pause"), ...startTimeField, forMs: millisecondsSchema, node: indexSchema }),
+  z.object({ kind: z.literal("crash"), ...startTimeField, node: indexSchema }),
   /** Starts a new incarnation of the node. If the old one is still running, it is killed at the same moment. */
-  z.object({ kind: z.literal("restart"), ...at, node: indexSchema }),
+  z.object({ kind: z.literal("restart"), ...startTimeField, node: indexSchema }),
   /** Starts a node at a new index with the name of node `of`, provided that this node is unreachable. Machine tier only. */
-  z.object({ kind: z.literal("successor"), ...at, node: indexSchema, of: indexSchema }),
+  z.object({ kind: z.literal("successor"), ...startTimeField, node: indexSchema, of: indexSchema }),
   /** Shuts a node down gracefully. With `drains`, its processes finish their work first. */
-  z.object({ kind: z.literal("depart"), ...at, node: indexSchema, drains: z.boolean().optional() }),
+  z.object({
+    kind: z.literal("depart"),
+    ...startTimeField,
+    node: indexSchema,
+    drains: z.boolean().optional(),
+  }),
   /** The node's clock runs faster or slower by the factor `rate`. */
   z.object({
     kind: z.literal("drift"),
-    ...at,
-    forMs: ms,
+    ...startTimeField,
+    forMs: millisecondsSchema,
     node: indexSchema,
     rate: z.number().min(0.5).max(2),
   }),
   /** The node's wall clock jumps by `byMs`. */
-  z.object({ kind: z.literal("step"), ...at, node: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...startTimeField, node: indexSchema, byMs: z.number() }),
   /** Permanently lowers the bus servers' maximum frame size. Shell tier only. */
-  z.object({ kind: z.literal("narrow"), ...at, bytes: z.number().int().min(1_024) }),
+  z.object({ kind: z.literal("narrow"), ...startTimeField, bytes: z.number().int().min(1_024) }),
   /**
    * A link between bus servers holds all frames, and loses none. `link` is an index into `network.links`. Shell tier
    * only.
    */
-  z.object({ kind: z.literal("stall"), ...at, forMs: ms, link: indexSchema }),
+  z.object({ kind: z.literal("stall"), ...startTimeField, forMs: millisecondsSchema, link: indexSchema }),
   /** A link between bus servers loses all frames, and probes across it get "no responders". Shell tier only. */
-  z.object({ kind: z.literal("break"), ...at, forMs: ms, link: indexSchema }),
+  z.object({ kind: z.literal("break"), ...startTimeField, forMs: millisecondsSchema, link: indexSchema }),
 ]);
-export type Fault = z.infer<typeof fault>;
+export type Fault = z.infer<typeof faultSchema>;
 
-const bandwidth = z.number().int().min(1).optional();
+const bandwidthSchema = z.number().int().min(1).optional();
 
 /** The bus servers, to which nodes connect round-robin, and the links between them. Bandwidth is unlimited by default. */
-const network = z.object({
+const networkSchema = z.object({
   servers: z.number().int().min(1).max(16),
   links: z.array(
-    z.object({ between: z.tuple([indexSchema, indexSchema]), delayMs: ms, bytesPerSecond: bandwidth }),
+    z.object({
+      between: z.tuple([indexSchema, indexSchema]),
+      delayMs: millisecondsSchema,
+      bytesPerSecond: bandwidthSchema,
+    }),
   ),
   /** The bandwidth between each node and its server. */
-  nodeBytesPerSecond: bandwidth,
+  nodeBytesPerSecond: bandwidthSchema,
 });
 
 export const planSchema = z.object({
@@ -393,9 +458,9 @@ export const planSchema = z.object({
   nodes: z.number().int().min(1).max(16),
   /** How many processes each node spawns when it is ready. */
   processes: z.number().int().min(1).max(16),
-  delayMs: range,
+  delayMs: timeRangeSchema,
   /** The duration of an event loop turn. Messages sent in one turn are batched. */
-  turnMs: range,
+  turnMs: timeRangeSchema,
   /** How many log operations nodes keep, and send per message. Default: as in production. Machine tier only. */
   logSizes: z
     .object({
@@ -406,27 +471,27 @@ export const planSchema = z.object({
   /** The number of bus servers, to which nodes connect round-robin. Default: 1. Machine tier only. */
   busServers: z.number().int().min(1).max(16).optional(),
   /** Default: one bus server without limits. Shell tier only. */
-  network: network.optional(),
+  network: networkSchema.optional(),
   /** The maximum number of messages per frame. Default: all that go to one destination in one turn. Machine tier only. */
   frameMessages: z.number().int().min(1).optional(),
   /** The timeout of every third request about a name. Default: the production timeout. Machine tier only. */
-  patienceMs: ms.min(1).optional(),
+  patienceMs: millisecondsSchema.min(1).optional(),
   /** The maximum frame size of the bus. Default: as in NATS. */
   frameBytes: z.number().int().min(1_024).optional(),
   /** Nodes that watch a single name and a single group. All other nodes watch everything. Shell tier only. */
   watchingOne: z.array(indexSchema).optional(),
   /** How often each node probes whether the next node in the ring is alive. */
-  probeEveryMs: ms,
-  resolver: z.enum(RESOLVERS),
-  resolverMs: range,
+  probeEveryMs: millisecondsSchema,
+  resolver: z.enum(RESOLVER_BEHAVIOURS),
+  resolverMs: timeRangeSchema,
   /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
-  restAtMs: ms,
-  operations: z.array(operation),
-  faults: z.array(fault),
+  restAtMs: millisecondsSchema,
+  operations: z.array(operationSchema),
+  faults: z.array(faultSchema),
 });
 export type Plan = z.infer<typeof planSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid fields if it is not a cluster plan */
 export function parsePlan(text: string): Plan {
-  return parseWorkloadPlan(text, planSchema, CLUSTER);
+  return parseWorkloadPlan(text, planSchema, CLUSTER_WORKLOAD);
 }

@@ -1,13 +1,13 @@
-import type { AnyPlan } from "./any-plan.ts";
+import type { AnySimulationPlan } from "./any-plan.ts";
 import { type Diagram, diagramToText, drawDiagram } from "./diagram.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
-import { shrink } from "./shrink.ts";
-import type { Tier, TierInfo } from "./tier.ts";
+import { shrinkFailingPlan } from "./shrink.ts";
+import type { SimulationTier, SimulationTierInfo } from "./tier.ts";
 
 /** The information needed to debug a failing seed. */
-export interface FailureReport<P extends AnyPlan> {
+export interface FailureReport<P extends AnySimulationPlan> {
   /** The tier on which the seed fails. */
-  readonly tier: TierInfo;
+  readonly tier: SimulationTierInfo;
   readonly seed: string;
   readonly invariant: string;
   readonly seen: string;
@@ -20,11 +20,11 @@ export interface FailureReport<P extends AnyPlan> {
 }
 
 /** Shrinks a failing plan, then traces it to draw a diagram. Returns undefined if the plan does not fail. */
-export async function buildFailureReport<P extends AnyPlan>(
+export async function buildFailureReport<P extends AnySimulationPlan>(
   failing: P,
-  tier: Tier<P>,
+  tier: SimulationTier<P>,
 ): Promise<FailureReport<P> | undefined> {
-  const shrunk = await shrink(failing, tier);
+  const shrunk = await shrinkFailingPlan(failing, tier);
   if (shrunk === undefined) return undefined;
   const lines: TraceLine[] = [];
   const { violation } = await tier.run(shrunk.plan, (line) => lines.push(line));
@@ -40,7 +40,7 @@ export async function buildFailureReport<P extends AnyPlan>(
 }
 
 /** @param file the path of the plan, if it came from a file */
-export function formatReport(report: FailureReport<AnyPlan>, file?: string): string {
+export function formatReport(report: FailureReport<AnySimulationPlan>, file?: string): string {
   const replay =
     file === undefined ? replayCommand(report.tier, report.seed) : simCommand(report.tier, "--plan", file);
   return [
@@ -56,12 +56,12 @@ export function formatReport(report: FailureReport<AnyPlan>, file?: string): str
 }
 
 /** Returns the command that reruns a seed and prints its full report. */
-export function replayCommand(tier: Pick<TierInfo, "options">, seed: string): string {
+export function replayCommand(tier: Pick<SimulationTierInfo, "options">, seed: string): string {
   return simCommand(tier, "--seed", seed);
 }
 
 function simCommand(
-  { options }: Pick<TierInfo, "options">,
+  { options }: Pick<SimulationTierInfo, "options">,
   which: "--seed" | "--plan",
   what: string,
 ): string {
@@ -74,7 +74,7 @@ function shellQuote(word: string): string {
 }
 
 /** Formats a plan as JSON, with one line per operation and fault. */
-export function formatPlan(plan: AnyPlan): string {
+export function formatPlan(plan: AnySimulationPlan): string {
   const { operations, faults, ...rest } = plan;
   const list = (each: readonly object[]): string =>
     each.length === 0 ? "[]" : `[\n${each.map((one) => `    ${JSON.stringify(one)}`).join(",\n")}\n  ]`;

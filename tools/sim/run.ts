@@ -1,23 +1,23 @@
 import { CoverageRecorder } from "./coverage-recorder.ts";
 import { withDeterminismGuard } from "./determinism-guard.ts";
 import type { Invariant } from "./invariant.ts";
-import { INVARIANTS } from "./invariants/all.ts";
+import { CLUSTER_INVARIANTS } from "./invariants/cluster-invariants.ts";
 import { FaultInjector } from "./machine/faults.ts";
 import { OperationRunner } from "./machine/operations.ts";
 import { describeFault, type TraceLine } from "./machine/trace-lines.ts";
-import { World } from "./machine/world.ts";
+import { SimulatedCluster } from "./machine/world.ts";
 import { generateMachinePlan } from "./machine-scenarios.ts";
 import type { Plan } from "./plan.ts";
-import { Violation } from "./violation.ts";
+import { InvariantViolation } from "./violation.ts";
 
 /** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
-export const QUIESCENCE_MS = 25_000;
+export const QUIESCENCE_WAIT_MS = 25_000;
 
 /** The invariant name under which unexpected exceptions are reported. */
-export const NO_THROW_RULE = "no machine throws";
+export const NO_EXCEPTION_INVARIANT = "no machine throws";
 
 /** How many stack frames to capture for an unexpected exception. */
-const STACK_FRAMES = 10;
+const MAX_STACK_FRAMES = 10;
 
 /** An invariant violation as plain data. */
 export interface ViolationData {
@@ -42,7 +42,7 @@ export interface RunResult {
 
 export interface RunOptions {
   /** The invariants to check instead of the default ones. */
-  readonly invariants?: readonly ((world: World) => Invariant)[] | undefined;
+  readonly invariants?: readonly ((world: SimulatedCluster) => Invariant)[] | undefined;
   /** Receives a human-readable trace line for each event. */
   readonly tracer?: ((line: TraceLine) => void) | undefined;
 }
@@ -52,10 +52,12 @@ export function runSeed(seed: string | Plan, options: RunOptions = {}): RunResul
   const plan = typeof seed === "string" ? generateMachinePlan(seed) : seed;
   // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
   if (options.tracer === undefined) {
-    const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runMachines(plan, options)));
-    if (result.violation?.invariant !== NO_THROW_RULE) return result;
+    const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runStateMachines(plan, options)));
+    if (result.violation?.invariant !== NO_EXCEPTION_INVARIANT) return result;
   }
-  return withDeterminismGuard(() => withStackTraceLimit(STACK_FRAMES, () => runMachines(plan, options)));
+  return withDeterminismGuard(() =>
+    withStackTraceLimit(MAX_STACK_FRAMES, () => runStateMachines(plan, options)),
+  );
 }
 
 /**
@@ -72,30 +74,33 @@ function withStackTraceLimit<T>(lines: number, run: () => T): T {
   }
 }
 
-function runMachines(plan: Plan, options: RunOptions): RunResult {
-  const invariants = [...(options.invariants ?? INVARIANTS), (each: World) => new CoverageRecorder(each)];
-  const world = new World(plan, { invariants, tracer: options.tracer });
+function runStateMachines(plan: Plan, options: RunOptions): RunResult {
+  const invariants = [
+    ...(options.invariants ?? CLUSTER_INVARIANTS),
+    (each: SimulatedCluster) => new CoverageRecorder(each),
+  ];
+  const world = new SimulatedCluster(plan, { invariants, tracer: options.tracer });
   const violation = runAndCatchViolation(world);
   return {
     seed: plan.seed,
-    events: world.events,
+    events: world.eventCount,
     hash: world.trace.value,
     coveragePoints: [...world.coveragePoints],
-    injected: world.injected,
-    effective: world.effective,
+    injected: world.injectedFaults,
+    effective: world.effectiveFaults,
     violation,
   };
 }
 
 /** Executes the plan's operations and faults, then runs on until quiescence. */
-function execute(world: World): void {
+function executePlan(world: SimulatedCluster): void {
   const { clock, plan } = world;
   const operations = new OperationRunner(world);
   const faults = new FaultInjector(world);
   const at = (atMs: number, run: () => void): void => {
     clock.after(Math.max(0, atMs - world.nowMs), run);
   };
-  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) world.start(nodeIndex);
+  for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) world.startNode(nodeIndex);
   for (const operation of plan.operations) at(operation.atMs, () => operations.execute(operation));
   for (const fault of plan.faults)
     at(fault.atMs, () => {
@@ -104,20 +109,20 @@ function execute(world: World): void {
     });
   clock.runUntil(plan.restAtMs);
   faults.endAll();
-  clock.runUntil(plan.restAtMs + QUIESCENCE_MS);
+  clock.runUntil(plan.restAtMs + QUIESCENCE_WAIT_MS);
   world.atQuiescence();
 }
 
-function runAndCatchViolation(world: World): ViolationData | undefined {
+function runAndCatchViolation(world: SimulatedCluster): ViolationData | undefined {
   try {
-    execute(world);
+    executePlan(world);
     return undefined;
   } catch (error) {
-    if (error instanceof Violation) {
+    if (error instanceof InvariantViolation) {
       const { invariant, seen, atMs } = error;
       return { invariant, seen, atMs };
     }
-    return { invariant: NO_THROW_RULE, seen: describeError(error), atMs: world.nowMs };
+    return { invariant: NO_EXCEPTION_INVARIANT, seen: describeError(error), atMs: world.nowMs };
   }
 }
 

@@ -1,13 +1,13 @@
 import type { Fault, Operation, Plan } from "./plan.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
-type PlanShape = Pick<Plan, "nodes" | "processes" | "restAtMs">;
+type PlanDimensions = Pick<Plan, "nodes" | "processes" | "restAtMs">;
 
 /** With a longer delay, a new node might find no peer in time and start alone. */
 const MAX_LINK_DELAY_MS = 90;
 
 /** How long clashes are still being resolved after a partition heals. */
-const CLASH_RESOLUTION_MS = 800;
+const CLASH_RESOLUTION_PERIOD_MS = 800;
 
 /**
  * Generates a long partition in which each side registers the same names, which random operations rarely do. Half of
@@ -15,7 +15,7 @@ const CLASH_RESOLUTION_MS = 800;
  */
 export function generateSplitBrain(
   picker: RandomPicker,
-  shape: PlanShape,
+  shape: PlanDimensions,
   probability = 1,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (probability < 1 && !picker.withProbability(probability)) return { operations: [], faults: [] };
@@ -57,7 +57,7 @@ export function generateSplitBrain(
 
 function generateRegistration(
   picker: RandomPicker,
-  { nodes, processes }: PlanShape,
+  { nodes, processes }: PlanDimensions,
   name: string,
   side: readonly number[],
   within: readonly [number, number],
@@ -70,7 +70,7 @@ function generateRegistration(
 }
 
 /** Generates faults that hit nodes while they resolve clashes after a partition. */
-function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanShape, healedAtMs: number): Fault[] {
+function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanDimensions, healedAtMs: number): Fault[] {
   return Array.from({ length: picker.between(1, 3) }, () =>
     generateFaultAfterHeal(picker, shape, healedAtMs),
   );
@@ -78,10 +78,10 @@ function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanShape, healedA
 
 function generateFaultAfterHeal(
   picker: RandomPicker,
-  { nodes, restAtMs }: PlanShape,
+  { nodes, restAtMs }: PlanDimensions,
   healedAtMs: number,
 ): Fault {
-  const atMs = healedAtMs + picker.between(0, CLASH_RESOLUTION_MS);
+  const atMs = healedAtMs + picker.between(0, CLASH_RESOLUTION_PERIOD_MS);
   const node = picker.between(0, nodes - 1);
   const forMs = Math.min(restAtMs - atMs, picker.between(200, 4_000));
   const link = { from: node, to: (node + 1) % nodes };
@@ -112,7 +112,7 @@ function generateFaultAfterHeal(
 export function generateSlowLinkRaces(
   picker: RandomPicker,
   moves: readonly Fault[],
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const operations: Operation[] = [];
   const faults: Fault[] = [];
@@ -149,7 +149,7 @@ export function generateSlowLinkRaces(
  */
 export function generateCrashedWaiter(
   picker: RandomPicker,
-  { nodes, processes, restAtMs, slowestMs }: PlanShape & { readonly slowestMs: number },
+  { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (nodes < 3 || !picker.withProbability(0.1)) return { operations: [], faults: [] };
   const first = picker.between(0, nodes - 1);
@@ -179,7 +179,7 @@ export function generateCrashedWaiter(
  */
 export function generateLostReply(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (!picker.withProbability(0.1)) return { operations: [], faults: [] };
   const owner = picker.between(0, nodes - 1);
@@ -209,7 +209,7 @@ export function generateLostReply(
  */
 export function generateBriefLosses(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
   if (!picker.withProbability(0.15)) return undefined;
   const briefLosses = Array.from({ length: picker.between(1, 2) }, (_, index) => {
@@ -237,7 +237,7 @@ export function generateBriefLosses(
 }
 
 /** The longest total message loss that neither gets a node declared down nor makes an arbiter time out. */
-export const MAX_BRIEF_LOSS_MS = 2_000;
+export const MAX_BRIEF_LOSS_DURATION_MS = 2_000;
 
 /**
  * A node is granted names, but its broadcast of the registrations is lost. Other nodes then request the same names,
@@ -246,10 +246,10 @@ export const MAX_BRIEF_LOSS_MS = 2_000;
 export function generateLostRegistrations(
   picker: RandomPicker,
   briefLosses: readonly Fault[],
-  { nodes, processes, restAtMs, slowestMs }: PlanShape & { readonly slowestMs: number },
+  { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  const forMs = Math.min(200, Math.floor((MAX_BRIEF_LOSS_MS - lostMs) / (nodes - 1)));
+  const forMs = Math.min(200, Math.floor((MAX_BRIEF_LOSS_DURATION_MS - lostMs) / (nodes - 1)));
   if (briefLosses.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);
@@ -271,7 +271,7 @@ export function generateLostRegistrations(
 /** A node sends a large snapshot to a new node in many frames, and some frames in the middle are lost. */
 export function generateSnapshotGaps(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (restAtMs < 6_000 || !picker.withProbability(0.2)) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
@@ -295,7 +295,7 @@ export function generateSnapshotGaps(
  */
 export function generateQueuedTakeovers(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): Operation[] {
   if (processes < 2 || picker.withProbability(0.4)) return [];
   const atMs = picker.between(600, restAtMs - 200);
@@ -309,7 +309,7 @@ export function generateQueuedTakeovers(
  * Creates so many groups that a snapshot needs several messages. Used rarely, because such a plan costs as much as ten
  * others.
  */
-export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: PlanShape): Operation[] {
+export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: PlanDimensions): Operation[] {
   if (!picker.withProbability(0.01)) return [];
   const atMs = picker.between(400, Math.floor(restAtMs / 2));
   return [
@@ -330,7 +330,7 @@ export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: Pl
 export function varyGroupOperations(
   picker: RandomPicker,
   operations: readonly Operation[],
-  { processes, restAtMs }: PlanShape,
+  { processes, restAtMs }: PlanDimensions,
 ): Operation[] {
   return operations.flatMap((operation): Operation[] => {
     if (operation.kind !== "join" && operation.kind !== "leave") return [operation];
@@ -389,7 +389,7 @@ function cancelDuringLoss(
 /** All nodes join one group that is too large to be stored as a plain list. Some members then leave one by one. */
 export function generateLargeGroup(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanShape,
+  { nodes, processes, restAtMs }: PlanDimensions,
 ): Operation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;

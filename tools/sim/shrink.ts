@@ -1,22 +1,22 @@
-import type { AnyPlan } from "./any-plan.ts";
+import type { AnySimulationPlan } from "./any-plan.ts";
 import type { RunResult } from "./run.ts";
 import type { PlanRunner } from "./tier.ts";
 
 /** The maximum number of runs for shrinking one plan. Failing runs end early, so this takes at most half a minute. */
-const MAX_RUNS = 1_500;
+const MAX_SHRINK_RUNS = 1_500;
 
 /** The smallest plan found that violates the same invariant as the original. */
-export interface ShrinkResult<P extends AnyPlan> {
+export interface ShrinkResult<P extends AnySimulationPlan> {
   readonly plan: P;
   readonly result: RunResult;
   readonly runs: number;
 }
 
 /** Returns a simpler variant of a plan, or undefined if this step cannot simplify it. */
-export type ShrinkStep<P extends AnyPlan> = (plan: P) => P | undefined;
+export type ShrinkStep<P extends AnySimulationPlan> = (plan: P) => P | undefined;
 
 /** The ways to simplify a workload's plans, besides removing faults and operations. */
-export interface ShrinkSteps<P extends AnyPlan> {
+export interface ShrinkSteps<P extends AnySimulationPlan> {
   /** Simplifications of the whole plan, tried in order. */
   readonly changes: readonly ShrinkStep<P>[];
   /** Returns plans in which a used node has moved to a lower index, so that unused nodes can be removed. */
@@ -26,7 +26,7 @@ export interface ShrinkSteps<P extends AnyPlan> {
   readonly operations: (operation: P["operations"][number]) => readonly P["operations"][number][];
 }
 
-export interface ShrinkOptions<P extends AnyPlan> {
+export interface ShrinkOptions<P extends AnySimulationPlan> {
   readonly run: PlanRunner<P>;
   readonly shrinkSteps: ShrinkSteps<P>;
   readonly maxRuns?: number | undefined;
@@ -36,20 +36,20 @@ export interface ShrinkOptions<P extends AnyPlan> {
  * Removes whatever the failure does not need: first faults and operations, then nodes, processes, durations and delays.
  * Repeats until nothing more can be removed. Returns undefined if the plan does not fail.
  */
-export async function shrink<P extends AnyPlan>(
+export async function shrinkFailingPlan<P extends AnySimulationPlan>(
   failing: P,
-  { run, shrinkSteps, maxRuns = MAX_RUNS }: ShrinkOptions<P>,
+  { run, shrinkSteps, maxRuns = MAX_SHRINK_RUNS }: ShrinkOptions<P>,
 ): Promise<ShrinkResult<P> | undefined> {
   const first = await run(failing);
   if (first.violation === undefined) return undefined;
-  const shrinker = new Shrinker(failing, first, run, maxRuns);
+  const shrinker = new PlanShrinker(failing, first, run, maxRuns);
   let before: P;
   do {
     before = shrinker.plan;
     await shrinker.dropAfterViolation();
     await shrinker.removeChunks("faults");
     await shrinker.removeChunks("operations");
-    for (const change of shrinkSteps.changes) await shrinker.try(change);
+    for (const change of shrinkSteps.changes) await shrinker.tryPlan(change);
     await shrinker.compactNodeIndexes(shrinkSteps.withLowerNodeIndexes);
     await shrinker.simplifyEach("faults", shrinkSteps.faults);
     await shrinker.simplifyEach("operations", shrinkSteps.operations);
@@ -58,10 +58,10 @@ export async function shrink<P extends AnyPlan>(
 }
 
 /** Holds the smallest failing plan found so far, and tries to shrink it further. */
-class Shrinker<P extends AnyPlan> {
+class PlanShrinker<P extends AnySimulationPlan> {
   runs = 1;
   readonly #invariant: string;
-  readonly #run: PlanRunner<P>;
+  readonly #runPlan: PlanRunner<P>;
   readonly #maxRuns: number;
 
   constructor(
@@ -71,7 +71,7 @@ class Shrinker<P extends AnyPlan> {
     maxRuns: number,
   ) {
     this.#invariant = result.violation?.invariant ?? "";
-    this.#run = run;
+    this.#runPlan = run;
     this.#maxRuns = maxRuns;
   }
 
@@ -80,11 +80,11 @@ class Shrinker<P extends AnyPlan> {
   }
 
   /** Keeps the changed plan only if it violates the same invariant. */
-  async try(change: ShrinkStep<P>): Promise<boolean> {
+  async tryPlan(change: ShrinkStep<P>): Promise<boolean> {
     const smaller = change(this.plan);
     if (smaller === undefined || !this.hasRunsLeft) return false;
     this.runs += 1;
-    const result = await this.#run(smaller);
+    const result = await this.#runPlan(smaller);
     if (result.violation?.invariant !== this.#invariant) return false;
     this.plan = smaller;
     this.result = result;
@@ -96,7 +96,7 @@ class Shrinker<P extends AnyPlan> {
     const atMs = this.result.violation?.atMs ?? this.plan.restAtMs;
     const before = <T extends { readonly atMs: number }>(list: readonly T[]) =>
       list.filter((each) => each.atMs <= atMs);
-    await this.try((plan) => {
+    await this.tryPlan((plan) => {
       const operations = before(plan.operations);
       const faults = before(plan.faults);
       const fewer = operations.length < plan.operations.length || faults.length < plan.faults.length;
@@ -109,7 +109,7 @@ class Shrinker<P extends AnyPlan> {
     for (let size = this.plan[field].length; size >= 1; size = Math.floor(size / 2)) {
       for (let start = 0; start < this.plan[field].length && this.hasRunsLeft; ) {
         const from = start;
-        const wasRemoved = await this.try((plan) => withoutRange(plan, field, from, size));
+        const wasRemoved = await this.tryPlan((plan) => withoutRange(plan, field, from, size));
         if (!wasRemoved) start += size;
       }
     }
@@ -117,7 +117,7 @@ class Shrinker<P extends AnyPlan> {
 
   /** Moves a used node to a lower index, because nodes can only be removed from the end. */
   async compactNodeIndexes(withLowerNodeIndexes: ShrinkSteps<P>["withLowerNodeIndexes"]): Promise<void> {
-    for (const moved of withLowerNodeIndexes(this.plan)) if (await this.try(() => moved)) return;
+    for (const moved of withLowerNodeIndexes(this.plan)) if (await this.tryPlan(() => moved)) return;
   }
 
   async simplifyEach<K extends "faults" | "operations">(
@@ -127,13 +127,13 @@ class Shrinker<P extends AnyPlan> {
     for (let index = 0; index < this.plan[field].length; index += 1) {
       for (const other of shrinkSteps(this.plan[field][index] as P[K][number])) {
         const list = this.plan[field].map((one, at) => (at === index ? other : one));
-        if (await this.try((plan) => ({ ...plan, [field]: list }))) break;
+        if (await this.tryPlan((plan) => ({ ...plan, [field]: list }))) break;
       }
     }
   }
 }
 
-function withoutRange<P extends AnyPlan>(
+function withoutRange<P extends AnySimulationPlan>(
   plan: P,
   field: "faults" | "operations",
   start: number,
@@ -144,12 +144,12 @@ function withoutRange<P extends AnyPlan>(
 }
 
 /** Returns the plan with an earlier `restAtMs`, or undefined if the given time is not earlier. */
-export function withEarlierQuiescence<P extends AnyPlan>(plan: P, restAtMs: number): P | undefined {
+export function withEarlierQuiescence<P extends AnySimulationPlan>(plan: P, restAtMs: number): P | undefined {
   return restAtMs < plan.restAtMs ? { ...plan, restAtMs } : undefined;
 }
 
 /** Returns a time just after the plan's last operation or fault has ended. */
-export function lastActionEndMs({ operations, faults }: AnyPlan): number {
+export function lastActionEndMs({ operations, faults }: AnySimulationPlan): number {
   const ends = faults.map((fault) => fault.atMs + durationOf(fault));
   return Math.max(0, ...operations.map(({ atMs }) => atMs), ...ends) + 1;
 }

@@ -8,7 +8,7 @@ export interface FailedSeed extends ViolationData {
 }
 
 /** The combined results of many runs. It is plain JSON, so that worker processes can send it. */
-export interface Summary {
+export interface SimulationSummary {
   readonly seeds: number;
   readonly events: number;
   readonly elapsedMs: number;
@@ -33,16 +33,16 @@ export interface FaultCount {
 
 /** Accumulates run results into a summary. */
 export class SummaryBuilder {
-  #seeds = 0;
-  #events = 0;
+  #seedCount = 0;
+  #eventCount = 0;
   readonly #faults = new Map<string, FaultCount>();
-  readonly #expected: readonly string[];
+  readonly #expectedCoveragePoints: readonly string[];
   readonly #coverageCounts = new Map<string, number>();
   readonly #failures = new Map<string, number>();
   readonly #violations: FailedSeed[] = [];
 
   get seeds(): number {
-    return this.#seeds;
+    return this.#seedCount;
   }
 
   get failed(): number {
@@ -53,41 +53,42 @@ export class SummaryBuilder {
 
   /** @param expected the coverage points that the runs must reach */
   constructor(expected: readonly string[]) {
-    this.#expected = expected;
+    this.#expectedCoveragePoints = expected;
   }
 
   add({ seed, events, injected, effective, coveragePoints, violation }: RunResult): void {
-    this.#seeds += 1;
-    this.#events += events;
+    this.#seedCount += 1;
+    this.#eventCount += events;
     for (const [kind, count] of injected)
       this.#addFault(kind, { injected: count, runs: 1, effective: effective.has(kind) ? 1 : 0 });
     // A fault can act as another kind: a graceful shutdown of a paused node is a crash.
-    for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, ZERO_COUNT);
-    for (const point of coveragePoints) increase(this.#coverageCounts, point, 1);
+    for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, ZERO_FAULT_COUNT);
+    for (const point of coveragePoints) incrementCount(this.#coverageCounts, point, 1);
     if (violation !== undefined) this.#addViolation({ seed, ...violation });
   }
 
   /** Merges in the summary from a worker process. */
-  addSummary(summary: Summary): void {
-    this.#seeds += summary.seeds;
-    this.#events += summary.events;
+  addSummary(summary: SimulationSummary): void {
+    this.#seedCount += summary.seeds;
+    this.#eventCount += summary.events;
     for (const [kind, count] of Object.entries(summary.faults)) this.#addFault(kind, count);
-    for (const [point, count] of Object.entries(summary.marks)) increase(this.#coverageCounts, point, count);
+    for (const [point, count] of Object.entries(summary.marks))
+      incrementCount(this.#coverageCounts, point, count);
     for (const [invariant, count] of Object.entries(summary.failures))
-      increase(this.#failures, invariant, count);
-    for (const violation of summary.violations) this.#keep(violation);
+      incrementCount(this.#failures, invariant, count);
+    for (const violation of summary.violations) this.#keepViolation(violation);
   }
 
-  summary(elapsedMs: number): Summary {
+  summary(elapsedMs: number): SimulationSummary {
     return {
-      seeds: this.#seeds,
-      events: this.#events,
+      seeds: this.#seedCount,
+      events: this.#eventCount,
       elapsedMs: Math.round(elapsedMs),
-      seedsPerSecond: elapsedMs > 0 ? Math.round((this.#seeds * 10_000) / elapsedMs) / 10 : 0,
-      faults: Object.fromEntries([...this.#faults].sort(byKey)),
-      marks: Object.fromEntries([...this.#coverageCounts].sort(byKey)),
-      unreached: this.#expected.filter((point) => !this.#coverageCounts.has(point)),
-      failures: Object.fromEntries([...this.#failures].sort(byKey)),
+      seedsPerSecond: elapsedMs > 0 ? Math.round((this.#seedCount * 10_000) / elapsedMs) / 10 : 0,
+      faults: Object.fromEntries([...this.#faults].sort(sortByKey)),
+      marks: Object.fromEntries([...this.#coverageCounts].sort(sortByKey)),
+      unreached: this.#expectedCoveragePoints.filter((point) => !this.#coverageCounts.has(point)),
+      failures: Object.fromEntries([...this.#failures].sort(sortByKey)),
       violations: [...this.#violations],
     };
   }
@@ -104,21 +105,21 @@ export class SummaryBuilder {
   }
 
   #addViolation(violation: FailedSeed): void {
-    increase(this.#failures, violation.invariant, 1);
-    this.#keep(violation);
+    incrementCount(this.#failures, violation.invariant, 1);
+    this.#keepViolation(violation);
   }
 
-  #keep(violation: FailedSeed): void {
+  #keepViolation(violation: FailedSeed): void {
     if (this.#violations.length < MAX_VIOLATIONS_KEPT) this.#violations.push(violation);
   }
 }
 
-const ZERO_COUNT: FaultCount = { injected: 0, runs: 0, effective: 0 };
+const ZERO_FAULT_COUNT: FaultCount = { injected: 0, runs: 0, effective: 0 };
 
-function increase(counts: Map<string, number>, key: string, by: number): void {
+function incrementCount(counts: Map<string, number>, key: string, by: number): void {
   counts.set(key, (counts.get(key) ?? 0) + by);
 }
 
-function byKey([left]: readonly [string, unknown], [right]: readonly [string, unknown]): number {
+function sortByKey([left]: readonly [string, unknown], [right]: readonly [string, unknown]): number {
   return left < right ? -1 : 1;
 }

@@ -1,4 +1,4 @@
-import type { AnyPlan } from "./any-plan.ts";
+import type { AnySimulationPlan } from "./any-plan.ts";
 import type { DiagramLegend } from "./diagram.ts";
 import type { Tracer } from "./machine/trace-lines.ts";
 import type { RunResult } from "./run.ts";
@@ -9,10 +9,13 @@ import type { ShrinkSteps } from "./shrink.ts";
  *
  * @param tracer receives a human-readable trace line for each event
  */
-export type PlanRunner<P extends AnyPlan> = (plan: P, tracer?: Tracer) => RunResult | Promise<RunResult>;
+export type PlanRunner<P extends AnySimulationPlan> = (
+  plan: P,
+  tracer?: Tracer,
+) => RunResult | Promise<RunResult>;
 
 /** A tier's name, command-line options and coverage requirements. */
-export interface TierInfo {
+export interface SimulationTierInfo {
   readonly name: string;
   /** The arguments that select this tier in `npm run sim`. */
   readonly options: readonly string[];
@@ -23,7 +26,7 @@ export interface TierInfo {
 }
 
 /** One layer or feature of the product under simulation, with the functions that generate, run and shrink its plans. */
-export interface Tier<P extends AnyPlan> extends TierInfo {
+export interface SimulationTier<P extends AnySimulationPlan> extends SimulationTierInfo {
   readonly run: PlanRunner<P>;
   /** Generates a plan for this tier from a seed. */
   readonly generate: (seed: string) => P;

@@ -1,4 +1,4 @@
-import type { AnyPlan } from "./any-plan.ts";
+import type { AnySimulationPlan } from "./any-plan.ts";
 import { EXPECTED_CHANNEL_COVERAGE } from "./channels/invariants.ts";
 import {
   CHANNEL_SHRINK_STEPS,
@@ -7,7 +7,7 @@ import {
   parseChannelPlan,
 } from "./channels/plan.ts";
 import { runChannelPlan } from "./channels/run.ts";
-import { CLUSTER_LEGEND } from "./cluster-legend.ts";
+import { CLUSTER_DIAGRAM_LEGEND } from "./cluster-diagram-legend.ts";
 import { EXPECTED_COVERAGE_POINTS } from "./coverage-points.ts";
 import { EXPECTED_LEASE_COVERAGE } from "./leases/coverage-points.ts";
 import { LEASE_DIAGRAM_LEGEND } from "./leases/diagram-legend.ts";
@@ -30,34 +30,34 @@ import { generateShellPlan } from "./shell/generate.ts";
 import { generateNetworkPlan } from "./shell/generate-network.ts";
 import { runShellSeed } from "./shell/run.ts";
 import { CLUSTER_SHRINK_STEPS } from "./shrink-steps.ts";
-import type { Tier } from "./tier.ts";
+import type { SimulationTier } from "./tier.ts";
 
 /** The tiers that can run a cluster plan, from bare state machines to whole nodes on several servers. */
 export const CLUSTER_TIERS = ["machine", "shell", "network"] as const;
-export type TierName = (typeof CLUSTER_TIERS)[number] | "leases" | "objects" | "channels";
+export type SimulationTierName = (typeof CLUSTER_TIERS)[number] | "leases" | "objects" | "channels";
 
-interface Tiers extends Readonly<Record<TierName, unknown>> {
+interface SimulationTiers extends Readonly<Record<SimulationTierName, unknown>> {
   /** The synchronous state machines alone, without I/O or promises. */
-  readonly machine: Tier<Plan>;
+  readonly machine: SimulationTier<Plan>;
   /** Whole nodes, tested through their public API. */
-  readonly shell: Tier<Plan>;
+  readonly shell: SimulationTier<Plan>;
   /** Whole nodes on several bus servers, with slow or low-bandwidth links. */
-  readonly network: Tier<Plan>;
+  readonly network: SimulationTier<Plan>;
   /** The lease protocol that strict names are built on. */
-  readonly leases: Tier<LeasePlan>;
+  readonly leases: SimulationTier<LeasePlan>;
   /** Objects with one owner per key, on whole nodes. */
-  readonly objects: Tier<ObjectPlan>;
+  readonly objects: SimulationTier<ObjectPlan>;
   /** Watches, history and live objects, on whole nodes with model clients. */
-  readonly channels: Tier<ChannelPlan>;
+  readonly channels: SimulationTier<ChannelPlan>;
 }
 
 const CLUSTER_TIER_DEFAULTS = {
   parse: parsePlan,
   shrinkSteps: CLUSTER_SHRINK_STEPS,
-  legend: CLUSTER_LEGEND,
+  legend: CLUSTER_DIAGRAM_LEGEND,
 } as const;
 
-export const TIERS: Tiers = {
+export const SIMULATION_TIERS: SimulationTiers = {
   machine: {
     ...CLUSTER_TIER_DEFAULTS,
     name: "machine",
@@ -121,17 +121,20 @@ export const TIERS: Tiers = {
 };
 
 /** Calls `use` with the named tier, keeping the tier's plan type. */
-export function withTier<T>(name: TierName, use: <P extends AnyPlan>(tier: Tier<P>) => T): T {
-  if (name === "channels") return use(TIERS.channels);
-  if (name === "objects") return use(TIERS.objects);
-  return name === "leases" ? use(TIERS.leases) : use(TIERS[name]);
+export function withSimulationTier<T>(
+  name: SimulationTierName,
+  use: <P extends AnySimulationPlan>(tier: SimulationTier<P>) => T,
+): T {
+  if (name === "channels") return use(SIMULATION_TIERS.channels);
+  if (name === "objects") return use(SIMULATION_TIERS.objects);
+  return name === "leases" ? use(SIMULATION_TIERS.leases) : use(SIMULATION_TIERS[name]);
 }
 
 /**
  * The network counter that shows whether each kind of fault had an effect. Kinds that are not listed always count as
  * effective.
  */
-const EFFECT_COUNTERS: Partial<Record<Fault["kind"], string>> = {
+const FAULT_EFFECT_COUNTERS: Partial<Record<Fault["kind"], string>> = {
   cut: "lostToCut",
   break: "lostToCut",
   deaf: "lostOneWay",
@@ -140,10 +143,12 @@ const EFFECT_COUNTERS: Partial<Record<Fault["kind"], string>> = {
 };
 
 async function runShellTier(plan: Plan, tracer?: Tracer): Promise<RunResult> {
-  const { events, hash, coveragePoints, injected, effects, violation } = await runShellSeed(plan, { tracer });
+  const { events, hash, coveragePoints, injected, faultEffectCounts, violation } = await runShellSeed(plan, {
+    tracer,
+  });
   const effectiveKinds = [...injected.keys()].filter((kind) => {
-    const effect = EFFECT_COUNTERS[kind];
-    return effect === undefined || (effects[effect] ?? 0) > 0;
+    const effect = FAULT_EFFECT_COUNTERS[kind];
+    return effect === undefined || (faultEffectCounts[effect] ?? 0) > 0;
   });
   return {
     seed: plan.seed,

@@ -3,13 +3,13 @@
  * costs only a few nanoseconds per event, so it is always computed.
  */
 export class TraceHash {
-  #high = 0x9e3779b9;
-  #low = 0x85ebca6b;
+  #highBits = 0x9e3779b9;
+  #lowBits = 0x85ebca6b;
 
   add(word: number): void {
-    this.#low = Math.imul(this.#low ^ word, 0xcc9e2d51);
-    this.#low ^= this.#low >>> 15;
-    this.#high = (Math.imul(this.#high, 0x1b873593) + this.#low) | 0;
+    this.#lowBits = Math.imul(this.#lowBits ^ word, 0xcc9e2d51);
+    this.#lowBits ^= this.#lowBits >>> 15;
+    this.#highBits = (Math.imul(this.#highBits, 0x1b873593) + this.#lowBits) | 0;
   }
 
   addText(text: string): void {
@@ -18,6 +18,6 @@ export class TraceHash {
 
   get value(): string {
     const hex = (word: number) => (word >>> 0).toString(16).padStart(8, "0");
-    return hex(this.#high) + hex(this.#low);
+    return hex(this.#highBits) + hex(this.#lowBits);
   }
 }

@@ -1,5 +1,5 @@
 /** Thrown when an invariant is violated. */
-export class Violation extends Error {
+export class InvariantViolation extends Error {
   constructor(
     /** The name of the violated invariant. */
     readonly invariant: string,

@@ -1,7 +1,7 @@
 import { readFileSync } from "node:fs";
 import { constants } from "node:os";
 import { expect, test } from "vitest";
-import type { Summary } from "../../../tools/sim/summary.ts";
+import type { SimulationSummary } from "../../../tools/sim/summary.ts";
 import { shippedProgram } from "../../programs/program.ts";
 import { eventually } from "../../support/eventually.ts";
 import { STDERR_AS_TERMINAL } from "../../support/node-flags.ts";
@@ -58,7 +58,7 @@ test.each([
     if (to === "the main process") simulation.signal("SIGINT");
     else simulation.signalGroup("SIGINT");
     expect(await simulation.ended()).toBe(130);
-    const summary = JSON.parse(simulation.stdout) as Summary;
+    const summary = JSON.parse(simulation.stdout) as SimulationSummary;
     expect(summary).toMatchObject({ failures: {}, violations: [] });
     expect(summary.seeds).toBeGreaterThan(0);
   },

@@ -1,5 +1,5 @@
 import { replayCommand } from "../../../tools/sim/report.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 import type { DetectionResult } from "./detect.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -50,6 +50,7 @@ export function baselineErrorsOf(
   { tier = "machine" }: Mutant,
 ): readonly string[] {
   return seeds.map(
-    (seed) => `seed ${seed} fails without any mutant: ${replayCommand(TIERS[tier], `mutants:${seed}`)}`,
+    (seed) =>
+      `seed ${seed} fails without any mutant: ${replayCommand(SIMULATION_TIERS[tier], `mutants:${seed}`)}`,
   );
 }

@@ -1,5 +1,5 @@
-import { NO_THROW_RULE } from "../../../tools/sim/run.ts";
-import { type TierName, withTier } from "../../../tools/sim/tiers.ts";
+import { NO_EXCEPTION_INVARIANT } from "../../../tools/sim/run.ts";
+import { type SimulationTierName, withSimulationTier } from "../../../tools/sim/tiers.ts";
 
 export interface Failure {
   readonly seed: number;
@@ -8,16 +8,24 @@ export interface Failure {
 }
 
 /** The invariant that is reported for any exception other than an invariant violation. */
-export const THROWN_ERROR_RULE = NO_THROW_RULE;
+export const THROWN_ERROR_RULE = NO_EXCEPTION_INVARIANT;
 
 /** Runs one seed. Returns undefined if no invariant is violated. */
-export async function trySeed(seed: number, tier: TierName = "machine"): Promise<Failure | undefined> {
-  const { violation } = await withTier(tier, async ({ generate, run }) => run(generate(`mutants:${seed}`)));
+export async function trySeed(
+  seed: number,
+  tier: SimulationTierName = "machine",
+): Promise<Failure | undefined> {
+  const { violation } = await withSimulationTier(tier, async ({ generate, run }) =>
+    run(generate(`mutants:${seed}`)),
+  );
   return violation && { seed, invariant: violation.invariant, seen: violation.seen };
 }
 
 /** Runs one plan. @returns the name of the violated invariant, if any */
-export async function tryPlan(text: string, tier: TierName = "machine"): Promise<string | undefined> {
-  const { violation } = await withTier(tier, async ({ parse, run }) => run(parse(text)));
+export async function tryPlan(
+  text: string,
+  tier: SimulationTierName = "machine",
+): Promise<string | undefined> {
+  const { violation } = await withSimulationTier(tier, async ({ parse, run }) => run(parse(text)));
   return violation?.invariant;
 }

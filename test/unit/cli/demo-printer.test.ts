@@ -1,6 +1,6 @@
 import { describe, expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import { DemoPrinter, outputFor } from "../../../tools/demo/printer.ts";
+import { createTerminalOutput, DemoPrinter } from "../../../tools/demo/printer.ts";
 
 describe("the demo's output", () => {
   test("demo output has a timestamp on each line, and no escape codes outside a terminal", () => {
@@ -82,7 +82,7 @@ describe("colour", () => {
     ["yes if NO_COLOR is empty", true, { NO_COLOR: "" }, true],
     ["not on a terminal without colour support", true, { TERM: "dumb" }, false],
   ])("demo output chooses whether to use colour: %s", (_title, isTTY, environment, colour) => {
-    expect(outputFor({ isTTY } as NodeJS.WriteStream, environment).colour).toBe(colour);
+    expect(createTerminalOutput({ isTTY } as NodeJS.WriteStream, environment).colour).toBe(colour);
   });
 });
 

@@ -4,7 +4,7 @@ import { makeIncarnation, makeNodeId } from "../../../src/kernel/ids.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { Subjects } from "../../../src/wire/subjects.ts";
-import { partitionableBus } from "../../../tools/demo/partitionable-bus.ts";
+import { createPartitionableBus } from "../../../tools/demo/partitionable-bus.ts";
 
 test("a partitioned node drops messages only from the other side, until the partition heals", async () => {
   const { bus, wire, messages } = await connected();
@@ -53,7 +53,7 @@ async function connected() {
       return inner;
     },
   };
-  const bus = partitionableBus(plain);
+  const bus = createPartitionableBus(plain);
   const messages: string[] = [];
   const heard: (string | BusStatus)[] = [];
   const connection = await bus.connect({

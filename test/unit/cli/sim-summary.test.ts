@@ -1,9 +1,9 @@
 import { expect, test } from "vitest";
-import { isFailure, summaryText } from "../../../tools/sim/cli/summary-text.ts";
-import type { Summary } from "../../../tools/sim/summary.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import { formatSummary, isFailure } from "../../../tools/sim/cli/summary-text.ts";
+import type { SimulationSummary } from "../../../tools/sim/summary.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
-const GOOD: Summary = {
+const GOOD: SimulationSummary = {
   seeds: 1,
   events: 100,
   elapsedMs: 10,
@@ -15,31 +15,31 @@ const GOOD: Summary = {
   violations: [],
 };
 
-const FAILED: Summary = {
+const FAILED: SimulationSummary = {
   ...GOOD,
   failures: { "no ghosts": 1 },
   violations: [{ seed: "s17", invariant: "no ghosts", seen: "x is held by the dead", atMs: 5 }],
 };
 
-test.each(Object.values(TIERS))(
+test.each(Object.values(SIMULATION_TIERS))(
   "the $name simulation fails for missing coverage only after enough seeds have run",
   (tier) => {
     const tame = { ...GOOD, unreached: ["a clash of 3"] };
     expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage - 1 }, tier)).toBe(false);
     expect(isFailure({ ...tame, seeds: tier.seedsForFullCoverage }, tier)).toBe(true);
     expect(isFailure({ ...GOOD, seeds: tier.seedsForFullCoverage }, tier)).toBe(false);
-    const few = summaryText({ ...tame, seeds: 5 }, tier);
+    const few = formatSummary({ ...tame, seeds: 5 }, tier);
     expect(few).toContain("coverage points not reached: a clash of 3");
     expect(few).toContain(`only required of ${tier.seedsForFullCoverage} seeds or more`);
-    expect(summaryText({ ...tame, seeds: 50_000 }, tier)).not.toContain("only required of");
+    expect(formatSummary({ ...tame, seeds: 50_000 }, tier)).not.toContain("only required of");
   },
 );
 
-test.each(Object.values(TIERS))(
+test.each(Object.values(SIMULATION_TIERS))(
   "a failure in the $name simulation is reported with the command that reproduces it",
   (tier) => {
     expect(isFailure(FAILED, tier)).toBe(true);
-    const text = summaryText(FAILED, tier);
+    const text = formatSummary(FAILED, tier);
     expect(text).toContain("1 seeds broke a rule");
     expect(text).toContain("no ghosts: x is held by the dead");
     expect(text).toContain(`npm run sim -- ${tier.options.join(" ")} --seed s17`);
@@ -47,5 +47,7 @@ test.each(Object.values(TIERS))(
 );
 
 test("the simulator's command for reproducing a failure selects the right workload", () => {
-  expect(summaryText(FAILED, TIERS.leases)).toContain("npm run sim -- --workload leases --seed s17");
+  expect(formatSummary(FAILED, SIMULATION_TIERS.leases)).toContain(
+    "npm run sim -- --workload leases --seed s17",
+  );
 });

@@ -17,7 +17,7 @@ describe("clocks", () => {
     world.requestFilter = (_node, server, { request }) => {
       if (request.kind === "renew") {
         sentMs = world.nowMs;
-        world.link(a, server).dropsReplies = world.nowMs > 7_000;
+        world.linkBetween(a, server).isDroppingReplies = world.nowMs > 7_000;
       }
       return true;
     };
@@ -41,7 +41,7 @@ describe("clocks", () => {
       const grant = world.take(a, "x");
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
       world.run(1_000);
-      for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
+      for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
       world.granted(asked);
       expect(world.holds(a, grant)).toBe(false);
     },
@@ -100,7 +100,7 @@ describe("clocks", () => {
     world.run(1.2 * TTL_MS);
     const next = world.take(b, "x");
     // Checked in the same turn in which the node resumes, before any timer or socket event.
-    expect(a.machine.remainingMs("x", grant.claim, a.now())).toBe(0);
+    expect(a.stateMachine.remainingMs("x", grant.claim, a.now())).toBe(0);
     const before = world.effects.length;
     a.resume();
     expect(world.effects[before]?.effect).toMatchObject({ kind: "lost", name: "x" });
@@ -111,7 +111,7 @@ describe("clocks", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
-    for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
+    for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
     for (let second = 0; second < 10; second += 1) {
       a.clock.stepWall(-1_000);
       world.run(1_000);
@@ -125,7 +125,7 @@ describe("clocks", () => {
     (byMs) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
-      world.cut(a, 2);
+      world.cutLink(a, 2);
       const grant = world.take(a, "x");
       world.servers[0]?.clock.stepWall(byMs);
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
@@ -133,7 +133,7 @@ describe("clocks", () => {
       expect(asked.outcome?.kind).not.toBe("granted");
       // Setting the server's clock back expires no session, so the holder keeps renewing.
       expect(world.holds(a, grant)).toBe(byMs < 0);
-      world.heal(a, 2);
+      world.healLink(a, 2);
       world.run(3 * TTL_MS);
       const later = world.take(b, `y ${byMs}`);
       expect(world.holds(b, later)).toBe(true);
@@ -149,7 +149,7 @@ describe("clocks", () => {
     world.run(2 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
     for (const server of world.servers) server.clock.stepWall(249);
-    for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
+    for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
     world.granted(asked);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.warnings()).toEqual([]);

@@ -193,11 +193,11 @@ describe("contention for one name", () => {
     const [a, b] = [world.node(0), world.node(1)];
     for (const name of ["x", "y", "z"]) world.take(a, name);
     const before = world.effects.length;
-    a.feed({ kind: "close" });
+    a.feedInput({ kind: "close" });
     expect(
       world.effects.slice(before).map(({ effect }) => effect.kind === "send" && effect.request.kind),
     ).toEqual(["close", "close", "close"]);
-    expect(a.machine.deadlineMs).toBeUndefined();
+    expect(a.stateMachine.deadlineMs).toBeUndefined();
     world.run(10);
     for (const name of ["x", "y", "z"]) world.take(b, name);
   });

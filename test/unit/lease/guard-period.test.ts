@@ -21,7 +21,7 @@ const guardedStarts: readonly (readonly [string, (world: LeaseScenario) => SimLe
   [
     "were just started",
     (world) => {
-      for (const server of world.servers.keys()) world.restart(server, "lost");
+      for (const server of world.servers.keys()) world.restartServer(server, "lost");
       return world.start();
     },
   ],
@@ -68,9 +68,9 @@ describe("servers in their guard period", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
-    world.restart(0, "kept");
-    world.cut(a, 1);
-    world.cut(a, 2);
+    world.restartServer(0, "kept");
+    world.cutLink(a, 1);
+    world.cutLink(a, 2);
     world.run(TTL_MS / 3);
     const beganMs = world.nowMs;
     const asked = world.acquire(a, "y", { timeoutMs: 60_000 });
@@ -82,7 +82,7 @@ describe("servers in their guard period", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
-    for (const server of [0, 1]) world.restart(server, "lost");
+    for (const server of [0, 1]) world.restartServer(server, "lost");
     const first = world.acquire(a, "y", { timeoutMs: 60_000 });
     const beganMs = world.nowMs;
     expect(world.refused(first)).toMatchObject({ kind: "noQuorum", reached: 1, keptOut: 2, keptOutMs: 0 });

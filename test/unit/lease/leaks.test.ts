@@ -33,14 +33,14 @@ test.each([1, 2, 3, 4, 5, 6])(
         () => world.releaseAll(node, grantsOf(asked)),
         () => {
           const open = asked.findLast(({ outcome }) => outcome === undefined);
-          if (open !== undefined) node.feed({ kind: "cancel", command: open.command });
+          if (open !== undefined) node.feedInput({ kind: "cancel", command: open.command });
           if (open !== undefined) cancelled.add(open);
         },
-        () => (fraction(random) < 0.3 ? world.cut(node, server) : world.heal(node, server)),
+        () => (fraction(random) < 0.3 ? world.cutLink(node, server) : world.healLink(node, server)),
         () => world.run(pick([1, 50, 4_000])),
       ])();
     }
-    for (const { node } of commands) for (const server of [0, 1, 2]) world.heal(node, server);
+    for (const { node } of commands) for (const server of [0, 1, 2]) world.healLink(node, server);
     world.run(3 * ttlMs);
     for (const { node, asked } of commands) world.releaseAll(node, grantsOf(asked));
     world.run(ttlMs);
@@ -51,7 +51,7 @@ test.each([1, 2, 3, 4, 5, 6])(
         each.node === node && "command" in each.effect ? [each.effect.command] : [],
       );
       expect(answers).toEqual([...new Set(answers)]);
-      const retained = retainedBy(node.machine, ["TaskSchedule", "ServerLink.#inFlight"]);
+      const retained = retainedBy(node.stateMachine, ["TaskSchedule", "ServerLink.#inFlight"]);
       expect(retained.filter((field) => !PER_SERVER.test(field))).toEqual([]);
     }
     // A leaked vote or queue entry would force a new node to retry.

@@ -19,9 +19,9 @@ describe("holder lookup", () => {
   test("a lease lookup asks the holder directly when no majority of servers confirms it", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     world.take(a, "x");
-    world.cut(b, 0);
+    world.cutLink(b, 0);
     expect(world.holder(b, "x")).toBe("n0");
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
   });
@@ -29,9 +29,9 @@ describe("holder lookup", () => {
   test("a lease lookup is inconclusive when neither a majority of servers nor the holder can confirm it", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     world.take(a, "x");
-    world.cut(b, 0);
+    world.cutLink(b, 0);
     world.setPeersBlocked(a, b, true);
     expect(world.refused(world.lookup(b, "x", 3_000))).toEqual({ kind: "indeterminate" });
     expect(world.refused(world.acquire(b, "x", { timeoutMs: 3_000 }))).toEqual({ kind: "indeterminate" });
@@ -70,20 +70,20 @@ describe("holder lookup", () => {
   test("a lease lookup does not report a held name as free when its votes move between servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     const grant = world.take(a, "x");
     // Server 1 does not answer. The order of events:
     // 1. Server 2 is read and has no vote.
     // 2. Server 2 gets a vote.
     // 3. Server 0 loses its vote.
     // 4. Server 0 is read.
-    world.cut(a, 0, 100_000);
-    while (a.machine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
-    world.link(b, 1).dropsReplies = true;
+    world.cutLink(a, 0, 100_000);
+    while (a.stateMachine.remainingMs("x", grant.claim, a.now()) > 300) world.run(50);
+    world.linkBetween(b, 1).isDroppingReplies = true;
     const letGo = world.holdRequests(b, 0);
     const asked = world.lookup(b, "x", 8_000);
     world.run(10);
-    world.heal(a, 2);
+    world.healLink(a, 2);
     world.run(800);
     expect(world.holds(a, grant)).toBe(true);
     letGo();

@@ -13,7 +13,7 @@ function fail(world: LeaseScenario, servers: readonly number[]): void {
   world.requestFilter = (node, server, { id }) => {
     if (!servers.includes(server)) return true;
     world.clock.after(300, () =>
-      node.feed({ kind: "reply", server, id, reply: { kind: "failed", message: "no leader" } }),
+      node.feedInput({ kind: "reply", server, id, reply: { kind: "failed", message: "no leader" } }),
     );
     return false;
   };

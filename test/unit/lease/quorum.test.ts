@@ -105,22 +105,22 @@ describe("a name held on a majority of lease servers", () => {
     world.run(10 * TTL_MS);
     expect(world.sent(a, "renew") - renewals).toBeLessThanOrEqual(3 * 31);
     expect(world.effects.length - all).toBe(world.sent(a, "renew") - renewals);
-    expect(a.machine.size).toBe(1_000);
+    expect(a.stateMachine.size).toBe(1_000);
   });
 
   test("a lease acquired while server A is down survives the loss of server B after A returns", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     const grant = world.take(a, "x");
-    world.heal(a, 2);
+    world.healLink(a, 2);
     world.run(TTL_MS);
-    world.cut(a, 0);
+    world.cutLink(a, 0);
     world.run(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
-    world.heal(a, 0);
+    world.healLink(a, 0);
     world.run(TTL_MS);
-    world.cut(a, 1);
+    world.cutLink(a, 1);
     world.run(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
   });
@@ -128,17 +128,17 @@ describe("a name held on a majority of lease servers", () => {
   test("a name is granted as soon as a majority has voted, however slow the other servers are", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
-    world.link(a, 1).extraDelayMs = 500;
+    world.linkBetween(a, 1).extraDelayMs = 500;
     const asked = world.acquire(a, "x");
     const beganMs = world.nowMs;
     world.granted(asked);
     expect(asked.endedMs - beganMs).toBeLessThan(10);
     // The vote of the slow server counts too.
     world.run(2_500);
-    world.link(a, 1).extraDelayMs = 0;
-    world.cut(a, 0);
+    world.linkBetween(a, 1).extraDelayMs = 0;
+    world.cutLink(a, 0);
     world.run(3 * TTL_MS);
-    expect(a.machine.size).toBe(1);
+    expect(a.stateMachine.size).toBe(1);
     expect(world.sent(a, "attach")).toBe(0);
   });
 
@@ -161,18 +161,18 @@ describe("a name held on a majority of lease servers", () => {
     const world = new LeaseScenario({ nodes: 3 });
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(3_600_000);
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     world.run(2 * TTL_MS);
     const first = world.take(a, "x");
     world.outcome(world.release(a, first));
-    world.cut(b, 0);
+    world.cutLink(b, 0);
     const second = world.take(b, "x");
     expect(world.sent(b, "confirm")).toBeGreaterThan(0);
     expect(second.token).toBeGreaterThan(first.token);
     world.outcome(world.release(b, second));
     // Server 0 has not seen the second token, and the first was higher than any token derived from a wall clock.
     const c = world.node(2);
-    world.cut(c, 1);
+    world.cutLink(c, 1);
     expect(world.take(c, "x").token).toBeGreaterThan(second.token);
   });
 
@@ -180,7 +180,7 @@ describe("a name held on a majority of lease servers", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     const asked = world.acquire(a, "x");
-    a.feed({ kind: "cancel", command: asked.command });
+    a.feedInput({ kind: "cancel", command: asked.command });
     world.run(100);
     expect(asked.outcome).toBeUndefined();
     expect(world.take(b, "x")).toBeDefined();
@@ -191,8 +191,8 @@ describe("an unreachable majority", () => {
   test("lease requests fail in time when no majority of servers is reachable", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
-    world.cut(a, 0);
-    world.cut(a, 1);
+    world.cutLink(a, 0);
+    world.cutLink(a, 1);
     const beganMs = world.nowMs;
     const asked = [
       world.acquire(a, "x"),
@@ -229,7 +229,7 @@ describe("an unreachable majority", () => {
       overlapped ||= other !== undefined && world.holds(a, grant) && world.holds(b, other);
     };
     world.run(1_000);
-    for (const server of [0, 1, 2]) world.cut(a, server, 100_000);
+    for (const server of [0, 1, 2]) world.cutLink(a, server, 100_000);
     const next = world.granted(asked);
     expect(next.token).toBeGreaterThan(grant.token);
     expect(world.lost(a)).toEqual(["x"]);
@@ -242,9 +242,9 @@ describe("an unreachable majority", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     const grant = world.take(a, "x");
-    for (const server of [0, 1, 2]) world.cut(a, server);
+    for (const server of [0, 1, 2]) world.cutLink(a, server);
     world.run(1.5 * TTL_MS);
-    for (const server of [0, 1, 2]) world.heal(a, server);
+    for (const server of [0, 1, 2]) world.healLink(a, server);
     world.run(TTL_MS);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.holder(world.node(1), "x")).toBeUndefined();
@@ -254,8 +254,8 @@ describe("an unreachable majority", () => {
   test("two nodes that reach different majorities cannot hold the same name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
-    world.cut(b, 0);
+    world.cutLink(a, 2);
+    world.cutLink(b, 0);
     const grant = world.take(a, "x");
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "taken" });
     world.run(5 * TTL_MS);

@@ -31,13 +31,13 @@ describe("recovery from server data loss", () => {
     (data) => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
-      world.cut(a, 2);
+      world.cutLink(a, 2);
       world.servers[0]?.save();
       const grant = world.take(a, "x");
-      world.restart(0, data);
+      world.restartServer(0, data);
       // The holder has the votes of servers 0 and 1. Server 0 has restarted, and servers 0 and 2 would be a majority
       // too.
-      world.cut(b, 1);
+      world.cutLink(b, 1);
       const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
       let overlapped = false;
       world.onStep = () => {
@@ -46,11 +46,11 @@ describe("recovery from server data loss", () => {
       };
       world.run(3 * TTL_MS);
       expect(overlapped).toBe(false);
-      world.heal(a, 2);
-      world.heal(b, 1);
+      world.healLink(a, 2);
+      world.healLink(b, 1);
       world.run(TTL_MS);
       const later = world.take(b, "y");
-      world.cut(b, 2);
+      world.cutLink(b, 2);
       world.run(3 * TTL_MS);
       expect(world.holds(b, later)).toBe(true);
     },
@@ -60,21 +60,21 @@ describe("recovery from server data loss", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
     a.clock.stepWall(86_400_000);
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     world.run(TTL_MS);
     const grant = world.take(a, "x");
     world.outcome(world.release(a, grant));
     a.crash();
-    world.restart(0, "lost");
-    world.cut(b, 1);
+    world.restartServer(0, "lost");
+    world.cutLink(b, 1);
     world.run(2 * TTL_MS);
     // Only server 1 knows the token, and it cannot be reached. Server 0 has to wait for it.
     expect(world.refused(world.acquire(b, "x"))).toMatchObject({ kind: "noQuorum" });
-    world.heal(b, 1);
+    world.healLink(b, 1);
     world.run(3 * TTL_MS);
     // A new node can learn the highest token only from these two servers.
     const c = world.start();
-    world.cut(c, 1);
+    world.cutLink(c, 1);
     expect(world.take(c, "x").token).toBeGreaterThan(grant.token);
   });
 
@@ -84,9 +84,9 @@ describe("recovery from server data loss", () => {
     const grant = world.take(a, "x");
     b.clock.stepWall(3_600_000);
     world.take(b, "y");
-    world.restart(1, "lost");
+    world.restartServer(1, "lost");
     world.run(GUARD_MS + TTL_MS);
-    world.cut(a, 0);
+    world.cutLink(a, 0);
     world.run(3 * TTL_MS);
     expect(world.holds(a, grant)).toBe(true);
   });
@@ -96,7 +96,7 @@ describe("recovery from server data loss", () => {
     const a = world.node(0);
     const grant = world.take(a, "x");
     for (const server of [0, 1, 2]) {
-      world.restart(server, "lost");
+      world.restartServer(server, "lost");
       world.run(GUARD_MS + TTL_MS);
     }
     expect(world.holds(a, grant)).toBe(true);
@@ -115,7 +115,7 @@ describe("recovery from server data loss", () => {
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
       for (const server of servers) {
-        world.restart(server, data);
+        world.restartServer(server, data);
         world.run(1_000);
       }
       world.run(3 * TTL_MS);
@@ -129,7 +129,7 @@ describe("recovery from server data loss", () => {
   test("a server whose data is wiped while it runs is detected like a restarted one", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     const grant = world.take(a, "x");
     world.servers[0]?.wipe();
     const other = world.acquire(b, "x", { wait: true, timeoutMs: 9_000 });
@@ -143,7 +143,7 @@ describe("recovery from server data loss", () => {
   test("a server that stalled for two TTLs executes none of its queued requests", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     const grant = world.take(a, "x");
     world.servers[0]?.pause();
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 100_000 });
@@ -152,7 +152,7 @@ describe("recovery from server data loss", () => {
     world.servers[0]?.resume();
     world.run(100);
     expect(wasHeld).toBe(false);
-    if (asked.outcome === undefined) world.heal(a, 2);
+    if (asked.outcome === undefined) world.healLink(a, 2);
     expect(world.granted(asked).token).toBeGreaterThan(grant.token);
   });
 
@@ -165,7 +165,7 @@ describe("recovery from server data loss", () => {
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     world.run(1_000);
     const askedMs: number[] = [];
-    world.restart(0, "lost");
+    world.restartServer(0, "lost");
     const restartedMs = world.nowMs;
     world.requestFilter = (_node, _server, { request }) => {
       if (request.kind === "status") askedMs.push(world.nowMs);
@@ -181,7 +181,7 @@ describe("recovery from server data loss", () => {
     const world = new LeaseScenario({ nodes: 2 });
     world.run(1_000);
     const askedMs: number[] = [];
-    world.restart(0, "lost");
+    world.restartServer(0, "lost");
     const restartedMs = world.nowMs;
     world.requestFilter = (_node, _server, { request }) => {
       if (request.kind === "recover") askedMs.push(world.nowMs);
@@ -200,7 +200,7 @@ describe("recovery from server data loss", () => {
   test("a restarted lease server finishes recovering even if every node is short-lived", () => {
     const world = new LeaseScenario({ nodes: 1 });
     world.take(world.node(0), "x");
-    world.restart(0, "kept");
+    world.restartServer(0, "kept");
     const restartedMs = world.nowMs;
     const isReady = (): boolean => world.servers[0]?.isReady === true;
     for (let life = 0; life < 10 && !isReady(); life += 1) {
@@ -244,7 +244,7 @@ describe("recovery from server data loss", () => {
       world.outcome(world.release(holder, grant));
       holder = holder === a ? b : a;
       holder.clock.stepWall(round % 2 === 0 ? 7_200_000 : -7_200_000);
-      world.restart(round % 3, round % 2 === 0 ? "lost" : "older");
+      world.restartServer(round % 3, round % 2 === 0 ? "lost" : "older");
       world.run(GUARD_MS + TTL_MS);
     }
     expect(tokens).toEqual([...tokens].sort((left, right) => left - right));
@@ -257,7 +257,7 @@ describe("recovery from server data loss", () => {
       const world = new LeaseScenario({ servers: 1 });
       const [a, b] = [world.node(0), world.node(1)];
       const grant = world.take(a, "x");
-      world.restart(0, data);
+      world.restartServer(0, data);
       world.run(GUARD_MS + TTL_MS);
       expect(world.holds(a, grant)).toBe(false);
       expect(world.take(b, "x").token).toBeGreaterThan(grant.token);
@@ -269,11 +269,11 @@ describe("recovery from server data loss", () => {
     const world = new LeaseScenario();
     const a = world.node(0);
     world.take(a, "x");
-    expect(a.machine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
-    world.restart(0, "lost");
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
+    world.restartServer(0, "lost");
     world.run(TTL_MS / 2);
-    expect(a.machine.quorum(a.now())).toMatchObject({ reached: 2, needed: 2 });
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 2, needed: 2 });
     world.run(GUARD_MS + TTL_MS);
-    expect(a.machine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
+    expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 3, needed: 2 });
   });
 });

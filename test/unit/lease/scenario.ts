@@ -50,28 +50,28 @@ export class LeaseScenario extends LeaseWorld {
   acquire(node: SimLeaseNode, name: string, { wait = false, timeoutMs = 10_000 } = {}): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
-    node.feed({ kind: "acquire", command, name, wait, timeoutMs, value: Buffer.from(node.owner) });
+    node.feedInput({ kind: "acquire", command, name, wait, timeoutMs, value: Buffer.from(node.owner) });
     return asked;
   }
 
   lookup(node: SimLeaseNode, name: string, timeoutMs = 10_000): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
-    node.feed({ kind: "lookup", command, name, timeoutMs });
+    node.feedInput({ kind: "lookup", command, name, timeoutMs });
     return asked;
   }
 
   release(node: SimLeaseNode, { claim, name }: Grant): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
-    node.feed({ kind: "release", command, name, claim });
+    node.feedInput({ kind: "release", command, name, claim });
     return asked;
   }
 
   releaseAll(node: SimLeaseNode, claims: readonly Grant[]): PendingCommand {
     const command = node.nextCommand();
     const asked = this.#begin(node, command);
-    node.feed({ kind: "releaseAll", command, claims });
+    node.feedInput({ kind: "releaseAll", command, claims });
     return asked;
   }
 
@@ -107,7 +107,7 @@ export class LeaseScenario extends LeaseWorld {
   }
 
   holds(node: SimLeaseNode, { claim, name }: Grant): boolean {
-    return node.isAlive && node.machine.remainingMs(name, claim, node.now()) > 0;
+    return node.isAlive && node.stateMachine.remainingMs(name, claim, node.now()) > 0;
   }
 
   /** The names that the node has reported as lost. */

@@ -28,7 +28,9 @@ test.each([
       const world = new LeaseScenario(size);
       const held = world.nodes.map((node) => ({ node, ...world.take(node, node.owner) }));
       world.run(phaseMs);
-      const leftMs = held.map(({ node, name, claim }) => node.machine.remainingMs(name, claim, node.now()));
+      const leftMs = held.map(({ node, name, claim }) =>
+        node.stateMachine.remainingMs(name, claim, node.now()),
+      );
       stall(world, share * Math.min(...leftMs));
       world.take(world.node(0), "new", { timeoutMs: TTL_MS / 4 });
       world.run(2 * TTL_MS);
@@ -55,7 +57,7 @@ test("a recovering lease server does not count as available just because it acce
   stall(world, 0.6 * TTL_MS);
   world.run(100);
   expect(world.outcome(world.release(a, grant))).toMatchObject({ confirmed: true });
-  expect(a.machine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
+  expect(a.stateMachine.quorum(a.now())).toMatchObject({ reached: 0, keptOut: 3 });
 });
 
 test("a lease renewal is still sent when lookups have filled a stalled connection", () => {

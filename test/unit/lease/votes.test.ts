@@ -15,7 +15,7 @@ describe("votes and renewals", () => {
     world.requestFilter = (node, server, { request }) =>
       !(node === a && server === 0 && request.kind === "renew") &&
       !(node === a && server === 2 && (request.kind === "acquire" || request.kind === "attach"));
-    world.cut(b, 1);
+    world.cutLink(b, 1);
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
     world.run(60_000, () => asked.outcome !== undefined);
     expect(world.holds(a, grant)).toBe(false);
@@ -25,16 +25,16 @@ describe("votes and renewals", () => {
   test("lease votes from an ended session do not count for the next session", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.cut(a, 2);
+    world.cutLink(a, 2);
     const grant = world.take(a, "x");
     // Server 0 does not hear from node a for a TTL, so node b wins servers 0 and 2. Then node a returns with a new
     // session.
-    world.cut(a, 0);
-    world.cut(b, 1);
+    world.cutLink(a, 0);
+    world.cutLink(b, 1);
     const asked = world.acquire(b, "x", { wait: true, timeoutMs: 60_000 });
     const next = world.granted(asked);
-    world.heal(a, 0);
-    world.heal(a, 2);
+    world.healLink(a, 0);
+    world.healLink(a, 2);
     world.run(2 * TTL_MS);
     expect(world.holds(a, grant)).toBe(false);
     expect(world.holds(b, next)).toBe(true);
@@ -55,12 +55,12 @@ describe("votes and renewals", () => {
   test("lease votes whose replies were lost are released, so another node can acquire the name", () => {
     const world = new LeaseScenario();
     const [a, b] = [world.node(0), world.node(1)];
-    world.link(a, 0).dropsReplies = true;
-    world.link(a, 1).dropsReplies = true;
+    world.linkBetween(a, 0).isDroppingReplies = true;
+    world.linkBetween(a, 1).isDroppingReplies = true;
     const asked = world.acquire(a, "x", { timeoutMs: 3_000 });
     expect(world.refused(asked).kind).toMatch(/timeout|noQuorum/);
-    world.link(a, 0).dropsReplies = false;
-    world.link(a, 1).dropsReplies = false;
+    world.linkBetween(a, 0).isDroppingReplies = false;
+    world.linkBetween(a, 1).isDroppingReplies = false;
     world.run(TTL_MS);
     expect(world.take(b, "x")).toBeDefined();
   });
@@ -72,7 +72,7 @@ describe("votes and renewals", () => {
     const asked = world.acquire(a, "x", { timeoutMs: 100 });
     world.refused(asked);
     for (const server of [0, 1, 2]) {
-      world.link(a, server).heldRequests = undefined;
+      world.linkBetween(a, server).heldRequests = undefined;
       world.breakConnection(a, server);
     }
     world.run(1_000);
@@ -90,7 +90,7 @@ describe("late messages", () => {
     const letGo = [0, 1].map((server) => world.holdRequests(a, server));
     world.outcome(world.release(a, first));
     for (const server of [0, 1]) {
-      world.link(a, server).heldRequests = undefined;
+      world.linkBetween(a, server).heldRequests = undefined;
       world.breakConnection(a, server);
     }
     const second = world.take(a, "x");
@@ -105,7 +105,7 @@ describe("late messages", () => {
     const [a, b, c] = [world.node(0), world.node(1), world.node(2)];
     // Makes the servers grant different tokens, because server 2 misses the latest ones.
     c.clock.stepWall(3_600_000);
-    world.cut(c, 2);
+    world.cutLink(c, 2);
     world.run(2 * TTL_MS);
     world.outcome(world.release(c, world.take(c, "x")));
     let letGo: (() => void)[] = [];
@@ -115,7 +115,7 @@ describe("late messages", () => {
       }
       return true;
     };
-    world.cut(a, 1);
+    world.cutLink(a, 1);
     const asked = world.acquire(a, "x", { timeoutMs: 60_000 });
     world.run(100);
     expect(letGo).toHaveLength(3);

@@ -1,7 +1,7 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
-import { generate } from "../../../tools/sim/generate.ts";
+import { generateClusterPlan } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
@@ -34,13 +34,13 @@ describe("simulator determinism", () => {
   });
 
   test("simulation plan produces the same trace after a JSON round trip", () => {
-    const plan = generate("through JSON");
+    const plan = generateClusterPlan("through JSON");
     const again = JSON.parse(JSON.stringify(plan)) as Plan;
     expect(runSeed(again).hash).toBe(runSeed(plan).hash);
   });
 
   test("simulation plan produces a different trace with a different seed", () => {
-    const plan = generate("one");
+    const plan = generateClusterPlan("one");
     expect(runSeed({ ...plan, seed: "two" }).hash).not.toBe(runSeed(plan).hash);
   });
 });
@@ -48,7 +48,7 @@ describe("simulator determinism", () => {
 describe("independent random streams in the simulator", () => {
   /** No operations or faults, so two runs differ only by what a test adds. */
   const quiet: Plan = {
-    ...generate("streams"),
+    ...generateClusterPlan("streams"),
     nodes: 3,
     processes: 1,
     delayMs: [0.1, 10],

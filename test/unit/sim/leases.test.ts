@@ -1,7 +1,7 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generate } from "../../../tools/sim/generate.ts";
+import { generateClusterPlan } from "../../../tools/sim/generate.ts";
 import { generateLeasePlan } from "../../../tools/sim/leases/generate.ts";
 import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../tools/sim/leases/plan.ts";
 import { runLeasePlan } from "../../../tools/sim/leases/run.ts";
@@ -19,8 +19,8 @@ import {
   formatPlan,
   formatReport,
 } from "../../../tools/sim/report.ts";
-import type { Tier } from "../../../tools/sim/tier.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import type { SimulationTier } from "../../../tools/sim/tier.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
 
 const SEEDS = repeated(30);
@@ -205,7 +205,7 @@ describe("parsing lease plans", () => {
   test.each<[what: string, plan: object, message: RegExp]>([
     [
       "a cluster plan",
-      generate("of the cluster"),
+      generateClusterPlan("of the cluster"),
       /it was written for --workload cluster, and this is --workload leases/,
     ],
     ["an array", [], /expected object/],
@@ -245,7 +245,7 @@ describe("failure reports of the lease simulation", () => {
   let report: FailureReport<LeasePlan> | undefined;
   let text = "";
   beforeAll(async () => {
-    report = await buildFailureReport(SLOW_CLOCK_PLAN, TIERS.leases);
+    report = await buildFailureReport(SLOW_CLOCK_PLAN, SIMULATION_TIERS.leases);
     text = report === undefined ? "" : formatReport(report);
   });
 
@@ -262,8 +262,8 @@ describe("failure reports of the lease simulation", () => {
 
   test("a failing lease simulation is shrunk to fewer servers if it still fails with them", async () => {
     const canaryViolation = { invariant: "canary", seen: "it sings", atMs: 4_000 };
-    const tier: Tier<LeasePlan> = {
-      ...TIERS.leases,
+    const tier: SimulationTier<LeasePlan> = {
+      ...SIMULATION_TIERS.leases,
       run: (plan) => ({
         ...runLeasePlan(plan),
         violation: plan.faults.some(({ kind }) => kind === "pause") ? canaryViolation : undefined,
@@ -300,8 +300,8 @@ describe("failure reports of the lease simulation", () => {
   });
 
   test("the diagram of a failed lease simulation marks paused nodes and unavailable servers", async () => {
-    const tier: Tier<LeasePlan> = {
-      ...TIERS.leases,
+    const tier: SimulationTier<LeasePlan> = {
+      ...SIMULATION_TIERS.leases,
       shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
       run: (plan, tracer) => {
         const result = runLeasePlan(plan, tracer);

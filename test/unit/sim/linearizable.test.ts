@@ -5,7 +5,7 @@ import {
   type NameAction,
   type NameOperation,
   SearchLimitError,
-} from "../../../tools/sim/linearizable.ts";
+} from "../../../tools/sim/linearizability-checker.ts";
 
 const NEVER = Number.POSITIVE_INFINITY;
 const at = (beganMs: number, endedMs: number, action: NameAction): NameOperation => ({

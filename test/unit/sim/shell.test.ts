@@ -4,7 +4,7 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generate } from "../../../tools/sim/generate.ts";
+import { generateClusterPlan } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
 import { isLosslessPlan } from "../../../tools/sim/plan-predicates.ts";
@@ -12,7 +12,7 @@ import { buildFailureReport, formatPlan, formatReport } from "../../../tools/sim
 import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
 import type { NumberedMessage } from "../../../tools/sim/shell/numbered-message.ts";
 import { runShellSeed } from "../../../tools/sim/shell/run.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
 
 const regressions = new URL("../../sim/regressions/", import.meta.url).pathname;
@@ -67,7 +67,7 @@ describe("full-node simulation", () => {
 
   test("a simulation of complete nodes includes the operations and faults of the protocol-only one with the same seed", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
-      const [plan, more] = [generate(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
+      const [plan, more] = [generateClusterPlan(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
       // Draining and bandwidth limits exist only in full-node plans, so ignore them here.
       const faults = more.faults
@@ -124,7 +124,7 @@ describe("full-node simulation", () => {
   test("simulating complete nodes gives the same result for a seed with and without tracing", async () => {
     const hashes = new Set<string>();
     for (const seed of ["a", "b", "c"]) {
-      const plan = generate(seed);
+      const plan = generateClusterPlan(seed);
       const { hash, events } = await runShellSeed(plan);
       expect(await runShellSeed(plan, { tracer: () => {} })).toMatchObject({ hash, events });
       hashes.add(hash);
@@ -133,7 +133,7 @@ describe("full-node simulation", () => {
   });
 
   test("simulated nodes drop duplicated frames", async () => {
-    const { violation, effects, coveragePoints } = await runShellSeed(MESSAGING_PLAN);
+    const { violation, faultEffectCounts: effects, coveragePoints } = await runShellSeed(MESSAGING_PLAN);
     expect(violation).toBe(undefined);
     expect(effects["repeated"]).toBeGreaterThan(5);
     expect(coveragePoints).toContain("a duplicate frame was dropped");
@@ -209,13 +209,15 @@ describe("simulator detects bugs in full nodes", () => {
 describe("failure reports of the full-node simulation", () => {
   /** Every second message sent to a name is dropped, so the minimal failing plan has one registration and two messages. */
   const largePlan: Plan = {
-    ...generate("crowded 1"),
+    ...generateClusterPlan("crowded 1"),
     nodes: 4,
     processes: 2,
     resolver: "oldest",
     restAtMs: 12_000,
     operations: [
-      ...generate("crowded 1").operations.filter(({ kind }) => kind === "join" || kind === "monitor"),
+      ...generateClusterPlan("crowded 1").operations.filter(
+        ({ kind }) => kind === "join" || kind === "monitor",
+      ),
       { kind: "register", atMs: 5_000, node: 1, name: "x", owner: 1, process: 0 },
       { kind: "say", atMs: 5_500, node: 2, process: 0, how: "send", to: { name: "x" }, times: 8 },
     ],
@@ -235,7 +237,7 @@ describe("failure reports of the full-node simulation", () => {
   });
 
   test("a failed simulation of complete nodes reports the minimal plan, the replay command and a diagram", async () => {
-    const report = await buildFailureReport(largePlan, TIERS.shell);
+    const report = await buildFailureReport(largePlan, SIMULATION_TIERS.shell);
     if (report === undefined) throw new Error("it does not fail");
     const { plan } = report;
     expect(plan.operations).toMatchObject([{ kind: "register" }, { kind: "say", times: 2 }]);

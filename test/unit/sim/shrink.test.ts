@@ -1,9 +1,9 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generate } from "../../../tools/sim/generate.ts";
+import { generateClusterPlan } from "../../../tools/sim/generate.ts";
 import type { Invariant } from "../../../tools/sim/invariant.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
-import type { World } from "../../../tools/sim/machine/world.ts";
+import type { SimulatedCluster } from "../../../tools/sim/machine/world.ts";
 import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
 import {
   buildFailureReport,
@@ -12,23 +12,27 @@ import {
   formatReport,
 } from "../../../tools/sim/report.ts";
 import { type RunOptions, runSeed } from "../../../tools/sim/run.ts";
-import { shrink } from "../../../tools/sim/shrink.ts";
-import type { Tier } from "../../../tools/sim/tier.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import { shrinkFailingPlan } from "../../../tools/sim/shrink.ts";
+import type { SimulationTier } from "../../../tools/sim/tier.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
 const ALWAYS_FAILS = {
-  invariants: [(world: World): Invariant => ({ afterEffects: () => world.fail("canary", "it sings") })],
+  invariants: [
+    (world: SimulatedCluster): Invariant => ({
+      afterEffects: () => world.failInvariant("canary", "it sings"),
+    }),
+  ],
 };
 
 /** Fails when the name "x" is registered while a node is paused, which takes one fault and one operation. */
 const FAILS_ON_REGISTER_DURING_PAUSE = {
   invariants: [
-    (world: World): Invariant => ({
+    (world: SimulatedCluster): Invariant => ({
       afterStep(node, _input, effects) {
         for (const effect of effects) {
           if (effect.kind !== "answer" || effect.answer.kind !== "registration") continue;
-          if (effect.answer.registration.name === "x" && world.present.some((other) => other.isPaused))
-            world.fail("canary", `x registered on ${node.id}`);
+          if (effect.answer.registration.name === "x" && world.presentNodes.some((other) => other.isPaused))
+            world.failInvariant("canary", `x registered on ${node.id}`);
         }
       },
     }),
@@ -39,13 +43,13 @@ function throwing(): never {
   throw new TypeError("of no kind");
 }
 
-function tierWith(options: RunOptions): Tier<Plan> {
-  return { ...TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
+function tierWith(options: RunOptions): SimulationTier<Plan> {
+  return { ...SIMULATION_TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
 }
 
 /** A large plan in which only one operation and one fault matter. */
 function largePlan(): Plan {
-  const drawn = generate("crowded 1");
+  const drawn = generateClusterPlan("crowded 1");
   return {
     ...drawn,
     nodes: 4,
@@ -82,12 +86,12 @@ describe("simulator reports violations", () => {
 
 describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation removes all operations and faults if the failure needs none", async () => {
-    const shrunk = await shrink(generate("empty"), tierWith(ALWAYS_FAILS));
+    const shrunk = await shrinkFailingPlan(generateClusterPlan("empty"), tierWith(ALWAYS_FAILS));
     expect(shrunk?.plan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
   });
 
   test("shrinking a failed simulation keeps only the operation and fault that cause the failure", async () => {
-    const shrunk = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
+    const shrunk = await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(shrunk?.result.violation?.invariant).toBe("canary");
     expect(shrunk?.plan.operations).toEqual([
       { kind: "register", atMs: 5_000, node: 1, name: "x", owner: 1, process: 0 },
@@ -99,10 +103,10 @@ describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation removes unneeded nodes and renumbers the rest", async () => {
     const needsBoth = {
       invariants: [
-        (world: World): Invariant => ({
+        (world: SimulatedCluster): Invariant => ({
           atQuiescence() {
             const kinds = new Set(world.plan.faults.map(({ kind }) => kind));
-            if (kinds.has("cut") && kinds.has("clog")) world.fail("canary", "it sings");
+            if (kinds.has("cut") && kinds.has("clog")) world.failInvariant("canary", "it sings");
           },
         }),
       ],
@@ -123,7 +127,7 @@ describe("shrinking a failing plan", () => {
         { kind: "clog", atMs: 2_000, forMs: 500, from: 1, to: 3, byMs: 20 },
       ],
     };
-    const shrunk = await shrink(plan, tierWith(needsBoth));
+    const shrunk = await shrinkFailingPlan(plan, tierWith(needsBoth));
     expect(shrunk?.plan.nodes).toBe(2);
     expect(shrunk?.plan.faults).toMatchObject([
       { kind: "cut", sides: [[1, 0]] },
@@ -132,33 +136,36 @@ describe("shrinking a failing plan", () => {
   });
 
   test("shrinking a failed simulation produces the same plan every time", async () => {
-    const first = await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
+    const first = await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
     expect(first).toBeDefined();
-    expect((await shrink(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.plan).toEqual(first?.plan);
+    expect((await shrinkFailingPlan(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE)))?.plan).toEqual(
+      first?.plan,
+    );
   });
 
   test("shrinking a failed simulation stays within its limit on runs", async () => {
     expect(
-      (await shrink(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))?.runs,
+      (await shrinkFailingPlan(largePlan(), { ...tierWith(FAILS_ON_REGISTER_DURING_PAUSE), maxRuns: 10 }))
+        ?.runs,
     ).toBeLessThanOrEqual(10);
   });
 
   test("shrinking a failed simulation keeps only plans that violate the original invariant", async () => {
     const other = {
       invariants: [
-        (world: World): Invariant => ({
+        (world: SimulatedCluster): Invariant => ({
           atQuiescence: () =>
-            world.fail(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
+            world.failInvariant(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
         }),
       ],
     };
-    const shrunk = await shrink(largePlan(), tierWith(other));
+    const shrunk = await shrinkFailingPlan(largePlan(), tierWith(other));
     expect(shrunk?.result.violation?.invariant).toBe("with faults");
     expect(shrunk?.plan.faults).toHaveLength(1);
   });
 
   test("shrinking a simulation that passes returns undefined", async () => {
-    expect(await shrink(largePlan(), tierWith({ invariants: [] }))).toBeUndefined();
+    expect(await shrinkFailingPlan(largePlan(), tierWith({ invariants: [] }))).toBeUndefined();
   });
 });
 

@@ -1,17 +1,22 @@
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { EXPECTED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
-import { generate } from "../../../tools/sim/generate.ts";
+import { generateClusterPlan } from "../../../tools/sim/generate.ts";
 import type { Plan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
-import { runMany } from "../../../tools/sim/run-many.ts";
+import { runSeedBatch } from "../../../tools/sim/run-seed-batch.ts";
 import { SummaryBuilder } from "../../../tools/sim/summary.ts";
-import { TIERS } from "../../../tools/sim/tiers.ts";
+import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
 const QUIET: Partial<Plan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 
 test("summary of many simulation runs equals the sum of the single runs", async () => {
-  const summary = await runMany({ from: 40, seeds: 6, tier: TIERS.machine, clock: new VirtualClock() });
+  const summary = await runSeedBatch({
+    from: 40,
+    seeds: 6,
+    tier: SIMULATION_TIERS.machine,
+    clock: new VirtualClock(),
+  });
   const each = Array.from({ length: 6 }, (_, index) => runSeed(`s${40 + index}`));
   expect(summary.seeds).toBe(6);
   expect(summary.events).toBe(each.reduce((sum, { events }) => sum + events, 0));
@@ -25,10 +30,14 @@ test("summary of many simulation runs equals the sum of the single runs", async 
 
 test("merged summaries of a split seed range equal the summary of the whole range", async () => {
   const clock = new VirtualClock();
-  const whole = await runMany({ from: 0, seeds: 5, tier: TIERS.machine, clock });
+  const whole = await runSeedBatch({ from: 0, seeds: 5, tier: SIMULATION_TIERS.machine, clock });
   const shares = new SummaryBuilder(EXPECTED_COVERAGE_POINTS);
-  shares.addSummary(await runMany({ from: 0, seeds: 5, stride: 2, tier: TIERS.machine, clock }));
-  shares.addSummary(await runMany({ from: 1, seeds: 4, stride: 2, tier: TIERS.machine, clock }));
+  shares.addSummary(
+    await runSeedBatch({ from: 0, seeds: 5, stride: 2, tier: SIMULATION_TIERS.machine, clock }),
+  );
+  shares.addSummary(
+    await runSeedBatch({ from: 1, seeds: 4, stride: 2, tier: SIMULATION_TIERS.machine, clock }),
+  );
   expect(shares.summary(0)).toEqual(whole);
 });
 
@@ -36,11 +45,17 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
   const ended = new AbortController();
   ended.abort();
   const clock = new VirtualClock();
-  const summary = await runMany({ from: 0, seeds: 5, tier: TIERS.machine, clock, signal: ended.signal });
+  const summary = await runSeedBatch({
+    from: 0,
+    seeds: 5,
+    tier: SIMULATION_TIERS.machine,
+    clock,
+    signal: ended.signal,
+  });
   expect(summary.seeds).toBe(0);
 });
 
-test.each(Object.values(TIERS))(
+test.each(Object.values(SIMULATION_TIERS))(
   "the $name simulation has no duplicates in its list of code paths to cover",
   ({ expectedCoveragePoints, name }) => {
     // The network tier runs the shell tier's plans, and lists only the coverage points that it adds.
@@ -51,7 +66,8 @@ test.each(Object.values(TIERS))(
 );
 
 test("simulator counts an injected fault only if it affects the run", () => {
-  const of = (faults: Plan["faults"]) => runSeed({ ...generate("felt"), ...QUIET, faults }).effective;
+  const of = (faults: Plan["faults"]) =>
+    runSeed({ ...generateClusterPlan("felt"), ...QUIET, faults }).effective;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);
   expect(of([{ kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 5 }]).has("clog")).toBe(true);

@@ -12,9 +12,9 @@ import { LARGE_HISTORY_BYTES } from "./plan.ts";
 import type { ChannelWorld, SimulatedChannelServer } from "./world.ts";
 
 /** A client stops retrying a call after this long. */
-const CALL_RETRY_LIMIT_MS = 10_000;
+const CALL_RETRY_DEADLINE_MS = 10_000;
 
-const STALE_VALUE_RECONNECT_MS = 1_000;
+const STALE_VALUE_RECONNECT_DELAY_MS = 1_000;
 
 interface ClientConnection {
   readonly server: SimulatedChannelServer;
@@ -46,8 +46,8 @@ export class SimulatedClient {
   readonly name: string;
   readonly #world: ChannelWorld;
   readonly #calls: ClientCall[] = [];
-  readonly #lastOfWriter = new Map<string | undefined, number>();
-  #version = "";
+  readonly #lastMessageByWriter = new Map<string | undefined, number>();
+  #valueVersion = "";
 
   constructor(world: ChannelWorld, name: string) {
     this.#world = world;
@@ -76,7 +76,7 @@ export class SimulatedClient {
       if (this.messages.size > size) coverage.add("missed messages are replayed");
     });
     for (const call of this.#calls)
-      if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_LIMIT_MS)
+      if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_DEADLINE_MS)
         this.#call(call);
   }
 
@@ -177,7 +177,7 @@ export class SimulatedClient {
   #onReset(): void {
     const { isDurable, mayPartition, coverage, nodes, settings, storedCursors } = this.#world;
     this.messages.clear();
-    this.#lastOfWriter.clear();
+    this.#lastMessageByWriter.clear();
     this.resetAtMs = nodes.nowMs;
     if (this.cursor === undefined || this.cursor === "") return;
     coverage.add("a client is reset again");
@@ -191,25 +191,25 @@ export class SimulatedClient {
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
     this.#world.checkMessage(this.cursor, cursor, text);
-    if (Number(number) <= (this.#lastOfWriter.get(writer) ?? 0))
+    if (Number(number) <= (this.#lastMessageByWriter.get(writer) ?? 0))
       this.#world.fail(BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
-    this.#lastOfWriter.set(writer, Number(number));
+    this.#lastMessageByWriter.set(writer, Number(number));
     this.messages.add(text);
   }
 
   #onValue(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#world;
     connection.entries = entries;
-    this.isLive = !isOlderVersion(version, this.#version);
+    this.isLive = !isOlderVersion(version, this.#valueVersion);
     if (this.isLive) {
       // Without a store, versions from different activations of the object are not comparable.
       world.checkValue(this.name, entries, world.settings.isStored ? this.entries : []);
       this.entries = entries;
-      this.#version = version;
+      this.#valueVersion = version;
       return;
     }
     world.coverage.add("a client ignores an older value");
-    world.nodes.clock.after(STALE_VALUE_RECONNECT_MS, () => {
+    world.nodes.clock.after(STALE_VALUE_RECONNECT_DELAY_MS, () => {
       if (this.#isOpen(connection) && !this.isLive) this.connect(connection.server);
     });
   }

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { CHANNELS, parseWorkloadPlan } from "../any-plan.ts";
+import { CHANNELS_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 import { faultSchema, type ObjectFault } from "../objects/plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { lastActionEndMs, type ShrinkSteps, withEarlierQuiescence, withShorterDurations } from "../shrink.ts";
@@ -10,39 +10,55 @@ export const CLIENT_COUNT = 4;
 /** A `historyBytes` limit large enough that no test plan reaches it. */
 export const LARGE_HISTORY_BYTES = 262_144;
 /** Operations start at this time, when the nodes have discovered each other. */
-const FIRST_OPERATION_MS = 1_000;
+const FIRST_OPERATION_AT_MS = 1_000;
 
-const ms = z.number().min(0);
-const node = z.int().min(0).lt(NODE_COUNT);
-const client = z.int().min(0).lt(CLIENT_COUNT);
-const count = z.int().min(1);
+const millisecondsSchema = z.number().min(0);
+const nodeIndexSchema = z.int().min(0).lt(NODE_COUNT);
+const clientIndexSchema = z.int().min(0).lt(CLIENT_COUNT);
+const countSchema = z.int().min(1);
 
-const operation = z.discriminatedUnion("kind", [
-  z.object({ kind: z.literal("broadcast"), atMs: ms, node, count }),
-  z.object({ kind: z.literal("call"), atMs: ms, client, count }),
+const operationSchema = z.discriminatedUnion("kind", [
+  z.object({
+    kind: z.literal("broadcast"),
+    atMs: millisecondsSchema,
+    node: nodeIndexSchema,
+    count: countSchema,
+  }),
+  z.object({
+    kind: z.literal("call"),
+    atMs: millisecondsSchema,
+    client: clientIndexSchema,
+    count: countSchema,
+  }),
   /** The client loses its connection, and reconnects to `node` after `afterMs`. */
-  z.object({ kind: z.literal("rejoin"), atMs: ms, client, node, afterMs: ms }),
+  z.object({
+    kind: z.literal("rejoin"),
+    atMs: millisecondsSchema,
+    client: clientIndexSchema,
+    node: nodeIndexSchema,
+    afterMs: millisecondsSchema,
+  }),
   /** The client resends its first successful call, however old that call is. */
-  z.object({ kind: z.literal("repeat"), atMs: ms, client }),
+  z.object({ kind: z.literal("repeat"), atMs: millisecondsSchema, client: clientIndexSchema }),
 ]);
-export type ChannelOperation = z.infer<typeof operation>;
+export type ChannelOperation = z.infer<typeof operationSchema>;
 
 const planSchema = z.object({
   format: z.literal(1),
-  workload: z.literal(CHANNELS),
+  workload: z.literal(CHANNELS_WORKLOAD),
   seed: z.string(),
   isStored: z.boolean(),
-  historyBytes: count,
-  delayMs: z.tuple([ms, ms]),
-  restAtMs: ms,
-  operations: z.array(operation),
+  historyBytes: countSchema,
+  delayMs: z.tuple([millisecondsSchema, millisecondsSchema]),
+  restAtMs: millisecondsSchema,
+  operations: z.array(operationSchema),
   faults: z.array(faultSchema),
 });
 export type ChannelPlan = z.infer<typeof planSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error if it is not a valid channels plan */
 export function parseChannelPlan(text: string): ChannelPlan {
-  return parseWorkloadPlan(text, planSchema, CHANNELS);
+  return parseWorkloadPlan(text, planSchema, CHANNELS_WORKLOAD);
 }
 
 export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelPlan> = {
@@ -72,7 +88,7 @@ export function generateChannelPlan(seed: string): ChannelPlan {
     const atMs =
       edges.length > 0 && picker.withProbability(0.4)
         ? picker.pick(edges)
-        : picker.between(FIRST_OPERATION_MS, restAtMs);
+        : picker.between(FIRST_OPERATION_AT_MS, restAtMs);
     const spreadMs = picker.pick([5, 30, 500]);
     return Array.from({ length: picker.between(1, 8) }, () =>
       generateOperation(picker, Math.min(restAtMs, atMs + picker.between(-spreadMs, spreadMs))),
@@ -82,14 +98,14 @@ export function generateChannelPlan(seed: string): ChannelPlan {
   // An object forgets a call id only after 64 newer calls and 15 s.
   if (restAtMs > 20_000 && picker.withProbability(0.5))
     operations.push(
-      { kind: "call", atMs: FIRST_OPERATION_MS, client: 0, count: 40 },
+      { kind: "call", atMs: FIRST_OPERATION_AT_MS, client: 0, count: 40 },
       { kind: "call", atMs: restAtMs - 2_000, client: 1, count: 70 },
       { kind: "repeat", atMs: restAtMs - 500, client: 0 },
     );
   // The last client disconnects while the message log is still empty, and reconnects at the end.
   const away = {
     kind: "rejoin",
-    atMs: FIRST_OPERATION_MS,
+    atMs: FIRST_OPERATION_AT_MS,
     client: CLIENT_COUNT - 1,
     node: 0,
     afterMs: restAtMs,
@@ -102,7 +118,7 @@ export function generateChannelPlan(seed: string): ChannelPlan {
       : operations;
   return {
     format: 1,
-    workload: CHANNELS,
+    workload: CHANNELS_WORKLOAD,
     seed,
     isStored,
     historyBytes: picker.pick([400, LARGE_HISTORY_BYTES, LARGE_HISTORY_BYTES]),
@@ -123,12 +139,12 @@ function generateRollingFault(
   maxDelayMs: number,
 ): Pick<ChannelPlan, "faults" | "operations"> {
   const kind = picker.pick(["crash", "crash", "cut", "disconnect"] as const);
-  const stepMs = Math.floor((restAtMs - FIRST_OPERATION_MS) / NODE_COUNT);
+  const stepMs = Math.floor((restAtMs - FIRST_OPERATION_AT_MS) / NODE_COUNT);
   const forMs = picker.between(20, picker.pick([100, stepMs - 200]));
   const faults: ObjectFault[] = [];
   const operations: ChannelOperation[] = [];
   for (let node = 0; node < NODE_COUNT; node += 1) {
-    const atMs = FIRST_OPERATION_MS + node * stepMs + 100;
+    const atMs = FIRST_OPERATION_AT_MS + node * stepMs + 100;
     faults.push({ ...generateFault(picker, kind, restAtMs), atMs, forMs, ...{ node } });
     for (let client = 0; client < CLIENT_COUNT; client += 1) {
       const pickTimeJustBefore = (): number => atMs - picker.between(0, maxDelayMs + 10);
@@ -168,7 +184,7 @@ function generateFault(
   restAtMs: number,
 ): ObjectFault {
   const forMs = picker.between(1, picker.pick([300, 8_000, 15_000]));
-  const timing = { atMs: picker.between(FIRST_OPERATION_MS, restAtMs), forMs };
+  const timing = { atMs: picker.between(FIRST_OPERATION_AT_MS, restAtMs), forMs };
   const node = picker.between(0, NODE_COUNT - 1);
   const to = (node + picker.between(1, NODE_COUNT - 1)) % NODE_COUNT;
   if (kind === "store") return { kind, ...timing, what: picker.pick(STORE_FAULTS) };

@@ -1,7 +1,7 @@
 import type { Tracer } from "../machine/trace-lines.ts";
 import type { ObjectFaultInjector } from "../objects/faults.ts";
 import type { ObjectFault } from "../objects/plan.ts";
-import { runWorld } from "../objects/run.ts";
+import { runObjectWorld } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
 import { SimulatedClient } from "./client.ts";
 import {
@@ -10,13 +10,13 @@ import {
   OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
 } from "./invariants.ts";
 import { type ChannelOperation, type ChannelPlan, CLIENT_COUNT, NODE_COUNT } from "./plan.ts";
-import { BOARD_IDLE_MS, ChannelWorld } from "./world.ts";
+import { ChannelWorld, OBJECT_IDLE_TIMEOUT_MS } from "./world.ts";
 
 const CHECK_INTERVAL_MS = 200;
 const MAX_CLIENT_LAG_MS = 2_000;
 /** How long the cluster takes to detect a crash, and to detect a lost message. */
-const CRASH_DETECTION_MS = 3_000;
-const LOSS_DETECTION_MS = 15_000;
+const MAX_CRASH_DETECTION_TIME_MS = 3_000;
+const MAX_LOSS_DETECTION_TIME_MS = 15_000;
 const RECONNECT_STORM_CLIENTS = 20;
 /** The most timers that an idle node may have, including those of a history log that it owns. */
 const MAX_IDLE_TIMERS = 8;
@@ -26,10 +26,12 @@ const MAX_IDLE_TIMERS = 8;
  * and clock.
  */
 export function runChannelPlan(plan: ChannelPlan, tracer?: Tracer): Promise<RunResult> {
-  return runWorld(new ChannelWorld(plan, tracer), (world, faults) => new ChannelRun(world).execute(faults));
+  return runObjectWorld(new ChannelWorld(plan, tracer), (world, faults) =>
+    new ChannelSimulationRun(world).execute(faults),
+  );
 }
 
-class ChannelRun {
+class ChannelSimulationRun {
   readonly #world: ChannelWorld;
   readonly #clients: readonly SimulatedClient[];
   /** The node that each client prefers, and the time of its next reconnect. */
@@ -55,7 +57,9 @@ class ChannelRun {
     await this.#runFor(settings.restAtMs);
     faults.endAll();
     const mayLose = settings.faults.some(({ kind }) => kind !== "drain" && kind !== "crash");
-    await this.#runFor((mayLose ? LOSS_DETECTION_MS : CRASH_DETECTION_MS) + MAX_CLIENT_LAG_MS);
+    await this.#runFor(
+      (mayLose ? MAX_LOSS_DETECTION_TIME_MS : MAX_CRASH_DETECTION_TIME_MS) + MAX_CLIENT_LAG_MS,
+    );
     this.#quiescentAtMs = nodes.nowMs;
     // An owner that has not noticed a partition finds out at its next save.
     for (const server of world.servers) void world.broadcast(server);
@@ -117,8 +121,8 @@ class ChannelRun {
     if (nodes.nowMs < fault.atMs) return false;
     // If the other side of a partition stops before the partition heals, the former owner is never notified.
     if (isLeaving && mayPartition) return true;
-    if (isLeaving) return fault.kind === "crash" && sinceMs < CRASH_DETECTION_MS;
-    return sinceMs < Math.min(fault.forMs, settings.restAtMs - fault.atMs) + LOSS_DETECTION_MS;
+    if (isLeaving) return fault.kind === "crash" && sinceMs < MAX_CRASH_DETECTION_TIME_MS;
+    return sinceMs < Math.min(fault.forMs, settings.restAtMs - fault.atMs) + MAX_LOSS_DETECTION_TIME_MS;
   }
 
   #checkClientsAreCurrent(): void {
@@ -182,7 +186,7 @@ class ChannelRun {
     const { nodes, servers, settings } = this.#world;
     for (const client of this.#clients) client.disconnect();
     for (const { watch } of servers) await watch.return();
-    await nodes.runFor(3 * BOARD_IDLE_MS);
+    await nodes.runFor(3 * OBJECT_IDLE_TIMEOUT_MS);
     const left = servers.map(({ history, live, node }) => {
       const { objects, pendingCalls } = node.stats();
       return { open: history.size + live.size + objects.watches + pendingCalls, active: objects.active };

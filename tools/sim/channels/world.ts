@@ -10,7 +10,7 @@ import type { ObjectWatch, Self } from "../../../src/features/objects/types.ts";
 import { randomId } from "../../../src/kernel/random.ts";
 import { Value } from "../../../src/kernel/value.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { OBJECTS } from "../any-plan.ts";
+import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { ObjectWorld } from "../objects/world.ts";
 import {
@@ -23,8 +23,8 @@ import {
 } from "./invariants.ts";
 import { type ChannelPlan, NODE_COUNT } from "./plan.ts";
 
-export const BOARD_IDLE_MS = 1_000;
-const SETTLE_DEADLINE_MS = 10_001;
+export const OBJECT_IDLE_TIMEOUT_MS = 1_000;
+const PROMISE_SETTLE_DEADLINE_MS = 10_001;
 
 /** The simulated channels server of one node: its history and live objects, without sockets. */
 export interface SimulatedChannelServer {
@@ -60,7 +60,7 @@ export class ChannelWorld extends ObjectWorld {
   ownerLoad = 0;
   readonly board = defineObject("board", {
     state: () => ({ entries: [] as string[] }),
-    idleMs: BOARD_IDLE_MS,
+    idleMs: OBJECT_IDLE_TIMEOUT_MS,
     calls: {
       add: checked(z.string(), (self: Self<{ entries: string[] }>, text) => self.state.entries.push(text)),
     },
@@ -77,12 +77,12 @@ export class ChannelWorld extends ObjectWorld {
   readonly #storedTexts = new Set<string>();
   readonly #storedBoards = new Set([""]);
   #storedTurn = 0n;
-  #texts = 0;
+  #textCount = 0;
 
   constructor(plan: ChannelPlan, tracer: Tracer | undefined) {
     const variant = plan.isStored ? "available" : "memory";
-    const fixed = { nodes: NODE_COUNT, idleMs: BOARD_IDLE_MS, listsShards: true };
-    super({ ...plan, ...fixed, workload: OBJECTS, variant, operations: [] }, tracer);
+    const fixed = { nodes: NODE_COUNT, idleMs: OBJECT_IDLE_TIMEOUT_MS, listsShards: true };
+    super({ ...plan, ...fixed, workload: OBJECTS_WORKLOAD, variant, operations: [] }, tracer);
     this.settings = plan;
     this.key = plan.seed;
     this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
@@ -98,8 +98,8 @@ export class ChannelWorld extends ObjectWorld {
 
   /** Returns `<sender>#<number>`, with a higher number each time. */
   nextText(sender: string): string {
-    this.#texts += 1;
-    return `${sender}#${this.#texts}`;
+    this.#textCount += 1;
+    return `${sender}#${this.#textCount}`;
   }
 
   async broadcast({ history, member, node }: SimulatedChannelServer): Promise<void> {
@@ -119,7 +119,7 @@ export class ChannelWorld extends ObjectWorld {
   withSettleDeadline<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
     if (this.plan.faults.some(({ kind }) => kind === "pause")) return promise;
     return promise.finally(
-      member.clock.after(SETTLE_DEADLINE_MS, () =>
+      member.clock.after(PROMISE_SETTLE_DEADLINE_MS, () =>
         this.fail(CALLS_SETTLE_IN_TIME, `${text} is still pending`),
       ),
     );

@@ -4,16 +4,16 @@ import { StandardStreams } from "../../../src/cli/standard-streams.ts";
 import { decodeText } from "../../../src/kernel/decode-text.ts";
 import { messageOf } from "../../../src/kernel/errors.ts";
 import { realClock } from "../../../src/kernel/real-clock.ts";
-import type { AnyPlan } from "../any-plan.ts";
+import type { AnySimulationPlan } from "../any-plan.ts";
 import type { Diagram } from "../diagram.ts";
 import { diagramToSvg } from "../diagram-svg.ts";
 import { buildFailureReport, formatReport } from "../report.ts";
-import { runMany } from "../run-many.ts";
-import type { Summary } from "../summary.ts";
-import type { Tier } from "../tier.ts";
-import { withTier } from "../tiers.ts";
-import { readOptions, type SimOptions, USAGE, UsageError } from "./options.ts";
-import { isFailure, progressLine, summaryText } from "./summary-text.ts";
+import { runSeedBatch } from "../run-seed-batch.ts";
+import type { SimulationSummary } from "../summary.ts";
+import type { SimulationTier } from "../tier.ts";
+import { withSimulationTier } from "../tiers.ts";
+import { readOptions, type SimOptions, USAGE_TEXT, UsageError } from "./options.ts";
+import { formatProgressLine, formatSummary, isFailure } from "./summary-text.ts";
 import { runInWorkers, serveAsWorker } from "./workers.ts";
 
 /*
@@ -28,23 +28,29 @@ const PROGRESS_INTERVAL_MS = 5_000;
 async function main(): Promise<number> {
   const options = readOptions(process.argv.slice(2));
   if (options === undefined) {
-    process.stdout.write(`${USAGE}\n`);
+    process.stdout.write(`${USAGE_TEXT}\n`);
     return 0;
   }
-  return withTier(options.tier, (tier) => runCommand(tier, options));
+  return withSimulationTier(options.tier, (tier) => runCommand(tier, options));
 }
 
-async function runCommand<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Promise<number> {
+async function runCommand<P extends AnySimulationPlan>(
+  tier: SimulationTier<P>,
+  options: SimOptions,
+): Promise<number> {
   if (options.isWorker) {
     await serveAsWorker(tier, realClock);
     return 0;
   }
-  if (options.plan !== undefined) return runOne(readPlan(options.plan, tier), tier, options);
-  if (options.seed !== undefined) return runOne(tier.generate(options.seed), tier, options);
-  return runAll(tier, options);
+  if (options.plan !== undefined) return runOneSimulation(readPlan(options.plan, tier), tier, options);
+  if (options.seed !== undefined) return runOneSimulation(tier.generate(options.seed), tier, options);
+  return runAllSeeds(tier, options);
 }
 
-async function runAll<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Promise<number> {
+async function runAllSeeds<P extends AnySimulationPlan>(
+  tier: SimulationTier<P>,
+  options: SimOptions,
+): Promise<number> {
   const interrupted = new AbortController();
   process.once("SIGINT", () => interrupted.abort());
   const { signal } = interrupted;
@@ -55,17 +61,17 @@ async function runAll<P extends AnyPlan>(tier: Tier<P>, options: SimOptions): Pr
     onProgress: createProgressReporter(options.seeds),
     signal,
   };
-  const summary = await (options.jobs > 1 ? runInWorkers(runOptions) : runMany(runOptions));
+  const summary = await (options.jobs > 1 ? runInWorkers(runOptions) : runSeedBatch(runOptions));
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
-  process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : summaryText(summary, tier)}\n`);
+  process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : formatSummary(summary, tier)}\n`);
   if (signal.aborted) return exitCodeOfSignal("SIGINT");
   return isFailure(summary, tier) ? 1 : 0;
 }
 
-function createProgressReporter(seeds: number): (summary: Summary) => void {
+function createProgressReporter(seeds: number): (summary: SimulationSummary) => void {
   let lastPrintedMs = realClock.now().monotonicMs;
   return (summary) => {
-    const line = progressLine(summary, seeds);
+    const line = formatProgressLine(summary, seeds);
     if (process.stderr.isTTY) {
       process.stderr.write(`\r${line}\x1b[K`);
       return;
@@ -78,9 +84,9 @@ function createProgressReporter(seeds: number): (summary: Summary) => void {
 }
 
 /** Runs a single plan and prints the result. If it fails, shrinks it and prints a full report. */
-async function runOne<P extends AnyPlan>(
+async function runOneSimulation<P extends AnySimulationPlan>(
   plan: P,
-  tier: Tier<P>,
+  tier: SimulationTier<P>,
   { json, svg, plan: file }: SimOptions,
 ): Promise<number> {
   const { events, hash, coveragePoints, violation } = await tier.run(plan);
@@ -106,7 +112,7 @@ async function runOne<P extends AnyPlan>(
   return 1;
 }
 
-function readPlan<P extends AnyPlan>(file: string, { parse }: Tier<P>): P {
+function readPlan<P extends AnySimulationPlan>(file: string, { parse }: SimulationTier<P>): P {
   let text: string;
   try {
     text = decodeText(readFileSync(file));

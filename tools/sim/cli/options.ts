@@ -1,9 +1,9 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/kernel/errors.ts";
-import { CLUSTER, WORKLOADS } from "../any-plan.ts";
-import { CLUSTER_TIERS, type TierName } from "../tiers.ts";
+import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../any-plan.ts";
+import { CLUSTER_TIERS, type SimulationTierName } from "../tiers.ts";
 
-export const USAGE = `npm run sim -- [options]
+export const USAGE_TEXT = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first seed (default 0)
@@ -20,7 +20,7 @@ Ctrl-C stops the run and prints the summary so far.`;
 export interface SimOptions {
   readonly seeds: number;
   readonly from: number;
-  readonly tier: TierName;
+  readonly tier: SimulationTierName;
   readonly seed: string | undefined;
   readonly plan: string | undefined;
   readonly svg: string | undefined;
@@ -30,9 +30,9 @@ export interface SimOptions {
   readonly isWorker: boolean;
 }
 
-const DEFAULT_SEEDS = 1_000;
-const MAX_SEEDS = 1_000_000_000;
-const MAX_JOBS = 256;
+const DEFAULT_SEED_COUNT = 1_000;
+const MAX_SEED_COUNT = 1_000_000_000;
+const MAX_PARALLEL_JOBS = 256;
 
 /** Options that apply only when many seeds are run. */
 const BATCH_OPTIONS = ["seeds", "from", "jobs"] as const;
@@ -46,23 +46,24 @@ export class UsageError extends Error {}
  * @throws UsageError
  */
 export function readOptions(argv: readonly string[]): SimOptions | undefined {
-  const values = parse(argv);
+  const values = parseCommandLine(argv);
   if (values.help) return undefined;
   const { seed, plan, svg, json, share } = values;
-  const tier = readTier(values.workload, values.tier);
-  if (seed === "") throw usageError("--seed must be the name of a seed, such as s8399.");
+  const tier = readTierOption(values.workload, values.tier);
+  if (seed === "") throw createUsageError("--seed must be the name of a seed, such as s8399.");
   if (svg !== undefined && seed === undefined && plan === undefined)
-    throw usageError("--svg draws a single run. Choose it with --seed or --plan.");
-  if (seed !== undefined && plan !== undefined) throw usageError("Use either --seed or --plan, not both.");
+    throw createUsageError("--svg draws a single run. Choose it with --seed or --plan.");
+  if (seed !== undefined && plan !== undefined)
+    throw createUsageError("Use either --seed or --plan, not both.");
   const batchOption = BATCH_OPTIONS.find((option) => values[option] !== undefined);
   if (batchOption !== undefined && (seed !== undefined || plan !== undefined))
-    throw usageError(
+    throw createUsageError(
       `--${batchOption} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
     );
   return {
-    seeds: readNumber("seeds", values.seeds, DEFAULT_SEEDS, 1, MAX_SEEDS),
-    from: readNumber("from", values.from, 0, 0, MAX_SEEDS),
-    jobs: readNumber("jobs", values.jobs, 1, 1, MAX_JOBS),
+    seeds: readNumberOption("seeds", values.seeds, DEFAULT_SEED_COUNT, 1, MAX_SEED_COUNT),
+    from: readNumberOption("from", values.from, 0, 0, MAX_SEED_COUNT),
+    jobs: readNumberOption("jobs", values.jobs, 1, 1, MAX_PARALLEL_JOBS),
     tier,
     seed,
     plan,
@@ -72,7 +73,7 @@ export function readOptions(argv: readonly string[]): SimOptions | undefined {
   };
 }
 
-function parse(argv: readonly string[]) {
+function parseCommandLine(argv: readonly string[]) {
   const config = {
     args: [...argv],
     options: {
@@ -92,26 +93,26 @@ function parse(argv: readonly string[]) {
   try {
     return parseArgs(config).values;
   } catch (error) {
-    throw usageError(messageOf(error));
+    throw createUsageError(messageOf(error));
   }
 }
 
-function readTier(given: string, tierName: string | undefined): TierName {
-  const workload = WORKLOADS.find((known) => known === given);
+function readTierOption(given: string, tierName: string | undefined): SimulationTierName {
+  const workload = SIMULATION_WORKLOADS.find((known) => known === given);
   if (workload === undefined)
-    throw usageError(
+    throw createUsageError(
       `--workload is ${JSON.stringify(given)}. It must be cluster, leases, objects or channels.`,
     );
-  if (workload !== CLUSTER && tierName !== undefined)
-    throw usageError(`--tier cannot be used with --workload ${workload}.`);
-  if (workload !== CLUSTER) return workload;
+  if (workload !== CLUSTER_WORKLOAD && tierName !== undefined)
+    throw createUsageError(`--tier cannot be used with --workload ${workload}.`);
+  if (workload !== CLUSTER_WORKLOAD) return workload;
   const tier = CLUSTER_TIERS.find((known) => known === (tierName ?? CLUSTER_TIERS[0]));
   if (tier === undefined)
-    throw usageError(`--tier is ${JSON.stringify(tierName)}. It must be machine, shell or network.`);
+    throw createUsageError(`--tier is ${JSON.stringify(tierName)}. It must be machine, shell or network.`);
   return tier;
 }
 
-function readNumber(
+function readNumberOption(
   option: string,
   given: string | undefined,
   byDefault: number,
@@ -121,11 +122,11 @@ function readNumber(
   if (given === undefined) return byDefault;
   const number = given.trim() === "" ? Number.NaN : Number(given);
   if (Number.isInteger(number) && number >= min && number <= max) return number;
-  throw usageError(
+  throw createUsageError(
     `--${option} is ${JSON.stringify(given)}. It must be a whole number from ${min} to ${max}.`,
   );
 }
 
-function usageError(message: string): UsageError {
-  return new UsageError(`${message}\n\n${USAGE}`);
+function createUsageError(message: string): UsageError {
+  return new UsageError(`${message}\n\n${USAGE_TEXT}`);
 }

@@ -1,30 +1,30 @@
 import { replayCommand } from "../report.ts";
-import type { Summary } from "../summary.ts";
-import type { TierInfo } from "../tier.ts";
+import type { SimulationSummary } from "../summary.ts";
+import type { SimulationTierInfo } from "../tier.ts";
 
 /** How many failing seeds the text summary prints. The JSON summary lists more. */
 const MAX_SEEDS_SHOWN = 10;
 const MAX_DETAIL_LENGTH = 160;
 
 /** Formats the progress line that is shown while seeds run. */
-export function progressLine(summary: Summary, seeds: number): string {
+export function formatProgressLine(summary: SimulationSummary, seeds: number): string {
   const failed = countFailures(summary);
   return `${summary.seeds} of ${seeds} seeds, ${summary.seedsPerSecond} a second, ${failed} failed`;
 }
 
-function countFailures({ failures }: Summary): number {
+function countFailures({ failures }: SimulationSummary): number {
   return Object.values(failures).reduce((sum, count) => sum + count, 0);
 }
 
 /** True if an invariant was violated, or if enough seeds ran and an expected coverage point was still missed. */
-export function isFailure(summary: Summary, { seedsForFullCoverage }: TierInfo): boolean {
+export function isFailure(summary: SimulationSummary, { seedsForFullCoverage }: SimulationTierInfo): boolean {
   return (
     countFailures(summary) > 0 || (summary.seeds >= seedsForFullCoverage && summary.unreached.length > 0)
   );
 }
 
 /** Formats the summary of many runs for the terminal. */
-export function summaryText(summary: Summary, tier: TierInfo): string {
+export function formatSummary(summary: SimulationSummary, tier: SimulationTierInfo): string {
   const { seedsForFullCoverage } = tier;
   const { seeds, events, elapsedMs, seedsPerSecond, faults, marks, unreached } = summary;
   const eventsPerSeed = seeds > 0 ? Math.round(events / seeds) : 0;
@@ -34,13 +34,13 @@ export function summaryText(summary: Summary, tier: TierInfo): string {
     `${"fault".padEnd(14)}${"injected".padStart(10)}${"runs".padStart(10)}${"effective".padStart(10)}`,
     ...Object.entries(faults).map(
       ([kind, count]) =>
-        `${kind.padEnd(14)}${column(count.injected)}${column(count.runs)}${column(count.effective)}`,
+        `${kind.padEnd(14)}${formatColumn(count.injected)}${formatColumn(count.runs)}${formatColumn(count.effective)}`,
     ),
     "",
     "coverage points, and how many runs reached each",
     ...Object.entries(marks)
       .sort(([, left], [, right]) => left - right)
-      .map(([point, count]) => `${column(count)}  ${point}`),
+      .map(([point, count]) => `${formatColumn(count)}  ${point}`),
     "",
     unreached.length === 0
       ? "every coverage point was reached"
@@ -48,17 +48,17 @@ export function summaryText(summary: Summary, tier: TierInfo): string {
     seeds < seedsForFullCoverage && unreached.length > 0
       ? `(they are only required of ${seedsForFullCoverage} seeds or more)`
       : "",
-    ...violations(summary, tier),
+    ...formatViolations(summary, tier),
   ];
   return lines.filter((line, index) => line !== "" || lines[index - 1] !== "").join("\n");
 }
 
-function violations(summary: Summary, tier: TierInfo): readonly string[] {
+function formatViolations(summary: SimulationSummary, tier: SimulationTierInfo): readonly string[] {
   const failed = countFailures(summary);
   if (failed === 0) return ["no rule was broken"];
   return [
     `${failed} seeds broke a rule:`,
-    ...Object.entries(summary.failures).map(([invariant, count]) => `${column(count)}  ${invariant}`),
+    ...Object.entries(summary.failures).map(([invariant, count]) => `${formatColumn(count)}  ${invariant}`),
     ...summary.violations
       .slice(0, MAX_SEEDS_SHOWN)
       .flatMap(({ seed, invariant, seen }) => [
@@ -68,6 +68,6 @@ function violations(summary: Summary, tier: TierInfo): readonly string[] {
   ];
 }
 
-function column(count: number): string {
+function formatColumn(count: number): string {
   return String(count).padStart(10);
 }

@@ -1,9 +1,9 @@
 import { type ChildProcess, fork } from "node:child_process";
 import type { Clock } from "../../../src/kernel/clock.ts";
-import type { AnyPlan } from "../any-plan.ts";
-import { runMany } from "../run-many.ts";
-import { type Summary, SummaryBuilder } from "../summary.ts";
-import type { Tier, TierInfo } from "../tier.ts";
+import type { AnySimulationPlan } from "../any-plan.ts";
+import { runSeedBatch } from "../run-seed-batch.ts";
+import { type SimulationSummary, SummaryBuilder } from "../summary.ts";
+import type { SimulationTier, SimulationTierInfo } from "../tier.ts";
 
 /** The range of seeds that the parent process assigns to a worker. */
 interface SeedRange {
@@ -15,25 +15,25 @@ interface SeedRange {
 /** A message from a worker to the parent process. */
 interface WorkerMessage {
   readonly kind: "progress" | "done";
-  readonly summary: Summary;
+  readonly summary: SimulationSummary;
 }
 
 interface WorkerPoolOptions {
   readonly jobs: number;
   readonly from: number;
   readonly seeds: number;
-  readonly tier: TierInfo;
+  readonly tier: SimulationTierInfo;
   readonly clock: Clock;
-  readonly onProgress: (summary: Summary) => void;
+  readonly onProgress: (summary: SimulationSummary) => void;
   readonly signal: AbortSignal;
 }
 
 /** Runs the seeds in worker processes. Seeds are assigned round-robin, because some plans take longer than others. */
-export async function runInWorkers(options: WorkerPoolOptions): Promise<Summary> {
+export async function runInWorkers(options: WorkerPoolOptions): Promise<SimulationSummary> {
   const { jobs, from, seeds, tier, clock, onProgress, signal } = options;
   const startedMs = clock.now().monotonicMs;
-  const latest = new Map<number, Summary>();
-  const mergedSummary = (): Summary => {
+  const latest = new Map<number, SimulationSummary>();
+  const mergedSummary = (): SimulationSummary => {
     const builder = new SummaryBuilder(tier.expectedCoveragePoints);
     for (const summary of latest.values()) builder.addSummary(summary);
     return builder.summary(clock.now().monotonicMs - startedMs);
@@ -51,9 +51,9 @@ export async function runInWorkers(options: WorkerPoolOptions): Promise<Summary>
 
 function runWorker(
   range: SeedRange,
-  { options }: TierInfo,
+  { options }: SimulationTierInfo,
   signal: AbortSignal,
-  onSummary: (summary: Summary) => void,
+  onSummary: (summary: SimulationSummary) => void,
 ): Promise<void> {
   const program = process.argv[1] ?? "";
   // Detached, so that Ctrl-C reaches only the parent, which then stops the worker and collects its final summary.
@@ -78,7 +78,10 @@ function disconnectWorker(child: ChildProcess, removeListener: () => void): void
 }
 
 /** The worker's side: runs its assigned seeds until they are done, or the parent stops it or disconnects. */
-export async function serveAsWorker<P extends AnyPlan>(tier: Tier<P>, clock: Clock): Promise<void> {
+export async function serveAsWorker<P extends AnySimulationPlan>(
+  tier: SimulationTier<P>,
+  clock: Clock,
+): Promise<void> {
   const ended = new AbortController();
   const range = await new Promise<SeedRange>((resolve) => {
     process.on("message", (message: SeedRange | "stop") =>
@@ -86,11 +89,11 @@ export async function serveAsWorker<P extends AnyPlan>(tier: Tier<P>, clock: Clo
     );
     process.on("disconnect", () => ended.abort());
   });
-  const report = (kind: WorkerMessage["kind"], summary: Summary): void => {
+  const report = (kind: WorkerMessage["kind"], summary: SimulationSummary): void => {
     if (process.connected) process.send?.({ kind, summary } satisfies WorkerMessage);
   };
-  const onProgress = (summary: Summary): void => report("progress", summary);
-  const summary = await runMany({ ...range, tier, clock, onProgress, signal: ended.signal }).catch(
+  const onProgress = (summary: SimulationSummary): void => report("progress", summary);
+  const summary = await runSeedBatch({ ...range, tier, clock, onProgress, signal: ended.signal }).catch(
     (error) => {
       // An open IPC channel would keep the worker alive, and the parent would wait forever.
       process.disconnect();

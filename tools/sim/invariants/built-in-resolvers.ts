@@ -13,18 +13,18 @@ import type { Clash, Contender, Verdict } from "../../../src/resolve/types.ts";
 import { checkVerdict } from "../../../src/resolve/verdict.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
-const RULE = "built-in resolvers pick the documented winner";
+const INVARIANT_NAME = "built-in resolvers pick the documented winner";
 
 /**
  * The built-in clash resolvers behave as documented. Whichever resolver the plan uses, all of them are run on every
  * clash, and on a copy with more contenders.
  */
 export class BuiltInResolversMatchDocs implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -43,7 +43,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
     const newest = pids.at(-1);
     if (oldest === undefined || second === undefined || newest === undefined) return;
     if (clash.contenders.some(({ pid }, index) => pid !== pids[index]))
-      this.#world.fail("a clash is shown oldest first", `${clash.name}: ${pids.join()}`);
+      this.#world.failInvariant("a clash is shown oldest first", `${clash.name}: ${pids.join()}`);
     this.#expectWinner("keepOldest", keepOldest, clash, oldest);
     this.#expectWinner("keepNewest", keepNewest, clash, newest);
     for (const best of pids) {
@@ -64,7 +64,8 @@ export class BuiltInResolversMatchDocs implements Invariant {
   /** The random resolvers always pick the same winner, even if the contenders are reordered or a loser is removed. */
   #checkRandomResolvers(clash: Clash, pids: readonly Pid[]): void {
     const { keep } = randomExit(clash);
-    if (keep === "none" || !pids.includes(keep)) this.#world.fail(RULE, `randomExit: ${keep}`);
+    if (keep === "none" || !pids.includes(keep))
+      this.#world.failInvariant(INVARIANT_NAME, `randomExit: ${keep}`);
     const { contenders } = clash;
     const others = contenders
       .filter(({ pid }) => pid !== keep)
@@ -89,7 +90,10 @@ export class BuiltInResolversMatchDocs implements Invariant {
   #expectVerdict(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
     for (const verdict of [resolver(clash), checkVerdict(resolver(clash), clash)]) {
       if (formatVerdict(verdict) !== formatVerdict(expected))
-        this.#world.fail(RULE, `${name}: ${formatVerdict(verdict)}, not ${formatVerdict(expected)}`);
+        this.#world.failInvariant(
+          INVARIANT_NAME,
+          `${name}: ${formatVerdict(verdict)}, not ${formatVerdict(expected)}`,
+        );
     }
   }
 }

@@ -3,7 +3,7 @@ import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 type ClashEvent = Extract<NameEvent, { kind: "clash" }>;
 
@@ -18,13 +18,13 @@ interface ReportedClash {
  * still holds the name.
  */
 export class WatchersSeeEachClashOnce implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #watchingSinceMs = new Map<SimNode, number>();
-  readonly #reported = new Map<SimNode, Set<string>>();
+  readonly #reportedClashes = new Map<SimNode, Set<string>>();
   /** The latest clash for each name whose winner still holds it, according to the winner's node. */
   readonly #currentWinners = new Map<string, ReportedClash>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -40,25 +40,28 @@ export class WatchersSeeEachClashOnce implements Invariant {
   }
 
   atQuiescence(): void {
-    const world: World = this.#world;
+    const world: SimulatedCluster = this.#world;
     for (const [name, { key, winner, atMs }] of this.#currentWinners) {
-      if (!world.present.some((node) => node.isRunning(winner))) continue;
-      for (const node of world.present) {
+      if (!world.presentNodes.some((node) => node.isRunning(winner))) continue;
+      for (const node of world.presentNodes) {
         if ((this.#watchingSinceMs.get(node) ?? Number.POSITIVE_INFINITY) > atMs) continue;
-        if (this.#reported.get(node)?.has(key) !== true)
-          world.fail("every watcher is notified of a clash", `${name}, which ${winner} won, on ${node.id}`);
+        if (this.#reportedClashes.get(node)?.has(key) !== true)
+          world.failInvariant(
+            "every watcher is notified of a clash",
+            `${name}, which ${winner} won, on ${node.id}`,
+          );
       }
     }
   }
 
   #onClash(node: SimNode, { name, contenders, verdict }: ClashEvent): void {
     const key = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
-    const reported = this.#reported.get(node) ?? new Set();
-    if (reported.has(key)) this.#world.fail("a clash is reported once", `${key}, on ${node.id}`);
-    this.#reported.set(node, reported.add(key));
+    const reported = this.#reportedClashes.get(node) ?? new Set();
+    if (reported.has(key)) this.#world.failInvariant("a clash is reported once", `${key}, on ${node.id}`);
+    this.#reportedClashes.set(node, reported.add(key));
     if (verdict.keep === "none") this.#currentWinners.delete(name);
     else if (nodeOfPid(verdict.keep) === node.id)
       this.#currentWinners.set(name, { key, winner: verdict.keep, atMs: this.#world.nowMs });
-    else this.#world.cover("a clash is reported on a node other than the winner's");
+    else this.#world.recordCoverage("a clash is reported on a node other than the winner's");
   }
 }

@@ -1,9 +1,9 @@
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
-interface Loser {
+interface ClashLoser {
   readonly node: SimNode;
   readonly name: string;
   readonly pid: string;
@@ -11,10 +11,10 @@ interface Loser {
 
 /** A process that loses its name in a clash is terminated or notified, unless the verdict says not to notify. */
 export class ClashLosersAreNotified implements Invariant {
-  readonly #world: World;
-  readonly #unnotified = new Map<string, Loser>();
+  readonly #world: SimulatedCluster;
+  readonly #unnotifiedLosers = new Map<string, ClashLoser>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -24,15 +24,15 @@ export class ClashLosersAreNotified implements Invariant {
     }
     for (const effect of effects) {
       if (effect.kind === "notify" && "name" in effect.notice)
-        this.#unnotified.delete(`${effect.notice.name} ${effect.pid}`);
-      else if (effect.kind === "exit") this.#forget(effect.pid);
+        this.#unnotifiedLosers.delete(`${effect.notice.name} ${effect.pid}`);
+      else if (effect.kind === "exit") this.#forgetLoser(effect.pid);
     }
   }
 
   atQuiescence(): void {
     const { resolver } = this.#world.plan;
     if (resolver === "none" || resolver === "moody") return;
-    for (const { node, name, pid } of this.#unnotified.values()) {
+    for (const { node, name, pid } of this.#unnotifiedLosers.values()) {
       const runs = [...node.processes].some(([one, end]) => one === pid && end === undefined);
       // The registration may have been rolled back before the clash was resolved.
       const wasCancelled = this.#world.requests.some(
@@ -48,7 +48,7 @@ export class ClashLosersAreNotified implements Invariant {
           "name" in command && command.name === name && (command.kind !== "register" || command.takeover),
       );
       if (node.isAlive && runs && !wasCancelled && !mayBeReleased)
-        this.#world.fail("a clash loser is notified", `${pid} has lost ${name}`);
+        this.#world.failInvariant("a clash loser is notified", `${pid} has lost ${name}`);
     }
   }
 
@@ -56,11 +56,13 @@ export class ClashLosersAreNotified implements Invariant {
     if (event.kind !== "registered" && event.kind !== "updated" && event.kind !== "unregistered") return;
     const { name, pid } = event.registration;
     if (event.registration.node !== node.id) return;
-    if (event.kind !== "unregistered") this.#unnotified.delete(`${name} ${pid}`);
-    else if (event.reason.kind === "nameClash") this.#unnotified.set(`${name} ${pid}`, { node, name, pid });
+    if (event.kind !== "unregistered") this.#unnotifiedLosers.delete(`${name} ${pid}`);
+    else if (event.reason.kind === "nameClash")
+      this.#unnotifiedLosers.set(`${name} ${pid}`, { node, name, pid });
   }
 
-  #forget(pid: string): void {
-    for (const [key, loser] of this.#unnotified) if (loser.pid === pid) this.#unnotified.delete(key);
+  #forgetLoser(pid: string): void {
+    for (const [key, loser] of this.#unnotifiedLosers)
+      if (loser.pid === pid) this.#unnotifiedLosers.delete(key);
   }
 }

@@ -1,13 +1,13 @@
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** After this long, a resolver that has not answered may have timed out. */
 const MIN_RESOLVER_TIMEOUT_MS = 4_000;
 
 /** After this long, a resolver's answer must be ignored, even on the node with the slowest clock. */
-const VERDICT_EXPIRY_MS = 5_800;
+const MAX_VERDICT_AGE_MS = 5_800;
 
 interface RunningResolver {
   readonly node: SimNode;
@@ -20,43 +20,54 @@ interface RunningResolver {
  * ignored.
  */
 export class OneResolverPerClash implements Invariant {
-  readonly #world: World;
-  readonly #open = new Map<string, RunningResolver>();
+  readonly #world: SimulatedCluster;
+  readonly #runningResolvers = new Map<string, RunningResolver>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") {
-      this.#resolved(node, this.#open.get(input.clash), effects);
-      this.#open.delete(input.clash);
+      this.#onResolverFinished(node, this.#runningResolvers.get(input.clash), effects);
+      this.#runningResolvers.delete(input.clash);
     }
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       const contenders = effect.details.contenders.map(({ pid, registeredAt }) => `${pid} ${registeredAt}`);
-      for (const other of this.#open.values()) this.#compare(effect.details.name, node, contenders, other);
-      this.#open.set(effect.clash, { node, contenders, sinceMs: this.#world.nowMs });
+      for (const other of this.#runningResolvers.values())
+        this.#checkResolverOverlap(effect.details.name, node, contenders, other);
+      this.#runningResolvers.set(effect.clash, { node, contenders, sinceMs: this.#world.nowMs });
     }
   }
 
   /** Checks that a late verdict has no effect: the clash was already resolved without it. */
-  #resolved(node: SimNode, running: RunningResolver | undefined, effects: readonly NodeEffect[]): void {
+  #onResolverFinished(
+    node: SimNode,
+    running: RunningResolver | undefined,
+    effects: readonly NodeEffect[],
+  ): void {
     const { disturbances, nowMs } = this.#world;
-    if (running === undefined || nowMs - running.sinceMs < VERDICT_EXPIRY_MS) return;
+    if (running === undefined || nowMs - running.sinceMs < MAX_VERDICT_AGE_MS) return;
     // A paused node reads the verdict before it notices that the timeout has expired.
     if (disturbances.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
-    this.#world.cover("a resolver answers too late");
+    this.#world.recordCoverage("a resolver answers too late");
     const visible = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
-    if (visible !== undefined) this.#world.fail("a late verdict is ignored", `${visible.kind} on ${node.id}`);
+    if (visible !== undefined)
+      this.#world.failInvariant("a late verdict is ignored", `${visible.kind} on ${node.id}`);
   }
 
-  #compare(name: string, node: SimNode, contenders: readonly string[], other: RunningResolver): void {
+  #checkResolverOverlap(
+    name: string,
+    node: SimNode,
+    contenders: readonly string[],
+    other: RunningResolver,
+  ): void {
     const { nowMs } = this.#world;
     if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > MIN_RESOLVER_TIMEOUT_MS) return;
     if (!contenders.some((one) => other.contenders.includes(one))) return;
     if (!this.#world.wasDisturbed(other.sinceMs, nowMs))
-      this.#world.fail(
+      this.#world.failInvariant(
         "a contender is in one running resolver at a time",
         `${name}: ${other.node.id} and ${node.id}`,
       );

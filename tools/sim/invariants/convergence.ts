@@ -2,60 +2,70 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import { EXTRA_SCOPES } from "../machine/operations.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { firstDifference } from "../map-difference.ts";
 
 /** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
 export class NodesConverge implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   atQuiescence(): void {
-    const nodes = this.#world.present;
+    const nodes = this.#world.presentNodes;
     for (const node of nodes) {
-      if (!node.isReady) this.#world.fail("every node joins", `${node.id} has not`);
+      if (!node.isReady) this.#world.failInvariant("every node joins", `${node.id} has not`);
     }
     const [first, ...others] = nodes;
     if (first === undefined) return;
     this.#checkMembership(nodes);
-    const [names, groups] = [namesOf(first), groupsOf(first)];
+    const [names, groups] = [snapshotNames(first), snapshotGroups(first)];
     for (const other of others) {
-      this.#expectEqual("all nodes agree on the names", first, names, other, namesOf(other));
-      this.#expectEqual("all nodes agree on the groups", first, groups, other, groupsOf(other));
+      this.#expectEqual("all nodes agree on the names", first, names, other, snapshotNames(other));
+      this.#expectEqual("all nodes agree on the groups", first, groups, other, snapshotGroups(other));
     }
-    for (const { name, pid } of first.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      if (!this.#isRunning(pid)) this.#world.fail("no dead process holds a name", `${name} by ${pid}`);
+    for (const { name, pid } of first.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
+      if (!this.#isRunning(pid))
+        this.#world.failInvariant("no dead process holds a name", `${name} by ${pid}`);
     }
     this.#checkGroupsMatchLocalMembers(nodes, groups);
     for (const scope of EXTRA_SCOPES.values()) this.#checkExtraScope(scope, nodes);
   }
 
   #checkExtraScope(scope: string, nodes: readonly SimNode[]): void {
-    const [first, ...others] = nodes.filter((node) => node.machine.groups(scope) !== undefined);
+    const [first, ...others] = nodes.filter((node) => node.stateMachine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
-    this.#world.cover("several nodes have an extra scope open");
-    const groups = groupsOf(first, scope);
+    this.#world.recordCoverage("several nodes have an extra scope open");
+    const groups = snapshotGroups(first, scope);
     for (const other of others)
-      this.#expectEqual("all nodes agree on extra scopes", first, groups, other, groupsOf(other, scope));
+      this.#expectEqual(
+        "all nodes agree on extra scopes",
+        first,
+        groups,
+        other,
+        snapshotGroups(other, scope),
+      );
   }
 
   #checkMembership(nodes: readonly SimNode[]): void {
     const ids = nodes.map(({ id }) => id).sort();
     for (const node of nodes) {
-      const views = node.machine.nodes();
+      const views = node.stateMachine.nodes();
       const seen = views.map(({ id, state }) => (state === "up" ? id : `${id} (${state})`)).sort();
       if (seen.join() !== ids.join())
-        this.#world.fail("all nodes find each other", `${node.id} sees ${seen.join()}, of ${ids.join()}`);
+        this.#world.failInvariant(
+          "all nodes find each other",
+          `${node.id} sees ${seen.join()}, of ${ids.join()}`,
+        );
       for (const { id, scopes } of views) {
         const open = this.#world
           .nodeOf(id)
-          ?.machine.nodes()
+          ?.stateMachine.nodes()
           .find((one) => one.id === id)?.scopes;
         if (open?.join() !== scopes.join())
-          this.#world.fail(
+          this.#world.failInvariant(
             "all nodes agree on each node's open scopes",
             `${id}, on ${node.id}: ${scopes.join()}`,
           );
@@ -73,11 +83,11 @@ export class NodesConverge implements Invariant {
     const differing = firstDifference(expected, found);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.fail(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
+    this.#world.failInvariant(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
   }
 
   #isRunning(pid: string): boolean {
-    return this.#world.present.some((node) =>
+    return this.#world.presentNodes.some((node) =>
       [...node.processes].some(([one, end]) => one === pid && end === undefined),
     );
   }
@@ -85,34 +95,34 @@ export class NodesConverge implements Invariant {
   #checkGroupsMatchLocalMembers(nodes: readonly SimNode[], seen: ReadonlyMap<string, string>): void {
     const truth = new Map<string, string>();
     for (const node of nodes) {
-      const reader = node.machine.groups(DEFAULT_SCOPE);
+      const reader = node.stateMachine.groups(DEFAULT_SCOPE);
       for (const group of reader?.list() ?? []) {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
           if (!this.#isRunning(pid))
-            this.#world.fail("no group contains a dead process", `${pid} in ${group}`);
+            this.#world.failInvariant("no group contains a dead process", `${pid} in ${group}`);
         }
       }
     }
     const differing = firstDifference(seen, truth);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.fail(
+    this.#world.failInvariant(
       "groups are the union of each node's local members",
       `${key}: ${left}, expected ${right}`,
     );
   }
 }
 
-function namesOf(node: SimNode): ReadonlyMap<string, string> {
-  const reader = node.machine.names(DEFAULT_SCOPE);
+function snapshotNames(node: SimNode): ReadonlyMap<string, string> {
+  const reader = node.stateMachine.names(DEFAULT_SCOPE);
   return new Map(
     [...(reader?.list() ?? [])].map(({ name, pid, revision, meta }) => [name, `${pid} ${revision} ${meta}`]),
   );
 }
 
-function groupsOf(node: SimNode, scope = DEFAULT_SCOPE): ReadonlyMap<string, string> {
-  const reader = node.machine.groups(scope);
+function snapshotGroups(node: SimNode, scope = DEFAULT_SCOPE): ReadonlyMap<string, string> {
+  const reader = node.stateMachine.groups(scope);
   return new Map(
     (reader?.list() ?? []).flatMap((group) =>
       (reader?.members(group) ?? []).map(

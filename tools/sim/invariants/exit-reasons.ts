@@ -4,28 +4,28 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Down } from "../../../src/monitor/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
-type LeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
+type GroupLeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
 /** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
 export class ExitReasonsAreAccurate implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isLossless: boolean;
   /** For each node, the cause with which it declared each peer down. */
-  readonly #causes = new Map<SimNode, Map<NodeId, string>>();
+  readonly #exitCauses = new Map<SimNode, Map<NodeId, string>>();
   /** The members that left a group explicitly, keyed by group and pid. */
-  readonly #leavers = new Set<string>();
+  readonly #leavingNodes = new Set<string>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "leave") for (const pid of input.pids) this.#leavers.add(`${input.group} ${pid}`);
+    if (input.kind === "leave") for (const pid of input.pids) this.#leavingNodes.add(`${input.group} ${pid}`);
     const gone: NodeId[] = [];
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent") continue;
@@ -48,10 +48,10 @@ export class ExitReasonsAreAccurate implements Invariant {
 
   #onNodeEvent(node: SimNode, event: NodeEvent): void {
     if (!("node" in event)) return;
-    let causes = this.#causes.get(node);
+    let causes = this.#exitCauses.get(node);
     if (causes === undefined) {
       causes = new Map();
-      this.#causes.set(node, causes);
+      this.#exitCauses.set(node, causes);
     }
     const { id } = event.node;
     if (event.kind !== "down") {
@@ -62,24 +62,24 @@ export class ExitReasonsAreAccurate implements Invariant {
     causes.set(id, cause);
     const peer = this.#world.nodeOf(id);
     if (cause === "left" && peer?.isAlive === true)
-      this.#world.fail("exit reasons are accurate", `${id} has left, says ${node.id}, and it runs`);
+      this.#world.failInvariant("exit reasons are accurate", `${id} has left, says ${node.id}, and it runs`);
     // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
     if (cause !== "left" && cause !== "replaced" && this.#isLossless && peer?.isLeaving === true)
-      this.#world.fail("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
+      this.#world.failInvariant("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
   }
 
   #onDown(node: SimNode, { pid, node: owner, reason }: Down): void {
     if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason, "down");
     else if (pid !== undefined && reason.kind === "noSuchProcess") {
       // `noSuchProcess` is wrong if the process's node is up, because the real exit reason was available.
-      if (node.machine.isUp(owner)) this.#failWrongReason(node, `down of ${pid}`, reason);
+      if (node.stateMachine.isUp(owner)) this.#failWrongReason(node, `down of ${pid}`, reason);
     } else if (pid !== undefined) this.#checkExitReason(node, "down", pid, reason);
   }
 
   #onLeft(
     node: SimNode,
     input: NodeInput,
-    { group, member, reason }: LeftEvent,
+    { group, member, reason }: GroupLeftEvent,
     gone: readonly NodeId[],
   ): void {
     const { pid } = member;
@@ -91,7 +91,9 @@ export class ExitReasonsAreAccurate implements Invariant {
     // A member that is missing from a snapshot is reported as released, because the real reason is lost.
     const mayBeUnknown = !this.#isLossless && member.node !== node.id;
     const isTrue =
-      member.node === node.id ? input.kind === "leave" : mayBeUnknown || this.#leavers.has(`${group} ${pid}`);
+      member.node === node.id
+        ? input.kind === "leave"
+        : mayBeUnknown || this.#leavingNodes.has(`${group} ${pid}`);
     if (!isTrue || gone.includes(member.node)) this.#failWrongReason(node, subject, reason);
   }
 
@@ -107,7 +109,7 @@ export class ExitReasonsAreAccurate implements Invariant {
 
   #onNodeDown(node: SimNode, owner: NodeId, reason: ExitReason, subject: string): void {
     if (reason.kind !== "nodeDown") return;
-    const known = this.#causes.get(node)?.get(owner);
+    const known = this.#exitCauses.get(node)?.get(owner);
     if (reason.node !== owner || (known !== undefined && reason.cause !== known))
       this.#failWrongReason(node, `${subject} of ${owner}, which is ${known}`, {
         kind: `${reason.node} ${reason.cause}`,
@@ -115,6 +117,6 @@ export class ExitReasonsAreAccurate implements Invariant {
   }
 
   #failWrongReason(node: SimNode, subject: string, { kind }: { readonly kind: string }): never {
-    this.#world.fail("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
+    this.#world.failInvariant("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
   }
 }

@@ -1,27 +1,28 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Invariant } from "../invariant.ts";
 import type { TrackedRequest } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A registration that failed or was cancelled does not end up holding the name. */
 export class FailedRegistrationsAreUndone implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   atQuiescence(): void {
-    const [first] = this.#world.present;
-    for (const { name, pid } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? []) {
+    const [first] = this.#world.presentNodes;
+    for (const { name, pid } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
       const wanted = this.#world.requests.filter(
         ({ command }) =>
           (command.kind === "register" && command.name === name && command.pid === pid) ||
           (command.kind === "transfer" && command.name === name && command.to === pid),
       );
-      if (wanted.length === 0) this.#world.fail("every registration was requested", `${name} of ${pid}`);
+      if (wanted.length === 0)
+        this.#world.failInvariant("every registration was requested", `${name} of ${pid}`);
       if (wanted.every(hasFailed))
-        this.#world.fail("a cancelled registration is rolled back", `${name} of ${pid}`);
+        this.#world.failInvariant("a cancelled registration is rolled back", `${name} of ${pid}`);
     }
   }
 }

@@ -5,37 +5,37 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode, TrackedRequest } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
-type LeftEvent = Extract<GroupEvent, { kind: "left" }>;
+type GroupLeftEvent = Extract<GroupEvent, { kind: "left" }>;
 type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
 
-const RULE = "no false leave or release is reported";
+const INVARIANT_NAME = "no false leave or release is reported";
 
 /**
  * No node reports more leaves than a member really made, or the release of a name that is still held. This also holds
  * for a node that catches up from a snapshot.
  */
 export class NoFalseLeaveEvents implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   /** How many leaves and releases each process's own node reported, keyed by group or name, and pid. */
   readonly #actualLeaves = new Map<string, number>();
   /** When each holder's own node reported it as registered. */
   readonly #heldSinceMs = new Map<string, number>();
   readonly #reportedLeaves = new Map<SimNode, Map<string, number>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#onLeft(node, effect.event);
-      else if (effect.kind === "nameEvent") this.#onName(node, effect.event);
+      else if (effect.kind === "nameEvent") this.#onNameEvent(node, effect.event);
     }
   }
 
-  #onLeft(node: SimNode, { group, member, reason }: LeftEvent): void {
+  #onLeft(node: SimNode, { group, member, reason }: GroupLeftEvent): void {
     const key = `${group} ${member.pid}`;
     const actualLeaves = this.#actualLeaves.get(key) ?? 0;
     if (member.node === node.id) {
@@ -43,11 +43,12 @@ export class NoFalseLeaveEvents implements Invariant {
       return;
     }
     if (reason.kind !== "released") return;
-    const times = this.#countReport(node, key);
-    if (times > actualLeaves) this.#world.fail(RULE, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
+    const times = this.#countReportedLeave(node, key);
+    if (times > actualLeaves)
+      this.#world.failInvariant(INVARIANT_NAME, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
   }
 
-  #onName(node: SimNode, event: NameEvent): void {
+  #onNameEvent(node: SimNode, event: NameEvent): void {
     if (event.kind === "unregistered") this.#onUnregistered(node, event);
     if (event.kind !== "registered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
@@ -66,7 +67,7 @@ export class NoFalseLeaveEvents implements Invariant {
     }
     if (reason.kind !== "released") return;
     const sinceMs = this.#heldSinceMs.get(key) ?? 0;
-    const holder = this.#world.nodeOf(owner)?.machine.names(DEFAULT_SCOPE)?.whereis(name);
+    const holder = this.#world.nodeOf(owner)?.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
     // During a clash, even a holder's own node may hide the holder, and so not report its release.
     const hasClashed = this.#world.resolverCalls.some(
@@ -74,8 +75,8 @@ export class NoFalseLeaveEvents implements Invariant {
         atMs >= sinceMs && clash.name === name && clash.contenders.some((each) => each.pid === pid),
     );
     if (hasClashed || this.#wasReleasedByAnother(name, pid, sinceMs)) return;
-    if (this.#countReport(node, key) > (this.#actualLeaves.get(key) ?? 0))
-      this.#world.fail(RULE, `${name} of ${pid}, on ${node.id}`);
+    if (this.#countReportedLeave(node, key) > (this.#actualLeaves.get(key) ?? 0))
+      this.#world.failInvariant(INVARIANT_NAME, `${name} of ${pid}, on ${node.id}`);
   }
 
   /**
@@ -102,7 +103,7 @@ export class NoFalseLeaveEvents implements Invariant {
   }
 
   /** Counts a leave event on this node, and returns the new count for the key. */
-  #countReport(node: SimNode, key: string): number {
+  #countReportedLeave(node: SimNode, key: string): number {
     const reportedLeaves = this.#reportedLeaves.get(node) ?? new Map<string, number>();
     this.#reportedLeaves.set(node, reportedLeaves);
     const times = (reportedLeaves.get(key) ?? 0) + 1;

@@ -2,27 +2,27 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A name's metadata is always a value that a registration or an update of that name supplied. */
 export class NameMetadataMatchesWrites implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   /** All metadata values that registrations and updates supplied, keyed by name. */
   readonly #suppliedMetas = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
   readonly #revisionsAtUnregister = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
-  readonly #updated = new Set<string>();
+  readonly #updatedRevisions = new Set<string>();
   /** The metadata of each revision. */
   readonly #metas = new Map<string, unknown>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "register" || input.kind === "updateName")
-      this.#recordSupplied(input.name, input.meta.get());
+      this.#recordSuppliedMeta(input.name, input.meta.get());
     for (const effect of effects) {
       if (effect.kind === "answer") this.#onAnswer(node, effect);
       if (effect.kind === "nameEvent" && "registration" in effect.event)
@@ -33,8 +33,8 @@ export class NameMetadataMatchesWrites implements Invariant {
 
   atQuiescence(): void {
     // Checking one node is enough: another invariant checks that all nodes agree.
-    const [first] = this.#world.present;
-    for (const { name, meta } of first?.machine.names(DEFAULT_SCOPE)?.list() ?? [])
+    const [first] = this.#world.presentNodes;
+    for (const { name, meta } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
       this.#checkMetadata(name, meta);
   }
 
@@ -45,19 +45,22 @@ export class NameMetadataMatchesWrites implements Invariant {
       // The reply to a transfer has no metadata if the name moved on before the reply was sent.
       if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
       if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
-        this.#world.fail("a successful update is applied", `${name} still has ${meta}, on ${node.id}`);
+        this.#world.failInvariant(
+          "a successful update is applied",
+          `${name} still has ${meta}, on ${node.id}`,
+        );
       // An update to the same value writes nothing. If its reply is late, it may carry the revision of another update.
       const isWritten =
         command?.kind === "updateName" && command.meta.get() !== this.#metas.get(command.revision);
       if (isWritten && command.revision !== revision) {
-        if (this.#updated.has(command.revision))
-          this.#world.fail("only one update per revision succeeds", `${name}, ${command.revision}`);
-        this.#updated.add(command.revision);
+        if (this.#updatedRevisions.has(command.revision))
+          this.#world.failInvariant("only one update per revision succeeds", `${name}, ${command.revision}`);
+        this.#updatedRevisions.add(command.revision);
       }
     } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
-      const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(command.name);
+      const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (shown !== undefined && shown.revision === this.#revisionsAtUnregister.get(`${node.id} ${request}`))
-        this.#world.fail(
+        this.#world.failInvariant(
           "an unregistered name is gone for its caller",
           `${command.name} of ${shown.pid}, on ${node.id}`,
         );
@@ -66,11 +69,11 @@ export class NameMetadataMatchesWrites implements Invariant {
 
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
   #recordRevision(node: SimNode, request: number, name: string): void {
-    const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name);
+    const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined) this.#revisionsAtUnregister.set(`${node.id} ${request}`, shown.revision);
   }
 
-  #recordSupplied(name: string, meta: unknown): void {
+  #recordSuppliedMeta(name: string, meta: unknown): void {
     const suppliedMetas = this.#suppliedMetas.get(name);
     if (suppliedMetas === undefined) this.#suppliedMetas.set(name, new Set([meta]));
     else suppliedMetas.add(meta);
@@ -78,6 +81,6 @@ export class NameMetadataMatchesWrites implements Invariant {
 
   #checkMetadata(name: string, meta: unknown): void {
     if (this.#suppliedMetas.get(name)?.has(meta) !== true)
-      this.#world.fail("a name has metadata that a caller supplied", `${name} has ${meta}`);
+      this.#world.failInvariant("a name has metadata that a caller supplied", `${name} has ${meta}`);
   }
 }

@@ -4,17 +4,17 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** The maximum replication lag when no messages are lost. */
-const MAX_LAG_MS = 1_000;
+const MAX_REPLICATION_LAG_MS = 1_000;
 
 interface ReportedNames {
   /** The last revision of each registration that this node reported as unregistered. */
   readonly ended: Map<string, number>;
   /** Every registration that this node has reported. */
-  readonly shown: Set<string>;
+  readonly visibleNames: Set<string>;
   /** When each name last changed on this node. */
   readonly changedAtMs: Map<string, number>;
 }
@@ -24,11 +24,11 @@ interface ReportedNames {
  * registrations.
  */
 export class NameEventsAreConsistent implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isLossless: boolean;
-  readonly #seen = new Map<SimNode, ReportedNames>();
+  readonly #reportedNamesByNode = new Map<SimNode, ReportedNames>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
@@ -45,15 +45,15 @@ export class NameEventsAreConsistent implements Invariant {
         this.#onRegistered(node, effect.request, effect.answer.registration);
     }
     for (const owner of owners) {
-      if (!node.machine.isUp(owner))
-        this.#world.fail("only nodes that are up own names or members", `${owner} on ${node.id}`);
+      if (!node.stateMachine.isUp(owner))
+        this.#world.failInvariant("only nodes that are up own names or members", `${owner} on ${node.id}`);
     }
   }
 
   #onEvent(node: SimNode, event: NameEvent, owners: Set<NodeId>): void {
     if (event.kind !== "registered" && event.kind !== "unregistered" && event.kind !== "updated") return;
     const { name, pid, node: owner, revision } = event.registration;
-    const seen = this.#stateOf(node);
+    const seen = this.#reportedNamesOf(node);
     seen.changedAtMs.set(name, this.#world.nowMs);
     const key = `${name} ${owner}`;
     const sequence = Number(revision.slice(revision.lastIndexOf(":") + 1));
@@ -62,10 +62,13 @@ export class NameEventsAreConsistent implements Invariant {
       return;
     }
     owners.add(owner);
-    seen.shown.add(`${name} ${pid}`);
+    seen.visibleNames.add(`${name} ${pid}`);
     // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
     if (this.#isLossless && sequence <= (seen.ended.get(key) ?? 0) && !this.#hasNodeJustExited())
-      this.#world.fail("an ended registration does not reappear", `${name} of ${pid}, on ${node.id}`);
+      this.#world.failInvariant(
+        "an ended registration does not reappear",
+        `${name} of ${pid}, on ${node.id}`,
+      );
   }
 
   /** After a successful registration, the caller's node shows the name, or has shown it and seen it end. */
@@ -79,18 +82,18 @@ export class NameEventsAreConsistent implements Invariant {
     const owner = nodeOfPid(tracked.command.pid);
     if (this.#world.nodeOf(owner)?.isRunning(tracked.command.pid) !== true) return;
     // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
-    if (owner === node.id || !node.machine.isUp(owner)) return;
+    if (owner === node.id || !node.stateMachine.isUp(owner)) return;
     // The name may have been released or handed over before the registration replicated to this node.
     if (!this.#isOnlyRegistered(name)) return;
     // The registration may have lost a clash on another node before it replicated to this node.
     if (this.#world.resolverCalls.some(({ clash }) => clash.name === name)) return;
-    const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
+    const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
     // After a partition, the registration may lose a clash before the caller gets the reply.
     if (shown === pid || (shown !== undefined && !this.#isLossless)) return;
-    const seen = this.#stateOf(node);
+    const seen = this.#reportedNamesOf(node);
     const changedAtMs = seen.changedAtMs.get(name) ?? Number.NEGATIVE_INFINITY;
-    if (!seen.shown.has(`${name} ${pid}`) && changedAtMs < tracked.askedAtMs)
-      this.#world.fail("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
+    if (!seen.visibleNames.has(`${name} ${pid}`) && changedAtMs < tracked.askedAtMs)
+      this.#world.failInvariant("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
   }
 
   #isOnlyRegistered(name: string): boolean {
@@ -105,15 +108,15 @@ export class NameEventsAreConsistent implements Invariant {
    * former holder then shows that holder again until it catches up.
    */
   #hasNodeJustExited(): boolean {
-    const sinceMs = this.#world.nowMs - MAX_LAG_MS;
+    const sinceMs = this.#world.nowMs - MAX_REPLICATION_LAG_MS;
     return this.#world.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
   }
 
-  #stateOf(node: SimNode): ReportedNames {
-    let seen = this.#seen.get(node);
+  #reportedNamesOf(node: SimNode): ReportedNames {
+    let seen = this.#reportedNamesByNode.get(node);
     if (seen === undefined) {
-      seen = { ended: new Map(), shown: new Set(), changedAtMs: new Map() };
-      this.#seen.set(node, seen);
+      seen = { ended: new Map(), visibleNames: new Set(), changedAtMs: new Map() };
+      this.#reportedNamesByNode.set(node, seen);
     }
     return seen;
   }

@@ -3,7 +3,7 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
 const FASTEST_CLOCK_FACTOR = 0.9;
@@ -18,16 +18,16 @@ interface PeerState {
  * that are down.
  */
 export class NodeDownWaitsForTimeout implements Invariant {
-  readonly #world: World;
-  readonly #known = new Map<SimNode, Map<NodeId, PeerState>>();
+  readonly #world: SimulatedCluster;
+  readonly #peerStatesByNode = new Map<SimNode, Map<NodeId, PeerState>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const { nowMs } = this.#world;
-    if (input.kind === "frame") this.#stateOf(node, input.from).heardAtMs = nowMs;
+    if (input.kind === "frame") this.#peerStatesOf(node, input.from).heardAtMs = nowMs;
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "down") this.#onDown(node, effect.down.reason);
@@ -36,14 +36,17 @@ export class NodeDownWaitsForTimeout implements Invariant {
 
   #onEvent(node: SimNode, event: Extract<NodeEffect, { kind: "nodeEvent" }>["event"]): void {
     if (event.kind === "up") {
-      const known = this.#stateOf(node, event.node.id);
+      const known = this.#peerStatesOf(node, event.node.id);
       known.heardAtMs = this.#world.nowMs;
       if (known.hasLeft)
-        this.#world.fail("a node that has left does not come up again", `${event.node.id} on ${node.id}`);
+        this.#world.failInvariant(
+          "a node that has left does not come up again",
+          `${event.node.id} on ${node.id}`,
+        );
     }
     if (event.kind !== "down" || event.reason.kind !== "nodeDown") return;
     const { cause } = event.reason;
-    const known = this.#stateOf(node, event.node.id);
+    const known = this.#peerStatesOf(node, event.node.id);
     if (cause === "left") known.hasLeft = true;
     const timeoutMs =
       cause === "silent"
@@ -54,23 +57,23 @@ export class NodeDownWaitsForTimeout implements Invariant {
     const silentMs = this.#world.nowMs - known.heardAtMs;
     if (silentMs < timeoutMs * FASTEST_CLOCK_FACTOR) {
       const detail = `${event.node.id} by ${node.id}: ${cause} for ${silentMs.toFixed(1)} ms`;
-      this.#world.fail("a node is declared down only after its timeout", detail);
+      this.#world.failInvariant("a node is declared down only after its timeout", detail);
     }
   }
 
   #onDown(node: SimNode, reason: Extract<NodeEffect, { kind: "down" }>["down"]["reason"]): void {
-    if (reason.kind === "nodeDown" && node.machine.isUp(reason.node))
-      this.#world.fail(
+    if (reason.kind === "nodeDown" && node.stateMachine.isUp(reason.node))
+      this.#world.failInvariant(
         "monitors report nodeDown only for nodes that are down",
         `${reason.node} on ${node.id}`,
       );
   }
 
-  #stateOf(node: SimNode, peer: NodeId): PeerState {
-    let all = this.#known.get(node);
+  #peerStatesOf(node: SimNode, peer: NodeId): PeerState {
+    let all = this.#peerStatesByNode.get(node);
     if (all === undefined) {
       all = new Map();
-      this.#known.set(node, all);
+      this.#peerStatesByNode.set(node, all);
     }
     let known = all.get(peer);
     if (known === undefined) {

@@ -1,5 +1,5 @@
 import type { Invariant } from "../invariant.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 
@@ -8,33 +8,36 @@ const REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as
 
 /** At quiescence, every request is answered and no work is unfinished. Without message loss, no repair has run. */
 export class NoWorkLeftAtQuiescence implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   atQuiescence(): void {
-    const world: World = this.#world;
+    const world: SimulatedCluster = this.#world;
     for (const tracked of world.requests) {
       if (tracked.answer === undefined && tracked.node.isAlive)
-        world.fail("every request is answered", `${JSON.stringify(tracked.command)} of ${tracked.node.id}`);
+        world.failInvariant(
+          "every request is answered",
+          `${JSON.stringify(tracked.command)} of ${tracked.node.id}`,
+        );
     }
     const lossFree = isLosslessPlan(world.plan);
-    for (const node of world.present) {
+    for (const node of world.presentNodes) {
       const { counters } = node;
       const [left] = listUnfinishedWork(counters);
-      if (left !== undefined) world.fail("no work is left unfinished", `${left} on ${node.id}`);
+      if (left !== undefined) world.failInvariant("no work is left unfinished", `${left} on ${node.id}`);
       for (const counter of REPAIR_COUNTERS) {
         if ((counters[counter] ?? 0) === 0) continue;
         if (lossFree)
-          world.fail(
+          world.failInvariant(
             "no repair runs without message loss",
             `${counter} is ${counters[counter]} on ${node.id}`,
           );
-        world.cover(`repaired: ${counter}`);
+        world.recordCoverage(`repaired: ${counter}`);
       }
-      if ((counters["tables.snapshots"] ?? 0) > 0) world.cover("a snapshot was taken");
+      if ((counters["tables.snapshots"] ?? 0) > 0) world.recordCoverage("a snapshot was taken");
     }
   }
 }

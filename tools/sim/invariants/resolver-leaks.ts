@@ -2,22 +2,22 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A clash resolver that was passed to `register` is dropped when its registration ends. */
 export class ResolversDoNotLeak implements Invariant {
-  readonly #world: World;
-  readonly #forgotten = new Map<SimNode, Set<number>>();
+  readonly #world: SimulatedCluster;
+  readonly #forgottenResolvers = new Map<SimNode, Set<number>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "forgetResolver") continue;
-      const forgotten = this.#forgotten.get(node) ?? new Set();
-      this.#forgotten.set(node, forgotten.add(effect.resolver));
+      const forgotten = this.#forgottenResolvers.get(node) ?? new Set();
+      this.#forgottenResolvers.set(node, forgotten.add(effect.resolver));
     }
   }
 
@@ -25,10 +25,11 @@ export class ResolversDoNotLeak implements Invariant {
     const kept = new Set<string>();
     for (const { node, command } of this.#world.requests) {
       if (command.kind !== "register" || command.resolver === 0 || !node.isAlive) continue;
-      if (this.#forgotten.get(node)?.has(command.resolver) === true) continue;
+      if (this.#forgottenResolvers.get(node)?.has(command.resolver) === true) continue;
       const key = `${command.name} on ${node.id}`;
-      const isHeld = node.machine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
-      if (!isHeld || kept.has(key)) this.#world.fail("a resolver is forgotten with its registration", key);
+      const isHeld = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
+      if (!isHeld || kept.has(key))
+        this.#world.failInvariant("a resolver is forgotten with its registration", key);
       kept.add(key);
     }
   }

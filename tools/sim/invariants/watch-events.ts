@@ -5,12 +5,12 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
-const RULE = "watch events match the tables";
+const INVARIANT_NAME = "watch events match the tables";
 
 /** The state that a watcher builds from its events. */
-interface View {
+interface TablesBuiltFromEvents {
   readonly names: Map<string, Registration>;
   /** Keyed by group and pid. */
   readonly members: Map<string, Member>;
@@ -18,16 +18,16 @@ interface View {
 
 /** Applying all watch events in order reproduces the node's tables, and no event is a duplicate. */
 export class WatchEventsMatchTables implements Invariant {
-  readonly #world: World;
-  readonly #views = new Map<SimNode, View>();
+  readonly #world: SimulatedCluster;
+  readonly #eventTablesByNode = new Map<SimNode, TablesBuiltFromEvents>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "watching") this.#begin(node);
-    const view = this.#views.get(node);
+    if (input.kind === "watching") this.#startWatching(node);
+    const view = this.#eventTablesByNode.get(node);
     if (view === undefined) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onNameEvent(node, view, effect.event);
@@ -36,78 +36,81 @@ export class WatchEventsMatchTables implements Invariant {
   }
 
   atQuiescence(): void {
-    for (const node of this.#world.present) {
-      const view = this.#views.get(node);
-      if (view !== undefined) this.#compare(node, view);
+    for (const node of this.#world.presentNodes) {
+      const view = this.#eventTablesByNode.get(node);
+      if (view !== undefined) this.#compareWithTables(node, view);
     }
   }
 
-  #begin(node: SimNode): void {
-    const view: View = { names: new Map(), members: new Map() };
-    this.#views.set(node, view);
-    for (const registration of node.machine.names(DEFAULT_SCOPE)?.list() ?? [])
+  #startWatching(node: SimNode): void {
+    const view: TablesBuiltFromEvents = { names: new Map(), members: new Map() };
+    this.#eventTablesByNode.set(node, view);
+    for (const registration of node.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
       view.names.set(registration.name, registration);
-    for (const [group, members] of node.machine.groups(DEFAULT_SCOPE)?.snapshot() ?? [])
+    for (const [group, members] of node.stateMachine.groups(DEFAULT_SCOPE)?.snapshot() ?? [])
       for (const member of members) view.members.set(`${group} ${member.pid}`, member);
   }
 
-  #onNameEvent(node: SimNode, { names }: View, event: NameEvent): void {
+  #onNameEvent(node: SimNode, { names }: TablesBuiltFromEvents, event: NameEvent): void {
     if (event.kind !== "registered" && event.kind !== "updated" && event.kind !== "unregistered") return;
     const { name, pid } = event.registration;
     const before = names.get(name)?.pid;
     const expected = event.kind === "registered" ? undefined : pid;
     if (before !== expected)
-      this.#world.fail(RULE, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
+      this.#world.failInvariant(INVARIANT_NAME, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
     if (event.kind === "updated" && names.get(name)?.meta === event.registration.meta)
-      this.#world.fail(RULE, `${name} updated on ${node.id}: nothing of it has changed`);
+      this.#world.failInvariant(INVARIANT_NAME, `${name} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "unregistered") names.delete(name);
     else names.set(name, event.registration);
   }
 
-  #onGroupEvent(node: SimNode, { members }: View, event: GroupEvent): void {
+  #onGroupEvent(node: SimNode, { members }: TablesBuiltFromEvents, event: GroupEvent): void {
     if (event.kind !== "joined" && event.kind !== "updated" && event.kind !== "left") return;
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
-      this.#world.fail(
-        RULE,
+      this.#world.failInvariant(
+        INVARIANT_NAME,
         `${key} ${event.kind} on ${node.id}: a duplicate event, or one for an unknown member`,
       );
     const known = members.get(key);
     if (event.kind === "updated" && known?.joins === event.member.joins && known.meta === event.member.meta)
-      this.#world.fail(RULE, `${key} updated on ${node.id}: nothing of it has changed`);
+      this.#world.failInvariant(INVARIANT_NAME, `${key} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "left") members.delete(key);
     else members.set(key, event.member);
   }
 
-  #compare(node: SimNode, view: View): void {
-    const world: World = this.#world;
-    const names = node.machine.names(DEFAULT_SCOPE);
+  #compareWithTables(node: SimNode, view: TablesBuiltFromEvents): void {
+    const world: SimulatedCluster = this.#world;
+    const names = node.stateMachine.names(DEFAULT_SCOPE);
     let shown = 0;
     for (const { name, pid, meta } of names?.list() ?? []) {
       shown += 1;
       const reported = view.names.get(name);
       if (reported?.pid !== pid || reported.meta !== meta)
-        world.fail(
-          RULE,
+        world.failInvariant(
+          INVARIANT_NAME,
           `${name} is ${pid} with ${meta} on ${node.id}, but events give ${reported?.pid} with ${reported?.meta}`,
         );
     }
     if (shown !== view.names.size)
-      world.fail(RULE, `${shown} names on ${node.id}, but events give ${view.names.size}`);
-    const groups = node.machine.groups(DEFAULT_SCOPE);
+      world.failInvariant(INVARIANT_NAME, `${shown} names on ${node.id}, but events give ${view.names.size}`);
+    const groups = node.stateMachine.groups(DEFAULT_SCOPE);
     shown = 0;
     for (const group of groups?.list() ?? []) {
       for (const { pid, joins, meta } of groups?.members(group) ?? []) {
         shown += 1;
         const reported = view.members.get(`${group} ${pid}`);
         if (reported?.joins !== joins || reported.meta !== meta)
-          world.fail(
-            RULE,
+          world.failInvariant(
+            INVARIANT_NAME,
             `${pid} in ${group}: ${joins}, ${meta} on ${node.id}, but events give ${reported?.joins}, ${reported?.meta}`,
           );
       }
     }
     if (shown !== view.members.size)
-      world.fail(RULE, `${shown} members on ${node.id}, but events give ${view.members.size}`);
+      world.failInvariant(
+        INVARIANT_NAME,
+        `${shown} members on ${node.id}, but events give ${view.members.size}`,
+      );
   }
 }

@@ -1,31 +1,31 @@
 import type { DiagramLegend } from "../diagram.ts";
-import type { Lanes } from "../diagram-lanes.ts";
-import type { LaneState, TraceLine } from "../machine/trace-lines.ts";
+import type { DiagramLanes } from "../diagram-lanes.ts";
+import type { DiagramLaneState, TraceLine } from "../machine/trace-lines.ts";
 import type { LeasePlan } from "./plan.ts";
 import { laneTitle } from "./trace-lines.ts";
 
-const LIFECYCLE_KINDS = ["fault", "start", "standstill", "warning"];
+const LIFECYCLE_EVENT_KINDS = ["fault", "start", "standstill", "warning"];
 /** These events are shown only after time 0, to hide the servers' initial setup. */
 const LIFECYCLE_KINDS_AFTER_SETUP = ["connection", "server"];
 
 /** Derives the state of each diagram lane from the trace lines. */
-class TraceLanes implements Lanes {
-  readonly #changes: readonly {
+class LeaseDiagramLanes implements DiagramLanes {
+  readonly #laneStateChanges: readonly {
     readonly laneIndex: number;
     readonly atMs: number;
-    readonly state: LaneState;
+    readonly state: DiagramLaneState;
   }[];
 
   constructor(lines: readonly TraceLine[]) {
-    this.#changes = lines.flatMap(({ laneIndex, atMs, lane }) =>
+    this.#laneStateChanges = lines.flatMap(({ laneIndex, atMs, lane }) =>
       lane === undefined ? [] : [{ laneIndex, atMs, state: lane }],
     );
   }
 
-  stateAt(laneIndex: number, atMs: number): LaneState {
+  stateAt(laneIndex: number, atMs: number): DiagramLaneState {
     return (
-      this.#changes.findLast((change) => change.laneIndex === laneIndex && change.atMs <= atMs)?.state ??
-      "absent"
+      this.#laneStateChanges.findLast((change) => change.laneIndex === laneIndex && change.atMs <= atMs)
+        ?.state ?? "absent"
     );
   }
 }
@@ -33,9 +33,9 @@ class TraceLanes implements Lanes {
 /** The diagram has a lane for each node and each lease server. A server's lane is `┊` during its guard period. */
 export const LEASE_DIAGRAM_LEGEND: DiagramLegend<LeasePlan> = {
   laneTitle,
-  lanesOf: (lines) => new TraceLanes(lines),
+  lanesOf: (lines) => new LeaseDiagramLanes(lines),
   isLifecycleEvent: ({ kind, text, atMs }) =>
-    LIFECYCLE_KINDS.includes(kind) ||
+    LIFECYCLE_EVENT_KINDS.includes(kind) ||
     (atMs >= 0 && LIFECYCLE_KINDS_AFTER_SETUP.includes(kind)) ||
     (atMs >= 0 && text.startsWith("recover")) ||
     text === "stale" ||

@@ -1,6 +1,6 @@
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeasePlan } from "./plan.ts";
-import { describeLeaseFault, laneOfFault, laneOfServer } from "./trace-lines.ts";
+import { describeLeaseFault, diagramLaneOfFault, diagramLaneOfServer } from "./trace-lines.ts";
 import type { LeaseWorld } from "./world.ts";
 
 type ServerFault = Extract<LeaseFault, { readonly kind: "restart" | "serverPause" | "serverStep" }>;
@@ -30,7 +30,7 @@ export class LeaseFaultInjector {
 
   inject(fault: LeaseFault): void {
     this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-    this.#world.traceWriter?.line(laneOfFault(fault), "fault", describeLeaseFault(fault));
+    this.#world.traceWriter?.traceLine(diagramLaneOfFault(fault), "fault", describeLeaseFault(fault));
     if (!("node" in fault)) {
       this.#injectServerFault(fault);
       return;
@@ -52,8 +52,8 @@ export class LeaseFaultInjector {
         node.rescheduleTimer();
       }
       for (const server of world.servers.keys()) {
-        Object.assign(world.link(node, server), { dropsReplies: false, extraDelayMs: 0 });
-        world.heal(node, server);
+        Object.assign(world.linkBetween(node, server), { isDroppingReplies: false, extraDelayMs: 0 });
+        world.healLink(node, server);
       }
       for (const other of world.nodes) world.setPeersBlocked(node, other, false);
     }
@@ -73,12 +73,12 @@ export class LeaseFaultInjector {
         world.effective.add(fault.kind);
         this.#options.cover(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
-        else world.restart(fault.server, fault.data);
+        else world.restartServer(fault.server, fault.data);
         return;
       case "serverPause":
         server.pause();
         this.#whenFaultEnds(fault, () => server.resume());
-        this.#tracePause(laneOfServer(fault.server), fault);
+        this.#tracePause(diagramLaneOfServer(fault.server), fault);
         return;
       case "serverStep":
         server.step(fault.byMs);
@@ -96,16 +96,16 @@ export class LeaseFaultInjector {
   #injectLinkFault(node: SimLeaseNode, fault: LinkFault): void {
     const world = this.#world;
     const { forMs, server } = fault;
-    const link = world.link(node, server);
+    const link = world.linkBetween(node, server);
     switch (fault.kind) {
       case "cut":
-        world.cut(node, server, forMs / 3);
-        this.#whenFaultEnds(fault, () => world.heal(node, server));
+        world.cutLink(node, server, forMs / 3);
+        this.#whenFaultEnds(fault, () => world.healLink(node, server));
         return;
       case "mute":
-        link.dropsReplies = true;
+        link.isDroppingReplies = true;
         this.#whenFaultEnds(fault, () => {
-          link.dropsReplies = false;
+          link.isDroppingReplies = false;
         });
         return;
       case "late": {
@@ -141,7 +141,7 @@ export class LeaseFaultInjector {
       case "crash": {
         this.#options.crash(node);
         const next = world.start(node.nodeIndex);
-        world.traceWriter?.started(next);
+        world.traceWriter?.traceNodeStart(next);
         return;
       }
       case "suspend":
@@ -159,7 +159,7 @@ export class LeaseFaultInjector {
       case "step":
         // Let the node read its clock now: it could not detect a wall-clock step that a later suspend cancels out.
         if (!node.isSuspended) node.clock.stepWall(fault.byMs);
-        node.machine.quorum(node.now());
+        node.stateMachine.quorum(node.now());
         if (!node.isSuspended && fault.byMs !== 0) world.effective.add(fault.kind);
         return;
       case "drift":
@@ -172,7 +172,7 @@ export class LeaseFaultInjector {
   /** Shows the pause in the trace. If two pauses overlap, the trace shows a resume when the first one ends. */
   #tracePause(lane: number, fault: LeaseFault): void {
     const { traceWriter } = this.#world;
-    traceWriter?.line(lane, "standstill", "stands still", [], "paused");
-    this.#whenFaultEnds(fault, () => traceWriter?.line(lane, "standstill", "goes on", [], "up"));
+    traceWriter?.traceLine(lane, "standstill", "stands still", [], "paused");
+    this.#whenFaultEnds(fault, () => traceWriter?.traceLine(lane, "standstill", "goes on", [], "up"));
   }
 }

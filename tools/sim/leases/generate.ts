@@ -1,6 +1,6 @@
 import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
-import { LEASES } from "../any-plan.ts";
+import { LEASES_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
 import { LEASE_SCENARIOS, type PlanActions, type PlanDimensions } from "./scenarios.ts";
@@ -28,7 +28,7 @@ export function generateLeasePlan(seed: string): LeasePlan {
     : generateRandomActions(random, shape, common, areClocksSound);
   return {
     format: 1,
-    workload: LEASES,
+    workload: LEASES_WORKLOAD,
     ...{ seed, servers, nodes, areClocksSound, restAtMs, settings: LEASE_SETTINGS },
     delayMs: [0.1, shape.pick(isScenario ? [1, 5] : [1, 5, 20, 40])],
     operations: actions.operations.sort((left, right) => left.atMs - right.atMs),

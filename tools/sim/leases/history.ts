@@ -1,4 +1,8 @@
-import { findLinearizabilityViolation, type NameOperation, SearchLimitError } from "../linearizable.ts";
+import {
+  findLinearizabilityViolation,
+  type NameOperation,
+  SearchLimitError,
+} from "../linearizability-checker.ts";
 
 interface GrantRecord {
   readonly beganMs: number;
@@ -9,16 +13,19 @@ interface GrantRecord {
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
   readonly #operations = new Map<string, NameOperation[]>();
-  readonly #registered = new Map<string, GrantRecord[]>();
-  readonly #released = new Map<string, Map<number, { readonly beganMs: number; readonly endedMs: number }>>();
+  readonly #registeredGrants = new Map<string, GrantRecord[]>();
+  readonly #releasedGrants = new Map<
+    string,
+    Map<number, { readonly beganMs: number; readonly endedMs: number }>
+  >();
 
   add(name: string, operation: NameOperation): void {
-    this.#listFor(this.#operations, name).push(operation);
+    this.#getOrCreateList(this.#operations, name).push(operation);
   }
 
   /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
   register(name: string, registered: GrantRecord, areClocksSound: boolean): string | undefined {
-    const earlier = this.#listFor(this.#registered, name);
+    const earlier = this.#getOrCreateList(this.#registeredGrants, name);
     // With clock drift beyond the bound, two acquisitions may overlap, and the earlier one may get its lower token
     // last.
     const before = areClocksSound ? earlier : earlier.filter(({ endedMs }) => endedMs <= registered.beganMs);
@@ -32,8 +39,9 @@ export class LeaseHistory {
 
   /** Records a release. May be called again for the same token once its end time is known. */
   release(name: string, token: number, beganMs: number, endedMs: number): void {
-    const released = this.#released.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
-    this.#released.set(name, released.set(token, { beganMs, endedMs }));
+    const released =
+      this.#releasedGrants.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
+    this.#releasedGrants.set(name, released.set(token, { beganMs, endedMs }));
   }
 
   /** Yields each name whose history is not linearizable, with the operations that cannot be ordered. */
@@ -54,13 +62,13 @@ export class LeaseHistory {
   }
 
   #completedOperations(name: string): readonly NameOperation[] {
-    const operations = [...this.#listFor(this.#operations, name)];
-    const granted = new Set(this.#listFor(this.#registered, name).map(({ token }) => token));
+    const operations = [...this.#getOrCreateList(this.#operations, name)];
+    const granted = new Set(this.#getOrCreateList(this.#registeredGrants, name).map(({ token }) => token));
     const known = new Set<number>();
-    for (const [token, span] of this.#released.get(name) ?? [])
+    for (const [token, span] of this.#releasedGrants.get(name) ?? [])
       operations.push({ kind: "released", token, ...span });
     for (const operation of operations) {
-      for (const token of tokensOf(operation)) {
+      for (const token of fencingTokensOf(operation)) {
         if (granted.has(token) || known.has(token)) continue;
         // A token that was observed but never granted: a failed or cancelled attempt that still took effect for a
         // while.
@@ -72,20 +80,20 @@ export class LeaseHistory {
     return operations;
   }
 
-  #listFor<T>(lists: Map<string, T[]>, name: string): T[] {
+  #getOrCreateList<T>(lists: Map<string, T[]>, name: string): T[] {
     const list = lists.get(name) ?? [];
     lists.set(name, list);
     return list;
   }
 }
 
-function tokensOf(operation: NameOperation): readonly number[] {
+function fencingTokensOf(operation: NameOperation): readonly number[] {
   if (operation.kind === "taken") return operation.tokens ?? [];
   return "token" in operation ? [operation.token] : [];
 }
 
 function formatOperation(operation: NameOperation): string {
   const { beganMs, endedMs, kind } = operation;
-  const tokens = tokensOf(operation).map((token) => ` ${token}`);
+  const tokens = fencingTokensOf(operation).map((token) => ` ${token}`);
   return `${kind}${tokens.join()} (${beganMs.toFixed(1)} to ${endedMs.toFixed(1)})`;
 }

@@ -25,22 +25,22 @@ export class SimLeaseNode {
   readonly owner: string;
   readonly nodeIndex: number;
   readonly clock: SkewedClock;
-  readonly machine: QuorumMachine;
+  readonly stateMachine: QuorumMachine;
   readonly #options: SimLeaseNodeOptions;
-  #inputs: LeaseInput[] = [];
+  #queuedInputs: LeaseInput[] = [];
   #isStepping = false;
-  #pauses = 0;
+  #activePauseCount = 0;
   #suspendedAtMs: number | undefined;
   #isAlive = true;
   #lastCommand = 0;
-  #cancel: Cancel | undefined;
+  #cancelTimer: Cancel | undefined;
 
   constructor(options: SimLeaseNodeOptions) {
     this.owner = options.owner;
     this.nodeIndex = options.nodeIndex;
     this.#options = options;
     this.clock = new SkewedClock(options.clock);
-    this.machine = new QuorumMachine(options);
+    this.stateMachine = new QuorumMachine(options);
   }
 
   get isAlive(): boolean {
@@ -48,7 +48,7 @@ export class SimLeaseNode {
   }
 
   get isPaused(): boolean {
-    return this.#pauses > 0;
+    return this.#activePauseCount > 0;
   }
 
   /** True while the host is suspended. The node's clocks must not be read then. */
@@ -67,21 +67,21 @@ export class SimLeaseNode {
     return this.#lastCommand;
   }
 
-  feed(input: LeaseInput): void {
+  feedInput(input: LeaseInput): void {
     if (!this.#isAlive) return;
     if (this.isPaused) this.#options.onFaultEffect(this.isSuspended ? "suspend" : "pause");
-    this.#inputs.push(input);
-    this.#run();
+    this.#queuedInputs.push(input);
+    this.#processInputs();
   }
 
   /** Pauses the process: it handles no input and fires no timers, but its clocks keep running. */
   pause(): void {
-    this.#pauses += 1;
+    this.#activePauseCount += 1;
   }
 
   resume(): void {
-    this.#pauses -= 1;
-    this.feed({ kind: "tick" });
+    this.#activePauseCount -= 1;
+    this.feedInput({ kind: "tick" });
   }
 
   /**
@@ -106,36 +106,37 @@ export class SimLeaseNode {
 
   crash(): void {
     this.#isAlive = false;
-    this.#inputs = [];
-    this.#cancel?.();
+    this.#queuedInputs = [];
+    this.#cancelTimer?.();
   }
 
   /** Reschedules the node's timer. Call this after changing its clock rate. */
   rescheduleTimer(): void {
-    this.#cancel?.();
-    const { deadlineMs } = this.machine;
+    this.#cancelTimer?.();
+    const { deadlineMs } = this.stateMachine;
     if (deadlineMs === undefined || !this.#isAlive) return;
     // A delay below the clock's resolution would not advance time, and the timer would fire in an endless loop.
     const delayMs = Math.max(CLOCK_RESOLUTION_MS, this.clock.globalDelayUntil(deadlineMs));
-    this.#cancel = this.#options.clock.after(delayMs, () => this.feed({ kind: "tick" }));
+    this.#cancelTimer = this.#options.clock.after(delayMs, () => this.feedInput({ kind: "tick" }));
   }
 
   /** Batches queued commands into one step, as a real node does with the commands of one event-loop turn. */
-  #next(): LeaseInput | undefined {
-    const commands = this.#inputs.findIndex(
+  #takeNextInput(): LeaseInput | undefined {
+    const commands = this.#queuedInputs.findIndex(
       ({ kind }) => !["acquire", "cancel", "release", "releaseAll", "yourTurn"].includes(kind),
     );
     return commands > 1
-      ? { kind: "together", inputs: this.#inputs.splice(0, commands) }
-      : this.#inputs.shift();
+      ? { kind: "together", inputs: this.#queuedInputs.splice(0, commands) }
+      : this.#queuedInputs.shift();
   }
 
-  #run(): void {
+  #processInputs(): void {
     if (this.#isStepping || this.isPaused) return;
     this.#isStepping = true;
     if (this.clock.isDrifting) this.#options.onFaultEffect("drift");
-    for (let input = this.#next(); input !== undefined; input = this.#next()) {
-      for (const effect of this.machine.step(input, this.now())) this.#options.executeEffect(this, effect);
+    for (let input = this.#takeNextInput(); input !== undefined; input = this.#takeNextInput()) {
+      for (const effect of this.stateMachine.step(input, this.now()))
+        this.#options.executeEffect(this, effect);
       this.#options.onStepped(this);
     }
     this.#isStepping = false;

@@ -1,6 +1,6 @@
 import { z } from "zod";
 import { leaseTimes } from "../../../src/lease/settings.ts";
-import { LEASES, parseWorkloadPlan } from "../any-plan.ts";
+import { LEASES_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 
 /**
  * A plan describes a whole lease simulation as plain JSON. Nodes and servers are identified by index, and a crashed
@@ -8,22 +8,27 @@ import { LEASES, parseWorkloadPlan } from "../any-plan.ts";
  */
 
 const indexSchema = z.number().int().min(0).max(63);
-const ms = z.number().min(0).max(600_000);
-const operationFields = { atMs: ms, node: indexSchema, name: z.string(), timeoutMs: ms };
+const millisecondsSchema = z.number().min(0).max(600_000);
+const operationFields = {
+  atMs: millisecondsSchema,
+  node: indexSchema,
+  name: z.string(),
+  timeoutMs: millisecondsSchema,
+};
 
 /** An operation that application code performs on a name. */
-const operation = z.discriminatedUnion("kind", [
+const operationSchema = z.discriminatedUnion("kind", [
   /** Acquires the name, and releases it after `holdMs`. With `wait`, it queues while another node holds the name. */
-  z.object({ kind: z.literal("acquire"), ...operationFields, wait: z.boolean(), holdMs: ms }),
+  z.object({ kind: z.literal("acquire"), ...operationFields, wait: z.boolean(), holdMs: millisecondsSchema }),
   z.object({ kind: z.literal("lookup"), ...operationFields }),
 ]);
-export type LeaseOperation = z.infer<typeof operation>;
+export type LeaseOperation = z.infer<typeof operationSchema>;
 
-const timing = { atMs: ms, forMs: ms };
-const linkFields = { ...timing, node: indexSchema, server: indexSchema };
+const timingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
+const linkFields = { ...timingFields, node: indexSchema, server: indexSchema };
 
 /** An injected fault. Most kinds end after `forMs`. */
-const fault = z.discriminatedUnion("kind", [
+const faultSchema = z.discriminatedUnion("kind", [
   /** Drops all traffic between the node and the server. The node detects it after a third of the fault's duration. */
   z.object({ kind: z.literal("cut"), ...linkFields }),
   /** The server's replies are dropped, but the connection stays open. */
@@ -33,39 +38,44 @@ const fault = z.discriminatedUnion("kind", [
    * no delay.
    */
   z.object({ kind: z.literal("late"), ...linkFields }),
-  z.object({ kind: z.literal("slow"), ...linkFields, byMs: ms }),
+  z.object({ kind: z.literal("slow"), ...linkFields, byMs: millisecondsSchema }),
   /** The connection to the server closes, and the node reconnects. */
   z.object({ kind: z.literal("break"), ...linkFields }),
   /** The node's process is paused, while its clocks keep running. */
-  z.object({ kind: z.literal("pause"), ...timing, node: indexSchema }),
+  z.object({ kind: z.literal("pause"), ...timingFields, node: indexSchema }),
   /** The node crashes, and a new node replaces it immediately. */
-  z.object({ kind: z.literal("crash"), ...timing, node: indexSchema }),
+  z.object({ kind: z.literal("crash"), ...timingFields, node: indexSchema }),
   /** The node's host is suspended, which also stops its monotonic clock. */
-  z.object({ kind: z.literal("suspend"), ...timing, node: indexSchema }),
+  z.object({ kind: z.literal("suspend"), ...timingFields, node: indexSchema }),
   /** Messages between the two nodes are dropped in both directions. */
-  z.object({ kind: z.literal("deaf"), ...timing, node: indexSchema, other: indexSchema }),
+  z.object({ kind: z.literal("deaf"), ...timingFields, node: indexSchema, other: indexSchema }),
   /** The server is paused. It queues incoming requests and executes them when it resumes. */
-  z.object({ kind: z.literal("serverPause"), ...timing, server: indexSchema }),
+  z.object({ kind: z.literal("serverPause"), ...timingFields, server: indexSchema }),
   /**
    * Restarts a server. `older`: with the data it had at its last wall-clock step. `wiped`: it loses all data but keeps
    * running.
    */
   z.object({
     kind: z.literal("restart"),
-    ...timing,
+    ...timingFields,
     server: indexSchema,
     data: z.enum(["kept", "older", "lost", "wiped"]),
   }),
   /** The server's wall clock jumps permanently by `byMs`. */
-  z.object({ kind: z.literal("serverStep"), ...timing, server: indexSchema, byMs: z.number() }),
-  z.object({ kind: z.literal("step"), ...timing, node: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("serverStep"), ...timingFields, server: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...timingFields, node: indexSchema, byMs: z.number() }),
   /** The node's clock permanently runs faster or slower by this factor. */
-  z.object({ kind: z.literal("drift"), ...timing, node: indexSchema, rate: z.number().min(0.1).max(4) }),
+  z.object({
+    kind: z.literal("drift"),
+    ...timingFields,
+    node: indexSchema,
+    rate: z.number().min(0.1).max(4),
+  }),
 ]);
-export type LeaseFault = z.infer<typeof fault>;
+export type LeaseFault = z.infer<typeof faultSchema>;
 
 /** @see LeaseSettings */
-const settings = z
+const leaseSettingsSchema = z
   .object({ ttlMs: z.number(), clockRateBound: z.number(), serverStepMs: z.number() })
   .superRefine((given, context) => {
     try {
@@ -78,22 +88,22 @@ const settings = z
 export const leasePlanSchema = z
   .object({
     format: z.literal(1),
-    workload: z.literal(LEASES),
+    workload: z.literal(LEASES_WORKLOAD),
     seed: z.string(),
     servers: z.number().int().min(1).max(9),
     nodes: z.number().int().min(1).max(16),
-    settings,
+    settings: leaseSettingsSchema,
     /** The minimum and maximum network delay of a message. */
-    delayMs: z.tuple([ms, ms]),
+    delayMs: z.tuple([millisecondsSchema, millisecondsSchema]),
     /**
      * Whether clock drift stays within the bound that leases assume. If not, two nodes may hold a name, but with
      * different tokens.
      */
     areClocksSound: z.boolean(),
     /** The start of quiescence: no faults and no new operations after this time. */
-    restAtMs: ms,
-    operations: z.array(operation),
-    faults: z.array(fault),
+    restAtMs: millisecondsSchema,
+    operations: z.array(operationSchema),
+    faults: z.array(faultSchema),
   })
   .superRefine(({ faults, nodes, operations, servers }, context) => {
     const missing = (list: "faults" | "operations", index: number, role: string, least: number): void =>
@@ -114,5 +124,5 @@ export type LeasePlan = z.infer<typeof leasePlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid lease plan */
 export function parseLeasePlan(text: string): LeasePlan {
-  return parseWorkloadPlan(text, leasePlanSchema, LEASES);
+  return parseWorkloadPlan(text, leasePlanSchema, LEASES_WORKLOAD);
 }

@@ -1,9 +1,9 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { withDeterminismGuard } from "../determinism-guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_THROW_RULE, type RunResult, type ViolationData } from "../run.ts";
+import { NO_EXCEPTION_INVARIANT, type RunResult, type ViolationData } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
-import { Violation } from "../violation.ts";
+import { InvariantViolation } from "../violation.ts";
 import { LeaseFaultInjector } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
 import {
@@ -19,9 +19,9 @@ import { describeLeaseEffect, describeLeaseOperation, LeaseTraceWriter } from ".
 import { LeaseWorld } from "./world.ts";
 
 /** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
-const SETTLE_MS = 12_000;
+const SETTLE_PERIOD_MS = 12_000;
 /** Time for the lease servers' initial setup, before the plan starts. */
-const SERVER_SETUP_MS = 300;
+const SERVER_SETUP_PERIOD_MS = 300;
 
 /** Replies that count as coverage points: they show that the node's view of a server was out of date. */
 const COVERED_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"]);
@@ -33,7 +33,7 @@ const COVERED_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"])
  */
 export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
   return withDeterminismGuard(() => {
-    const run = new LeaseRun(plan, tracer);
+    const run = new LeaseSimulationRun(plan, tracer);
     const violation = runAndCatchViolation(run);
     const { events, injected } = run;
     return {
@@ -48,15 +48,15 @@ export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
   });
 }
 
-function runAndCatchViolation(run: LeaseRun): ViolationData | undefined {
+function runAndCatchViolation(run: LeaseSimulationRun): ViolationData | undefined {
   try {
     run.run();
     return undefined;
   } catch (error) {
     const { atMs } = run;
-    if (error instanceof Violation) return { invariant: error.invariant, seen: error.seen, atMs };
+    if (error instanceof InvariantViolation) return { invariant: error.invariant, seen: error.seen, atMs };
     const seen = error instanceof Error ? (error.stack ?? error.message) : String(error);
-    return { invariant: NO_THROW_RULE, seen, atMs };
+    return { invariant: NO_EXCEPTION_INVARIANT, seen, atMs };
   }
 }
 
@@ -68,7 +68,7 @@ interface HeldLease {
   lastHeldMs: number;
 }
 
-class LeaseRun {
+class LeaseSimulationRun {
   readonly coverage = new Set<string>();
   readonly trace = new TraceHash();
   events = 0;
@@ -78,7 +78,7 @@ class LeaseRun {
   readonly #traceWriter: LeaseTraceWriter | undefined;
   readonly #history = new LeaseHistory();
   /** Granted leases that are not known to have ended, by name. */
-  readonly #holdings = new Map<string, Set<HeldLease>>();
+  readonly #heldLeases = new Map<string, Set<HeldLease>>();
   readonly #openCommands = new Map<
     string,
     { readonly operation: LeaseOperation | undefined; readonly beganMs: number }
@@ -95,7 +95,7 @@ class LeaseRun {
     this.#faults = new LeaseFaultInjector({
       plan,
       world: this.#world,
-      crash: (node) => this.#crash(node),
+      crash: (node) => this.#crashNode(node),
       cover: (point) => void this.coverage.add(point),
     });
     this.#traceWriter = tracer && new LeaseTraceWriter(tracer, () => this.atMs);
@@ -104,7 +104,7 @@ class LeaseRun {
 
   /** The current time, relative to the start of the plan. */
   get atMs(): number {
-    return this.#world.nowMs - SERVER_SETUP_MS;
+    return this.#world.nowMs - SERVER_SETUP_PERIOD_MS;
   }
 
   get injected(): ReadonlyMap<LeaseFault["kind"], number> {
@@ -118,38 +118,48 @@ class LeaseRun {
   run(): void {
     const { faults, operations, restAtMs } = this.#plan;
     const world = this.#world;
-    for (const node of world.nodes) this.#traceWriter?.started(node);
-    for (const server of world.servers.keys()) this.#traceWriter?.serverStarted(server);
-    world.run(SERVER_SETUP_MS);
+    for (const node of world.nodes) this.#traceWriter?.traceNodeStart(node);
+    for (const server of world.servers.keys()) this.#traceWriter?.traceServerStart(server);
+    world.run(SERVER_SETUP_PERIOD_MS);
     for (const operation of operations)
       world.clock.after(operation.atMs, () => this.#startOperation(operation));
     for (const fault of faults) world.clock.after(fault.atMs, () => this.#faults.inject(fault));
     world.run(restAtMs);
     this.#faults.endAll();
-    world.run(SETTLE_MS);
-    this.#releaseAll();
-    world.run(SETTLE_MS);
+    world.run(SETTLE_PERIOD_MS);
+    this.#releaseAllLeases();
+    world.run(SETTLE_PERIOD_MS);
     if (this.#openCommands.size > 0)
-      this.#fail(EVERY_COMMAND_COMPLETES, [...this.#openCommands.keys()].join());
+      this.#failInvariant(EVERY_COMMAND_COMPLETES, [...this.#openCommands.keys()].join());
     this.#checkNamesAreAcquirable();
     if (!this.#plan.areClocksSound) return;
     for (const [name, unexplained] of this.#history.linearizabilityViolations())
-      this.#fail(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
+      this.#failInvariant(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
-  #fail(invariant: string, seen: string): never {
-    throw new Violation(invariant, seen, this.atMs);
+  #failInvariant(invariant: string, seen: string): never {
+    throw new InvariantViolation(invariant, seen, this.atMs);
   }
 
   #startOperation(operation: LeaseOperation): void {
     const node = this.#world.nodeAt(operation.node);
     if (node === undefined) return;
-    this.#traceWriter?.line(node.nodeIndex, "input", describeLeaseOperation(operation), [operation.name]);
+    this.#traceWriter?.traceLine(node.nodeIndex, "input", describeLeaseOperation(operation), [
+      operation.name,
+    ]);
     const command = node.nextCommand();
     const { kind, name, timeoutMs } = operation;
     this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
-    if (kind === "lookup") node.feed({ kind, command, name, timeoutMs });
-    else node.feed({ kind, command, name, timeoutMs, wait: operation.wait, value: Buffer.from(node.owner) });
+    if (kind === "lookup") node.feedInput({ kind, command, name, timeoutMs });
+    else
+      node.feedInput({
+        kind,
+        command,
+        name,
+        timeoutMs,
+        wait: operation.wait,
+        value: Buffer.from(node.owner),
+      });
   }
 
   #onEffect(node: SimLeaseNode, effect: LeaseEffect): void {
@@ -201,9 +211,9 @@ class LeaseRun {
       this.#plan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#fail(TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
-    const holdings = this.#holdings.get(name) ?? new Set<HeldLease>();
-    this.#holdings.set(name, holdings);
+      this.#failInvariant(TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
+    const holdings = this.#heldLeases.get(name) ?? new Set<HeldLease>();
+    this.#heldLeases.set(name, holdings);
     holdings.add({ node, name, claim, token, lastHeldMs: this.atMs });
     this.#checkMutualExclusion();
   }
@@ -213,17 +223,17 @@ class LeaseRun {
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     holdMs: number,
   ): void {
-    const until = Math.min(holdMs, this.#plan.restAtMs + SETTLE_MS);
-    this.#world.clock.after(until, () => this.#release(node, name, claim, token));
+    const until = Math.min(holdMs, this.#plan.restAtMs + SETTLE_PERIOD_MS);
+    this.#world.clock.after(until, () => this.#releaseLease(node, name, claim, token));
   }
 
-  #release(node: SimLeaseNode, name: string, claim: number, token: number): void {
+  #releaseLease(node: SimLeaseNode, name: string, claim: number, token: number): void {
     if (!node.isAlive || node.isPaused) return;
-    const isHeld = node.machine.remainingMs(name, claim, node.now()) > 0;
+    const isHeld = node.stateMachine.remainingMs(name, claim, node.now()) > 0;
     const command = node.nextCommand();
     const beganMs = this.atMs;
-    const holding = [...(this.#holdings.get(name) ?? [])].find((each) => each.token === token);
-    if (isHeld && holding !== undefined) this.#holdings.get(name)?.delete(holding);
+    const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.token === token);
+    if (isHeld && holding !== undefined) this.#heldLeases.get(name)?.delete(holding);
     const before = this.#world.onEffect;
     this.#world.onEffect = (from, effect) => {
       before?.(from, effect);
@@ -231,30 +241,30 @@ class LeaseRun {
       const endedMs = effect.confirmed ? this.atMs : Number.POSITIVE_INFINITY;
       this.#history.release(name, token, beganMs, endedMs);
     };
-    node.feed({ kind: "release", command, name, claim });
+    node.feedInput({ kind: "release", command, name, claim });
     if (isHeld) this.#history.release(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 
   #onLeaseLost(node: SimLeaseNode, name: string, claim: number): void {
-    for (const holding of this.#holdings.get(name) ?? []) {
-      if (holding.node === node && holding.claim === claim) this.#forget(holding);
+    for (const holding of this.#heldLeases.get(name) ?? []) {
+      if (holding.node === node && holding.claim === claim) this.#forgetLease(holding);
     }
   }
 
-  #forget(holding: HeldLease): void {
-    this.#holdings.get(holding.name)?.delete(holding);
+  #forgetLease(holding: HeldLease): void {
+    this.#heldLeases.get(holding.name)?.delete(holding);
     this.#history.release(holding.name, holding.token, holding.lastHeldMs, Number.POSITIVE_INFINITY);
   }
 
   /** Asks every node whether it still holds its leases, as application code could, and fails if two hold the same name. */
   #checkMutualExclusion(): void {
-    for (const [name, holdings] of this.#holdings) {
+    for (const [name, holdings] of this.#heldLeases) {
       const holding: HeldLease[] = [];
       for (const each of holdings) {
         const { claim, node } = each;
         if (!node.isAlive) {
-          this.#forget(each);
-        } else if (!node.isSuspended && node.machine.remainingMs(name, claim, node.now()) > 0) {
+          this.#forgetLease(each);
+        } else if (!node.isSuspended && node.stateMachine.remainingMs(name, claim, node.now()) > 0) {
           each.lastHeldMs = this.atMs;
           holding.push(each);
         }
@@ -262,16 +272,16 @@ class LeaseRun {
       if (holding.length < 2) continue;
       this.coverage.add("two nodes hold one name");
       if (this.#plan.areClocksSound)
-        this.#fail(
+        this.#failInvariant(
           AT_MOST_ONE_HOLDER,
           `${name}: ${holding.map(({ node, token }) => `${node.owner} with ${token}`).join(" and ")}`,
         );
     }
   }
 
-  #crash(node: SimLeaseNode): void {
+  #crashNode(node: SimLeaseNode): void {
     const pending = [...this.#openCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
-    const holdings = [...this.#holdings.values()].flatMap((each) => [...each]);
+    const holdings = [...this.#heldLeases.values()].flatMap((each) => [...each]);
     if (pending.length > 0 || holdings.some((holding) => holding.node === node))
       this.#world.effective.add("crash");
     for (const key of pending) this.#openCommands.delete(key);
@@ -284,13 +294,13 @@ class LeaseRun {
     const name = "name" in effect ? effect.name : pending?.name;
     const text = describeLeaseEffect(effect, name ?? "");
     if (text !== undefined)
-      traceWriter.line(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
+      traceWriter.traceLine(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
   }
 
   /** Releases every lease that any node still holds. */
-  #releaseAll(): void {
-    for (const holdings of this.#holdings.values()) {
-      for (const { claim, name, node, token } of [...holdings]) this.#release(node, name, claim, token);
+  #releaseAllLeases(): void {
+    for (const holdings of this.#heldLeases.values()) {
+      for (const { claim, name, node, token } of [...holdings]) this.#releaseLease(node, name, claim, token);
     }
   }
 
@@ -305,22 +315,22 @@ class LeaseRun {
         node: 0,
         name,
         wait: false,
-        timeoutMs: SETTLE_MS,
+        timeoutMs: SETTLE_PERIOD_MS,
         holdMs: 1e9,
       } as const;
       this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
-      node.feed({
+      node.feedInput({
         kind: "acquire",
         command,
         name,
         wait: false,
-        timeoutMs: SETTLE_MS,
+        timeoutMs: SETTLE_PERIOD_MS,
         value: Buffer.from(node.owner),
       });
-      this.#world.run(SETTLE_MS, () => !this.#openCommands.has(commandKey(node, command)));
-      const holdings = [...(this.#holdings.get(name) ?? [])];
+      this.#world.run(SETTLE_PERIOD_MS, () => !this.#openCommands.has(commandKey(node, command)));
+      const holdings = [...(this.#heldLeases.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
-        this.#fail(FREE_NAME_IS_GRANTED, `${name} is not granted to ${node.owner}`);
+        this.#failInvariant(FREE_NAME_IS_GRANTED, `${name} is not granted to ${node.owner}`);
     }
   }
 }

@@ -22,7 +22,7 @@ export type LeaseScenarioGenerator = (
 
 const CONTESTED_NAME = "x";
 /** Upper bound on message delivery time in scripted scenarios, whose plans use short network delays. */
-const MAX_DELIVERY_MS = 10;
+const MAX_DELIVERY_DELAY_MS = 10;
 
 interface ScenarioRoles {
   readonly requester: number;
@@ -34,7 +34,7 @@ interface ScenarioRoles {
   readonly minorityServers: readonly number[];
 }
 
-function pickRoles(picker: RandomPicker, { nodes, servers }: PlanDimensions): ScenarioRoles {
+function pickScenarioRoles(picker: RandomPicker, { nodes, servers }: PlanDimensions): ScenarioRoles {
   const requester = picker.between(0, nodes - 1);
   const targetServer = picker.between(0, servers - 1);
   const others = Array.from({ length: servers - 1 }, (_, index) => (targetServer + index + 1) % servers);
@@ -58,7 +58,10 @@ function delayOneMessage(atMs: number, node: number, server: number, byMs: numbe
  * 5. Another node requests the name from that server and from the servers that have not voted.
  */
 export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickRoles(picker, dimensions);
+  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+    picker,
+    dimensions,
+  );
   const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const halfMs = picker.between(280, 450);
   const arrivesMs = atMs + 2 * halfMs;
@@ -99,10 +102,13 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
  * in half of the runs the first node's wall clock is ahead, and the next node has just restarted.
  */
 export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickRoles(picker, dimensions);
+  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+    picker,
+    dimensions,
+  );
   const { guardMs, requestMs } = leaseTimes(settings);
   const lostMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_500));
-  const beganMs = lostMs - picker.between(MAX_DELIVERY_MS, 2 * MAX_DELIVERY_MS);
+  const beganMs = lostMs - picker.between(MAX_DELIVERY_DELAY_MS, 2 * MAX_DELIVERY_DELAY_MS);
   const backMs = lostMs + Math.ceil(guardMs + requestMs) + picker.between(20, 200);
   const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 1_000 } as const;
   const ahead: LeaseFault[] = [
@@ -150,7 +156,7 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
  * 3. Another node waits for the name, and gets it as soon as the holder's lease expires on the servers.
  */
 export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requester, other } = pickRoles(picker, dimensions);
+  const { requester, other } = pickScenarioRoles(picker, dimensions);
   const cutMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 3_000 } as const;
   const servers = Array.from({ length: dimensions.servers }, (_, server) => server);
@@ -175,7 +181,10 @@ export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions
  * that have not voted.
  */
 export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickRoles(picker, dimensions);
+  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+    picker,
+    dimensions,
+  );
   const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = {
     kind: "acquire",
@@ -184,7 +193,7 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
     wait: false,
     holdMs: 1_000,
   } as const;
-  const voted = { atMs: atMs + MAX_DELIVERY_MS, forMs: 0, server: targetServer };
+  const voted = { atMs: atMs + MAX_DELIVERY_DELAY_MS, forMs: 0, server: targetServer };
   return {
     operations: [
       { ...common, atMs, node: requester },

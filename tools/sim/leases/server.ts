@@ -22,8 +22,8 @@ export class SimLeaseServer {
   readonly index: number;
   readonly clock: SkewedClock;
   readonly #server: MemoryLeaseServer;
-  #waiting: (() => void)[] | undefined;
-  #saved: ServerData | undefined;
+  #queuedRequests: (() => void)[] | undefined;
+  #savedState: ServerData | undefined;
   #hasStepped = false;
   readonly #onFaultEffect: SimLeaseServerOptions["onFaultEffect"];
 
@@ -42,12 +42,12 @@ export class SimLeaseServer {
       this.#hasStepped = false;
       answer(this.#server.execute(request, configuration));
     };
-    if (this.#waiting === undefined) {
+    if (this.#queuedRequests === undefined) {
       run();
       return;
     }
     this.#onFaultEffect("serverPause");
-    this.#waiting.push(run);
+    this.#queuedRequests.push(run);
   }
 
   get isReady(): boolean {
@@ -56,7 +56,7 @@ export class SimLeaseServer {
 
   /** Takes the snapshot that a restart with `older` data restores. */
   save(): void {
-    this.#saved = this.#server.snapshot();
+    this.#savedState = this.#server.snapshot();
   }
 
   /** Makes the server's wall clock jump by `byMs`. */
@@ -68,7 +68,7 @@ export class SimLeaseServer {
 
   restart(data: "kept" | "older" | "lost"): void {
     this.#server.restart(
-      data === "kept" ? this.#server.snapshot() : data === "older" ? this.#saved : undefined,
+      data === "kept" ? this.#server.snapshot() : data === "older" ? this.#savedState : undefined,
     );
   }
 
@@ -78,12 +78,12 @@ export class SimLeaseServer {
 
   /** Pauses the server. Incoming requests are queued until it resumes. */
   pause(): void {
-    this.#waiting ??= [];
+    this.#queuedRequests ??= [];
   }
 
   resume(): void {
-    const waiting = this.#waiting ?? [];
-    this.#waiting = undefined;
+    const waiting = this.#queuedRequests ?? [];
+    this.#queuedRequests = undefined;
     for (const run of waiting) run();
   }
 }

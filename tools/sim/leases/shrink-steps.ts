@@ -28,7 +28,7 @@ function withNodeCount(plan: LeasePlan, nodes: number): LeasePlan {
     ...plan,
     nodes,
     operations: plan.operations.filter(({ node }) => isRemainingNode(node)),
-    faults: plan.faults.filter((fault) => nodesOf(fault).every(isRemainingNode)),
+    faults: plan.faults.filter((fault) => nodeIndexesUsedBy(fault).every(isRemainingNode)),
   };
 }
 
@@ -37,13 +37,16 @@ function withServerCount(plan: LeasePlan, servers: number): LeasePlan {
   return { ...plan, servers, faults };
 }
 
-function nodesOf(fault: LeaseFault): readonly number[] {
+function nodeIndexesUsedBy(fault: LeaseFault): readonly number[] {
   return [...("node" in fault ? [fault.node] : []), ...("other" in fault ? [fault.other] : [])];
 }
 
 /** Moves the highest-numbered node in use to an unused lower index, so that the plan can then drop a node. */
 function withLowerNodeIndexes(plan: LeasePlan): readonly LeasePlan[] {
-  const used = new Set([...plan.operations.map(({ node }) => node), ...plan.faults.flatMap(nodesOf)]);
+  const used = new Set([
+    ...plan.operations.map(({ node }) => node),
+    ...plan.faults.flatMap(nodeIndexesUsedBy),
+  ]);
   const last = Math.max(0, ...used);
   const free = Array.from({ length: last }, (_, nodeIndex) => nodeIndex).filter(
     (nodeIndex) => !used.has(nodeIndex),

@@ -1,18 +1,20 @@
 import type { LeaseEffect } from "../../../src/lease/quorum/types.ts";
 import { type LeaseReply, type LeaseRequest, ownerOf } from "../../../src/lease/requests.ts";
-import type { LaneState, Tracer } from "../machine/trace-lines.ts";
+import type { DiagramLaneState, Tracer } from "../machine/trace-lines.ts";
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation } from "./plan.ts";
 
 /** Offset that places the servers' diagram lanes to the right of the nodes' lanes. */
-const FIRST_SERVER_LANE = 100;
+const FIRST_SERVER_DIAGRAM_LANE = 100;
 
-export function laneOfServer(server: number): number {
-  return FIRST_SERVER_LANE + server;
+export function diagramLaneOfServer(server: number): number {
+  return FIRST_SERVER_DIAGRAM_LANE + server;
 }
 
 export function laneTitle(laneIndex: number): string {
-  return laneIndex < FIRST_SERVER_LANE ? `n${laneIndex}` : `s${laneIndex - FIRST_SERVER_LANE}`;
+  return laneIndex < FIRST_SERVER_DIAGRAM_LANE
+    ? `n${laneIndex}`
+    : `s${laneIndex - FIRST_SERVER_DIAGRAM_LANE}`;
 }
 
 /** Turns the events of a lease simulation into readable trace lines. */
@@ -27,36 +29,53 @@ export class LeaseTraceWriter {
   }
 
   /** @param kind see `TraceLine.kind` */
-  line(laneIndex: number, kind: string, text: string, about: readonly string[] = [], lane?: LaneState): void {
+  traceLine(
+    laneIndex: number,
+    kind: string,
+    text: string,
+    about: readonly string[] = [],
+    lane?: DiagramLaneState,
+  ): void {
     this.#tracer({ atMs: this.#nowMs(), laneIndex, kind, text, about, lane });
   }
 
-  started(node: SimLeaseNode): void {
-    this.line(node.nodeIndex, "start", `${node.owner} starts`, [], "up");
+  traceNodeStart(node: SimLeaseNode): void {
+    this.traceLine(node.nodeIndex, "start", `${node.owner} starts`, [], "up");
   }
 
-  serverStarted(server: number): void {
-    this.line(laneOfServer(server), "start", `s${server} starts`, [], "up");
+  traceServerStart(server: number): void {
+    this.traceLine(diagramLaneOfServer(server), "start", `s${server} starts`, [], "up");
   }
 
-  connection(node: SimLeaseNode, server: number, isUp: boolean): void {
-    this.line(node.nodeIndex, "connection", `${isUp ? "connected to" : "disconnected from"} s${server}`);
+  traceConnection(node: SimLeaseNode, server: number, isUp: boolean): void {
+    this.traceLine(node.nodeIndex, "connection", `${isUp ? "connected to" : "disconnected from"} s${server}`);
   }
 
   /** Called after each reply of a server. Traces when the server enters or leaves its guard period. */
-  server(server: number, isReady: boolean): void {
+  traceServerState(server: number, isReady: boolean): void {
     if (this.#isReadyByServer.get(server) === isReady) return;
     this.#isReadyByServer.set(server, isReady);
     const text = isReady ? "takes part" : "keeps out: it may have forgotten";
-    this.line(laneOfServer(server), "server", text, [], isReady ? "up" : "offline");
+    this.traceLine(diagramLaneOfServer(server), "server", text, [], isReady ? "up" : "offline");
   }
 
-  request(node: SimLeaseNode, server: number, request: LeaseRequest, how: "arrives" | "late" | "lost"): void {
+  traceRequest(
+    node: SimLeaseNode,
+    server: number,
+    request: LeaseRequest,
+    how: "arrives" | "late" | "lost",
+  ): void {
     const text = `${describeRequest(request)}${how === "late" ? ", of an earlier connection" : ""}`;
-    this.#message(node.nodeIndex, laneOfServer(server), text, namesInRequest(request), how !== "lost");
+    this.#traceMessage(
+      node.nodeIndex,
+      diagramLaneOfServer(server),
+      text,
+      namesInRequest(request),
+      how !== "lost",
+    );
   }
 
-  reply(
+  traceReply(
     node: SimLeaseNode,
     server: number,
     request: LeaseRequest,
@@ -64,14 +83,26 @@ export class LeaseTraceWriter {
     how: "arrives" | "lost",
   ): void {
     const text = describeReply(request, reply);
-    this.#message(laneOfServer(server), node.nodeIndex, text, namesInRequest(request), how !== "lost");
+    this.#traceMessage(
+      diagramLaneOfServer(server),
+      node.nodeIndex,
+      text,
+      namesInRequest(request),
+      how !== "lost",
+    );
   }
 
-  message(from: SimLeaseNode, to: SimLeaseNode, text: string, about: string, isDelivered: boolean): void {
-    this.#message(from.nodeIndex, to.nodeIndex, text, [about], isDelivered);
+  tracePeerMessage(
+    from: SimLeaseNode,
+    to: SimLeaseNode,
+    text: string,
+    about: string,
+    isDelivered: boolean,
+  ): void {
+    this.#traceMessage(from.nodeIndex, to.nodeIndex, text, [about], isDelivered);
   }
 
-  #message(
+  #traceMessage(
     from: number,
     laneIndex: number,
     text: string,
@@ -200,6 +231,6 @@ export function describeLeaseFault(fault: LeaseFault): string {
 }
 
 /** Returns the diagram lane on which the fault is shown. */
-export function laneOfFault(fault: LeaseFault): number {
-  return "node" in fault ? fault.node : laneOfServer(fault.server);
+export function diagramLaneOfFault(fault: LeaseFault): number {
+  return "node" in fault ? fault.node : diagramLaneOfServer(fault.server);
 }

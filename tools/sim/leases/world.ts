@@ -25,14 +25,14 @@ interface ServerLink {
   /** Requests held back by `holdRequests`. They arrive when released, even if the connection has closed since. */
   heldRequests: (() => void)[] | undefined;
   /** The server's replies are dropped, but the connection stays open. */
-  dropsReplies: boolean;
+  isDroppingReplies: boolean;
   extraDelayMs: number;
   connection: number;
   requestsUntilMs: number;
   repliesUntilMs: number;
 }
 
-const RECONNECT_MS = 20;
+const RECONNECT_DELAY_MS = 20;
 const SERVER_CONFIGURATION_ID = "simulated";
 
 /** Simulates lease servers, nodes and the network between them in virtual time. The caller injects all faults. */
@@ -109,7 +109,7 @@ export class LeaseWorld {
     this.#links.set(
       node,
       this.servers.map(() => ({
-        ...{ isUp: false, isCut: false, dropsReplies: false, heldRequests: undefined, extraDelayMs: 0 },
+        ...{ isUp: false, isCut: false, isDroppingReplies: false, heldRequests: undefined, extraDelayMs: 0 },
         ...{ connection: 0, requestsUntilMs: 0, repliesUntilMs: 0 },
       })),
     );
@@ -130,15 +130,15 @@ export class LeaseWorld {
     }
   }
 
-  link(node: SimLeaseNode, server: number): ServerLink {
+  linkBetween(node: SimLeaseNode, server: number): ServerLink {
     const link = this.#links.get(node)?.[server];
     if (link === undefined) throw new Error(`there is no server ${server}`);
     return link;
   }
 
   /** Drops all traffic between the node and the server. The node detects it after `noticeMs`, unless it heals first. */
-  cut(node: SimLeaseNode, server: number, noticeMs = 0): void {
-    const link = this.link(node, server);
+  cutLink(node: SimLeaseNode, server: number, noticeMs = 0): void {
+    const link = this.linkBetween(node, server);
     link.isCut = true;
     const { connection } = link;
     this.clock.after(noticeMs, () => {
@@ -146,25 +146,25 @@ export class LeaseWorld {
     });
   }
 
-  heal(node: SimLeaseNode, server: number): void {
-    this.link(node, server).isCut = false;
+  healLink(node: SimLeaseNode, server: number): void {
+    this.linkBetween(node, server).isCut = false;
     this.#reconnect(node, server);
   }
 
   /** Closes the connection and notifies the node. The node reconnects unless the link is cut. */
   breakConnection(node: SimLeaseNode, server: number): void {
-    const link = this.link(node, server);
+    const link = this.linkBetween(node, server);
     if (!link.isUp) return;
     link.isUp = false;
-    this.traceWriter?.connection(node, server, false);
-    node.feed({ kind: "disconnected", server });
+    this.traceWriter?.traceConnection(node, server, false);
+    node.feedInput({ kind: "disconnected", server });
     this.#reconnect(node, server);
   }
 
   /** Holds back the node's requests to the server from now on. @returns a function that delivers them */
   holdRequests(node: SimLeaseNode, server: number): () => void {
     const heldRequests: (() => void)[] = [];
-    const link = this.link(node, server);
+    const link = this.linkBetween(node, server);
     link.heldRequests = heldRequests;
     return () => {
       if (link.heldRequests === heldRequests) link.heldRequests = undefined;
@@ -173,7 +173,7 @@ export class LeaseWorld {
   }
 
   /** Restarts the server, which breaks all connections to it. */
-  restart(server: number, data: "kept" | "older" | "lost"): void {
+  restartServer(server: number, data: "kept" | "older" | "lost"): void {
     this.servers[server]?.restart(data);
     for (const node of this.nodes) this.breakConnection(node, server);
   }
@@ -192,8 +192,8 @@ export class LeaseWorld {
   }
 
   #reconnect(node: SimLeaseNode, server: number): void {
-    this.clock.after(RECONNECT_MS + this.randomDelayMs(), () => {
-      const link = this.link(node, server);
+    this.clock.after(RECONNECT_DELAY_MS + this.randomDelayMs(), () => {
+      const link = this.linkBetween(node, server);
       if (link.isUp || !node.isAlive) return;
       if (link.isCut) {
         this.#onFaultEffect("cut");
@@ -203,49 +203,54 @@ export class LeaseWorld {
       link.connection += 1;
       link.requestsUntilMs = 0;
       link.repliesUntilMs = 0;
-      this.traceWriter?.connection(node, server, true);
-      node.feed({ kind: "connected", server });
+      this.traceWriter?.traceConnection(node, server, true);
+      node.feedInput({ kind: "connected", server });
     });
   }
 
   #executeEffect(node: SimLeaseNode, effect: LeaseEffect): void {
     switch (effect.kind) {
       case "send":
-        this.#send(node, effect);
+        this.#sendToServer(node, effect);
         break;
       case "ask":
         this.#sendToPeer(node, effect.owner, [`who holds ${effect.name}?`, effect.name], (other) => {
-          const holds = other.machine.holds(effect, other.now());
+          const holds = other.stateMachine.holds(effect, other.now());
           const { question } = effect;
           const answer = `${holds ? "holds" : "does not hold"} ${effect.name}`;
           this.#sendToPeer(other, node.owner, [answer, effect.name], () =>
-            node.feed({ kind: "answer", question, holds }),
+            node.feedInput({ kind: "answer", question, holds }),
           );
         });
         break;
       case "passOn":
         this.#sendToPeer(node, effect.owner, [`your turn: ${effect.name}`, effect.name], (other) =>
-          other.feed({ kind: "yourTurn", name: effect.name }),
+          other.feedInput({ kind: "yourTurn", name: effect.name }),
         );
         break;
     }
     this.onEffect?.(node, effect);
   }
 
-  #send(node: SimLeaseNode, effect: LeaseEffect & { kind: "send" }): void {
+  #sendToServer(node: SimLeaseNode, effect: LeaseEffect & { kind: "send" }): void {
     const { id, request, server } = effect;
-    const link = this.link(node, server);
+    const link = this.linkBetween(node, server);
     if (!link.isUp || !this.requestFilter(node, server, effect)) return;
     if (link.isCut) {
       this.#onFaultEffect("cut");
-      this.traceWriter?.request(node, server, request, "lost");
+      this.traceWriter?.traceRequest(node, server, request, "lost");
       return;
     }
     const { connection, heldRequests } = link;
     const arrive = (): void => {
-      this.traceWriter?.request(node, server, request, link.connection === connection ? "arrives" : "late");
+      this.traceWriter?.traceRequest(
+        node,
+        server,
+        request,
+        link.connection === connection ? "arrives" : "late",
+      );
       this.servers[server]?.receive(request, SERVER_CONFIGURATION_ID, (reply) =>
-        this.#reply(node, server, { id, request, reply, connection }),
+        this.#sendReply(node, server, { id, request, reply, connection }),
       );
     };
     if (heldRequests !== undefined) {
@@ -261,7 +266,7 @@ export class LeaseWorld {
     this.clock.after(link.requestsUntilMs - this.nowMs, arrive);
   }
 
-  #reply(
+  #sendReply(
     node: SimLeaseNode,
     server: number,
     {
@@ -274,12 +279,12 @@ export class LeaseWorld {
       readonly connection: number;
     },
   ): void {
-    const link = this.link(node, server);
+    const link = this.linkBetween(node, server);
     this.onReply?.(reply);
-    this.traceWriter?.server(server, this.servers[server]?.isReady === true);
-    if (link.isCut || link.dropsReplies) {
+    this.traceWriter?.traceServerState(server, this.servers[server]?.isReady === true);
+    if (link.isCut || link.isDroppingReplies) {
       this.#onFaultEffect(link.isCut ? "cut" : "mute");
-      this.traceWriter?.reply(node, server, request, reply, "lost");
+      this.traceWriter?.traceReply(node, server, request, reply, "lost");
       return;
     }
     if (link.extraDelayMs > 0) this.#onFaultEffect("slow");
@@ -289,8 +294,8 @@ export class LeaseWorld {
     );
     this.clock.after(link.repliesUntilMs - this.nowMs, () => {
       const isDelivered = link.isUp && link.connection === connection;
-      this.traceWriter?.reply(node, server, request, reply, isDelivered ? "arrives" : "lost");
-      if (isDelivered) node.feed({ kind: "reply", server, id, reply });
+      this.traceWriter?.traceReply(node, server, request, reply, isDelivered ? "arrives" : "lost");
+      if (isDelivered) node.feedInput({ kind: "reply", server, id, reply });
     });
   }
 
@@ -306,7 +311,7 @@ export class LeaseWorld {
       const isBlocked = this.#blockedPairs.has(`${from.owner} ${to}`);
       const isDelivered = other.isAlive && !other.isPaused && !isBlocked;
       if (isBlocked) this.#onFaultEffect("deaf");
-      this.traceWriter?.message(from, other, text, about, isDelivered);
+      this.traceWriter?.tracePeerMessage(from, other, text, about, isDelivered);
       if (isDelivered) arrive(other);
     });
   }

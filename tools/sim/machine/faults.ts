@@ -3,30 +3,32 @@ import { fraction } from "../../../src/kernel/random.ts";
 import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import type { Fault } from "../plan.ts";
 import type { SimNode } from "./node.ts";
-import type { World } from "./world.ts";
+import type { SimulatedCluster } from "./world.ts";
 
 /** Injects faults into the simulation, and records how long each one lasts. */
 export class FaultInjector {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   inject(fault: Fault): void {
-    this.#world.injected.set(fault.kind, (this.#world.injected.get(fault.kind) ?? 0) + 1);
+    this.#world.injectedFaults.set(fault.kind, (this.#world.injectedFaults.get(fault.kind) ?? 0) + 1);
     const { network } = this.#world;
     switch (fault.kind) {
       case "cut":
-        this.#applyFor(fault, undefined, fault.forMs, (by) => network.cut(fault.sides, by, fault.blackHole));
+        this.#applyForDuration(fault, undefined, fault.forMs, (by) =>
+          network.partitionNodes(fault.sides, by, fault.blackHole),
+        );
         return;
       case "deaf":
-        this.#applyFor(fault, [fault.from, fault.to], fault.forMs, (by) =>
+        this.#applyForDuration(fault, [fault.from, fault.to], fault.forMs, (by) =>
           network.dropFrames(fault.from, fault.to, by, fault.share),
         );
         return;
       case "clog":
-        this.#applyFor(fault, [fault.from, fault.to], fault.forMs, (by) =>
+        this.#applyForDuration(fault, [fault.from, fault.to], fault.forMs, (by) =>
           network.delayFrames(fault.from, fault.to, by * fault.byMs),
         );
         return;
@@ -52,23 +54,23 @@ export class FaultInjector {
       { kind: "cut" | "deaf" | "clog" | "busRestart" | "successor" | "repeat" | "narrow" | "stall" | "break" }
     >,
   ): void {
-    const node = this.#world.at(fault.node);
+    const node = this.#world.nodeAt(fault.node);
     if (fault.kind === "restart") {
       this.#recordDisturbance(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
-      this.#world.start(fault.node);
-      this.#world.effective.add("restart");
+      this.#world.startNode(fault.node);
+      this.#world.effectiveFaults.add("restart");
       return;
     }
     if (node === undefined) return;
     if ((fault.kind === "crash" || fault.kind === "depart") && node.hasLiveState)
-      this.#world.effective.add(fault.kind);
+      this.#world.effectiveFaults.add(fault.kind);
     switch (fault.kind) {
       case "disconnect":
       case "slowConsumer": {
         this.#recordDisturbance(fault.kind, [fault.node], fault.forMs);
-        node.drop(fault.kind);
+        node.dropConnection(fault.kind);
         const noticeMs = fault.kind === "disconnect" ? Math.min(fault.noticeMs, fault.forMs) : 0;
-        this.#world.clock.after(noticeMs, () => node.noticeDrop());
+        this.#world.clock.after(noticeMs, () => node.noticeDisconnect());
         this.#world.clock.after(fault.forMs, () => node.reconnect());
         return;
       }
@@ -82,7 +84,7 @@ export class FaultInjector {
         node.kill();
         return;
       case "depart":
-        this.#depart(node);
+        this.#removeNode(node);
         return;
       case "drift":
         node.clock.setRate(fault.rate);
@@ -95,7 +97,7 @@ export class FaultInjector {
       case "step":
         node.clock.stepWall(fault.byMs);
         // The jump changes the timestamps of the node's later messages.
-        if (node.isReady && fault.byMs !== 0) this.#world.effective.add("step");
+        if (node.isReady && fault.byMs !== 0) this.#world.effectiveFaults.add("step");
         return;
     }
   }
@@ -105,29 +107,29 @@ export class FaultInjector {
    * failure timeout.
    */
   #startSuccessor({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
-    const world: World = this.#world;
-    const former = world.at(of);
+    const world: SimulatedCluster = this.#world;
+    const former = world.nodeAt(of);
     if (former === undefined) return;
     const silentFromMs = world.nowMs - DEFAULT_TIMES.deadAfterMs;
     const isSilent = world.disturbances.some(
       ({ fromMs, kind: by, nodeIndexes }) =>
         by === "pause" && fromMs <= silentFromMs && nodeIndexes?.includes(of),
     );
-    if (former.connected && !(former.isPaused && isSilent)) return;
+    if (former.isConnected && !(former.isPaused && isSilent)) return;
     this.#recordDisturbance(kind, [node, of], 0);
-    world.start(node, nameOfNode(former.id));
-    world.effective.add(kind);
+    world.startNode(node, nameOfNode(former.id));
+    world.effectiveFaults.add(kind);
   }
 
   /** Shuts a node down gracefully. Like `stop()`, it first hands over its arbiter role, with the same time limit. */
-  #depart(node: SimNode): void {
+  #removeNode(node: SimNode): void {
     if (!node.isReady || node.isPaused) {
       this.#recordDisturbance("crash", [node.nodeIndex], 0);
       node.kill();
       return;
     }
     node.isLeaving = true;
-    const retiring = node.ask((request) => ({ kind: "retire", request }));
+    const retiring = node.submitRequest((request) => ({ kind: "retire", request }));
     const begunMs = this.#world.nowMs;
     const poll = (): void => {
       if (!node.isAlive) return;
@@ -136,7 +138,7 @@ export class FaultInjector {
         return;
       }
       if (retiring.answer === undefined) this.#recordDisturbance("depart", [node.nodeIndex], 0);
-      node.depart();
+      node.leaveCluster();
     };
     poll();
   }
@@ -144,14 +146,14 @@ export class FaultInjector {
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
     this.#recordDisturbance(fault.kind, undefined, fault.forMs + fault.spreadMs);
     const jitter = this.#world.random.fork(`bus restart:${fault.atMs}`);
-    for (const node of this.#world.present) {
-      node.drop(fault.kind);
-      this.#world.clock.after(fraction(jitter) * 50, () => node.noticeDrop());
+    for (const node of this.#world.presentNodes) {
+      node.dropConnection(fault.kind);
+      this.#world.clock.after(fraction(jitter) * 50, () => node.noticeDisconnect());
       this.#world.clock.after(fault.forMs + fraction(jitter) * fault.spreadMs, () => node.reconnect());
     }
   }
 
-  #applyFor(
+  #applyForDuration(
     fault: Fault,
     nodeIndexes: readonly number[] | undefined,
     forMs: number,
@@ -176,7 +178,7 @@ export class FaultInjector {
 
   /** Ends the faults that are still active. Generated plans end them in time, but handwritten plans may not. */
   endAll(): void {
-    for (const node of this.#world.present) {
+    for (const node of this.#world.presentNodes) {
       if (node.isPaused) node.resume();
       node.reconnect();
     }

@@ -9,16 +9,16 @@ export interface NetworkEndpoint {
   /** False once the node's OS process has exited. */
   readonly isAlive: boolean;
   /** Whether the node is really connected to the bus, even if it has not noticed a change yet. */
-  connected: boolean;
+  isConnected: boolean;
   /** Incremented when the connection drops, which loses all frames in flight. */
-  drops: number;
+  disconnectCount: number;
   /** The kind of fault that caused the last disconnect. */
   droppedBy: Fault["kind"];
 }
 
 interface DirectedLink {
   readonly random: Random;
-  lastAtMs: number;
+  lastDeliveryAtMs: number;
   extraDelayMs: number;
   /** The fraction of frames that each active fault drops. */
   readonly lossRates: number[];
@@ -58,7 +58,7 @@ export class Network {
     return this.#canReach(from.nodeIndex, to.nodeIndex);
   }
 
-  cut(sides: readonly (readonly number[])[], by: 1 | -1, blackHole: boolean): void {
+  partitionNodes(sides: readonly (readonly number[])[], by: 1 | -1, blackHole: boolean): void {
     if (blackHole) this.#blackHoles += by;
     for (const [index, side] of sides.entries()) {
       for (const [otherIndex, other] of sides.entries()) {
@@ -70,42 +70,42 @@ export class Network {
 
   /** @param share the fraction of frames that the fault drops */
   dropFrames(from: number, to: number, by: 1 | -1, share = 1): void {
-    const { lossRates } = this.#link(from, to);
+    const { lossRates } = this.#linkBetween(from, to);
     if (by > 0) lossRates.push(share);
     else lossRates.splice(lossRates.indexOf(share), 1);
   }
 
   delayFrames(from: number, to: number, byMs: number): void {
-    this.#link(from, to).extraDelayMs += byMs;
+    this.#linkBetween(from, to).extraDelayMs += byMs;
   }
 
   /** @param lost called instead of `arrive` if a fault drops the frame */
   send(from: NetworkEndpoint, to: NetworkEndpoint, arrive: () => void, lost?: () => void): void {
-    const link = this.#link(from.nodeIndex, to.nodeIndex);
+    const link = this.#linkBetween(from.nodeIndex, to.nodeIndex);
     const fault = this.#droppingFault(from, to, link);
-    if (fault !== undefined) this.#lose(fault, lost);
+    if (fault !== undefined) this.#shouldLoseFrame(fault, lost);
     if (fault !== undefined || !to.isAlive) return;
-    const fromDrops = from.drops;
-    const toDrops = to.drops;
+    const fromDrops = from.disconnectCount;
+    const toDrops = to.disconnectCount;
     this.#deliverLater(link, 0, () => {
       if (!to.isAlive) return;
-      if (to.drops !== toDrops) this.#lose(to.droppedBy, lost);
-      else if (from.drops !== fromDrops) this.#lose(from.droppedBy, lost);
-      else if (!this.#canReach(from.nodeIndex, to.nodeIndex)) this.#lose("cut", lost);
+      if (to.disconnectCount !== toDrops) this.#shouldLoseFrame(to.droppedBy, lost);
+      else if (from.disconnectCount !== fromDrops) this.#shouldLoseFrame(from.droppedBy, lost);
+      else if (!this.#canReach(from.nodeIndex, to.nodeIndex)) this.#shouldLoseFrame("cut", lost);
       else arrive();
     });
   }
 
   /** Returns the kind of fault that would drop a frame sent now, if any. */
   #droppingFault(from: NetworkEndpoint, to: NetworkEndpoint, link: DirectedLink): Fault["kind"] | undefined {
-    if (!from.connected) return from.droppedBy;
+    if (!from.isConnected) return from.droppedBy;
     if (!to.isAlive) return undefined;
-    if (!to.connected) return to.droppedBy;
+    if (!to.isConnected) return to.droppedBy;
     if (!this.#canReach(from.nodeIndex, to.nodeIndex)) return "cut";
     return link.lossRates.some((share) => fraction(link.lossRandom) < share) ? "deaf" : undefined;
   }
 
-  #lose(by: Fault["kind"], lost: (() => void) | undefined): void {
+  #shouldLoseFrame(by: Fault["kind"], lost: (() => void) | undefined): void {
     this.#effectiveFaults.add(by);
     lost?.();
   }
@@ -113,22 +113,22 @@ export class Network {
   /** Probes whether `to` is subscribed. A "no responders" reply arrives only after the last frames that `to` sent. */
   probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number, absent: () => void): void {
     if (!this.seesSubscriber(from, to, nodeIndex))
-      this.reply(from, absent, this.#link(nodeIndex, from.nodeIndex).lastAtMs);
+      this.reply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
   seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number): boolean {
     return this.#canReach(from.nodeIndex, nodeIndex)
-      ? to?.isAlive === true && to.connected
+      ? to?.isAlive === true && to.isConnected
       : this.#blackHoles > 0;
   }
 
   /** Delivers a reply of the node's own server. */
   reply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
-    if (!to.connected) return;
-    const { drops } = to;
-    this.#deliverLater(this.#link(-1, to.nodeIndex), notBeforeMs, () => {
-      if (to.isAlive && to.connected && to.drops === drops) arrive();
+    if (!to.isConnected) return;
+    const { disconnectCount: drops } = to;
+    this.#deliverLater(this.#linkBetween(-1, to.nodeIndex), notBeforeMs, () => {
+      if (to.isAlive && to.isConnected && to.disconnectCount === drops) arrive();
     });
   }
 
@@ -137,8 +137,8 @@ export class Network {
     const [minMs, maxMs] = this.#delayMs;
     if (link.extraDelayMs > 0) this.#effectiveFaults.add("clog");
     const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.extraDelayMs;
-    const atMs = Math.max(nowMs + delayMs, link.lastAtMs, notBeforeMs);
-    link.lastAtMs = atMs;
+    const atMs = Math.max(nowMs + delayMs, link.lastDeliveryAtMs, notBeforeMs);
+    link.lastDeliveryAtMs = atMs;
     this.#clock.after(atMs - nowMs, run);
   }
 
@@ -153,11 +153,11 @@ export class Network {
   }
 
   /** @param from the sender's index, or -1 for the bus itself */
-  #link(from: number, to: number): DirectedLink {
+  #linkBetween(from: number, to: number): DirectedLink {
     const row = this.#links[from + 1] ?? [];
     const link = row[to] ?? {
       random: this.#random.fork(`${from}→${to}`),
-      lastAtMs: 0,
+      lastDeliveryAtMs: 0,
       extraDelayMs: 0,
       lossRates: [],
       lossRandom: this.#random.fork(`losses:${from}→${to}`),

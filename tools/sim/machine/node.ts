@@ -10,7 +10,7 @@ import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Fault, Plan } from "../plan.ts";
 import type { NetworkEndpoint } from "./network.ts";
 
-type Effect<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
+type EffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
 /** A request to a node's state machine, with its outcome. */
 export interface TrackedRequest {
@@ -27,46 +27,46 @@ export interface TrackedRequest {
 const REQUEST_TIMEOUT_MS = 10_000;
 
 /** Tolerance for rounding: a drifting clock can read slightly early when a timer fires. */
-const ROUNDING_MS = 1e-6;
+const ROUNDING_TOLERANCE_MS = 1e-6;
 
-/** The environment that a simulated node runs in. `World` implements it. */
-export interface NodeWorld {
+/** The environment that a simulated node runs in. `SimulatedCluster` implements it. */
+export interface SimNodeEnvironment {
   readonly plan: Plan;
   readonly random: Random;
   readonly clock: VirtualClock;
   readonly nowMs: number;
-  readonly events: number;
+  readonly eventCount: number;
   /** The kinds of fault that had an observable effect. */
-  readonly effective: Set<Fault["kind"]>;
+  readonly effectiveFaults: Set<Fault["kind"]>;
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
   afterEffects(node: SimNode, input: NodeInput): void;
-  ready(node: SimNode): void;
-  ended(node: SimNode): void;
+  onNodeReady(node: SimNode): void;
+  onNodeEnded(node: SimNode): void;
   probe(from: SimNode, to: NodeId): void;
   probeSubscribers(from: SimNode): void;
-  resolve(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
-  transmit(
+  runResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
+  transmitMessages(
     from: SimNode,
     to: NodeId | undefined,
     scope: string | undefined,
     messages: readonly ClusterMessage[],
   ): void;
-  fail(invariant: string, seen: string): never;
+  failInvariant(invariant: string, seen: string): never;
 }
 
 /** One incarnation of a node: the production state machine, with simulated timers and I/O around it. */
 export class SimNode implements NetworkEndpoint {
-  readonly machine: NodeMachine;
+  readonly stateMachine: NodeMachine;
   readonly clock: SkewedClock;
   /** Every process that ever ran on this node, with its exit reason if it has exited. */
-  readonly processes = new Map<Pid, Effect<"exit">["reason"] | undefined>();
+  readonly processes = new Map<Pid, EffectOfKind<"exit">["reason"] | undefined>();
   /** The running processes, by their index in the plan. Each one that exits is replaced by a new one. */
   readonly pids: Pid[] = [];
   /** The process that exited last at each index. */
   readonly formerPids: Pid[] = [];
   readonly requests = new Map<number, TrackedRequest>();
-  connected = true;
-  drops = 0;
+  isConnected = true;
+  disconnectCount = 0;
   droppedBy: Fault["kind"] = "disconnect";
   isAlive = true;
   isReady = false;
@@ -76,20 +76,20 @@ export class SimNode implements NetworkEndpoint {
   readonly startedAtMs: number;
   /** The bus server that this node is connected to. */
   readonly serverId: string;
-  readonly #world: NodeWorld;
+  readonly #world: SimNodeEnvironment;
   readonly #random: Random;
-  readonly #turnMs: readonly [number, number];
+  readonly #turnDurationMs: readonly [number, number];
   #believesConnected = true;
-  #epoch = 1;
-  #serial = 0;
+  #connectionEpoch = 1;
+  #lastProcessSerial = 0;
   #lastRequestId = 0;
   #lastMonitorId = 0;
   #cancelTick: Cancel | undefined;
   #tickAtMs: number | undefined;
-  #inputs: NodeInput[] = [];
+  #queuedInputs: NodeInput[] = [];
   #isStepping = false;
   #isInTurn = false;
-  #wroteInTurn = false;
+  #hasWrittenInTurn = false;
   #outbox: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
   #cachedCounters:
     | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
@@ -101,18 +101,18 @@ export class SimNode implements NetworkEndpoint {
   #overdueTimers: (() => void)[] = [];
 
   constructor(
-    world: NodeWorld,
+    world: SimNodeEnvironment,
     readonly id: NodeId,
     readonly nodeIndex: number,
     failureDetection: FailureDetection,
   ) {
     this.#world = world;
-    this.#turnMs = world.plan.turnMs;
+    this.#turnDurationMs = world.plan.turnMs;
     this.#random = world.random.fork(`turns:${id}`);
     this.clock = new SkewedClock(world.clock);
     this.startedAtMs = world.nowMs;
     this.serverId = `s${nodeIndex % (world.plan.busServers ?? 1)}`;
-    this.machine = new NodeMachine({
+    this.stateMachine = new NodeMachine({
       id,
       failureDetection,
       limits: { namesPerNode: 1_000_000, resolverMs: 5_000 },
@@ -126,43 +126,43 @@ export class SimNode implements NetworkEndpoint {
 
   /** The state machine's counters. They are expensive to compute, so they are cached until the next step. */
   get counters(): Readonly<Record<string, number>> {
-    const { events } = this.#world;
-    if (this.#cachedCounters?.atEvent !== events)
-      this.#cachedCounters = { atEvent: events, counters: this.machine.counters() };
+    const { eventCount } = this.#world;
+    if (this.#cachedCounters?.atEvent !== eventCount)
+      this.#cachedCounters = { atEvent: eventCount, counters: this.stateMachine.counters() };
     return this.#cachedCounters.counters;
   }
 
-  feed(input: NodeInput): void {
+  feedInput(input: NodeInput): void {
     if (!this.isAlive) return;
     if (this.#pausedInputs !== undefined) {
       this.#pausedInputs.push(input);
       return;
     }
     if (this.#isStepping) {
-      this.#inputs.push(input);
+      this.#queuedInputs.push(input);
       return;
     }
     this.#isStepping = true;
-    for (let next: NodeInput | undefined = input; next !== undefined; next = this.#inputs.shift())
-      this.#step(next);
+    for (let next: NodeInput | undefined = input; next !== undefined; next = this.#queuedInputs.shift())
+      this.#stepStateMachine(next);
     this.#isStepping = false;
     this.#beginTurn();
-    this.#setTick();
+    this.#scheduleTick();
   }
 
-  #step(input: NodeInput): void {
-    const effects = this.machine.step(input, this.clock.now());
+  #stepStateMachine(input: NodeInput): void {
+    const effects = this.stateMachine.step(input, this.clock.now());
     this.#world.afterStep(this, input, effects);
     for (const effect of effects) this.#applyEffect(effect);
     this.#world.afterEffects(this, input);
   }
 
   spawn(): Pid {
-    this.#serial += 1;
-    const pid = makePid(this.id, this.#serial);
+    this.#lastProcessSerial += 1;
+    const pid = makePid(this.id, this.#lastProcessSerial);
     this.processes.set(pid, undefined);
     this.pids.push(pid);
-    this.feed({ kind: "spawned", pid });
+    this.feedInput({ kind: "spawned", pid });
     return pid;
   }
 
@@ -171,14 +171,14 @@ export class SimNode implements NetworkEndpoint {
   }
 
   /** Terminates a process and spawns a replacement at the same index. */
-  exit(pid: Pid, reason: Effect<"exit">["reason"]): void {
+  exit(pid: Pid, reason: EffectOfKind<"exit">["reason"]): void {
     if (!this.isRunning(pid)) return;
     this.processes.set(pid, reason);
-    this.feed({ kind: "exited", pid, reason });
-    this.#replace(pid);
+    this.feedInput({ kind: "exited", pid, reason });
+    this.#replaceProcess(pid);
   }
 
-  ask(make: (request: number) => Extract<NodeInput, { request: number }>): TrackedRequest {
+  submitRequest(make: (request: number) => Extract<NodeInput, { request: number }>): TrackedRequest {
     this.#lastRequestId += 1;
     const command = make(this.#lastRequestId);
     const tracked: TrackedRequest = {
@@ -190,7 +190,7 @@ export class SimNode implements NetworkEndpoint {
       doneAtMs: Number.POSITIVE_INFINITY,
     };
     this.requests.set(tracked.request, tracked);
-    this.feed(command);
+    this.feedInput(command);
     // Only requests about names get the short timeout. Cutting a shutdown short could grant a name twice.
     const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in command;
     const withinMs = (hasShortTimeout ? this.#world.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
@@ -200,7 +200,7 @@ export class SimNode implements NetworkEndpoint {
 
   monitor(make: (monitor: number) => NodeInput): number {
     this.#lastMonitorId += 1;
-    this.feed(make(this.#lastMonitorId));
+    this.feedInput(make(this.#lastMonitorId));
     return this.#lastMonitorId;
   }
 
@@ -212,46 +212,46 @@ export class SimNode implements NetworkEndpoint {
   resume(): void {
     const pausedInputs = this.#pausedInputs;
     this.#pausedInputs = undefined;
-    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#world.effective.add("pause");
-    for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.feed(input);
-    this.feed({ kind: "tick" });
+    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#world.effectiveFaults.add("pause");
+    for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.feedInput(input);
+    this.feedInput({ kind: "tick" });
     for (const run of this.#overdueTimers.splice(0)) run();
   }
 
   /** Disconnects the node from the bus. The node finds out through `noticeDrop`, or when it reconnects. */
-  drop(by: Fault["kind"]): void {
-    if (!this.connected) return;
+  dropConnection(by: Fault["kind"]): void {
+    if (!this.isConnected) return;
     this.droppedBy = by;
-    this.connected = false;
-    this.drops += 1;
+    this.isConnected = false;
+    this.disconnectCount += 1;
   }
 
-  noticeDrop(): void {
-    if (this.connected || !this.#believesConnected || !this.isAlive) return;
+  noticeDisconnect(): void {
+    if (this.isConnected || !this.#believesConnected || !this.isAlive) return;
     this.#believesConnected = false;
-    this.feed({ kind: "busDisconnected" });
+    this.feedInput({ kind: "busDisconnected" });
   }
 
   reconnect(): void {
-    if (this.connected || !this.isAlive) return;
-    this.noticeDrop();
-    this.connected = true;
+    if (this.isConnected || !this.isAlive) return;
+    this.noticeDisconnect();
+    this.isConnected = true;
     this.#believesConnected = true;
-    this.#epoch += 1;
-    this.feed({ kind: "busConnected", epoch: this.#epoch, serverId: this.serverId });
+    this.#connectionEpoch += 1;
+    this.feedInput({ kind: "busConnected", epoch: this.#connectionEpoch, serverId: this.serverId });
   }
 
   /** Sends all pending messages and a goodbye, then exits. */
-  depart(): void {
-    this.feed({ kind: "goodbye" });
+  leaveCluster(): void {
+    this.feedInput({ kind: "goodbye" });
     if (!this.isPaused) this.#endTurn();
     this.kill();
   }
 
   /** True if this node's exit would affect anything: it holds a name, has a group member, or has a pending request. */
   get hasLiveState(): boolean {
-    const names = this.machine.names(DEFAULT_SCOPE);
-    const groups = this.machine.groups(DEFAULT_SCOPE);
+    const names = this.stateMachine.names(DEFAULT_SCOPE);
+    const groups = this.stateMachine.groups(DEFAULT_SCOPE);
     return (
       (names?.count(this.id) ?? 0) > 0 ||
       (groups?.list() ?? []).some((group) => groups?.count(group, this.id) !== 0) ||
@@ -265,7 +265,7 @@ export class SimNode implements NetworkEndpoint {
     this.isAlive = false;
     this.endedAtMs = this.#world.nowMs;
     this.#cancelTick?.();
-    this.#world.ended(this);
+    this.#world.onNodeEnded(this);
   }
 
   receive(
@@ -273,12 +273,12 @@ export class SimNode implements NetworkEndpoint {
     stamp: Extract<NodeInput, { kind: "frame" }>["stamp"],
     messages: readonly ClusterMessage[],
   ): void {
-    this.feed({ kind: "frame", from: from.id, stamp, messages });
+    this.feedInput({ kind: "frame", from: from.id, stamp, messages });
   }
 
   rescheduleTick(): void {
     this.#tickAtMs = undefined;
-    this.#setTick();
+    this.#scheduleTick();
   }
 
   #cancelRequest(tracked: TrackedRequest): void {
@@ -289,18 +289,18 @@ export class SimNode implements NetworkEndpoint {
       return;
     }
     tracked.answer = "cancelled";
-    this.feed({ kind: "abandon", request: tracked.request });
+    this.feedInput({ kind: "abandon", request: tracked.request });
   }
 
   #applyEffect(effect: NodeEffect): void {
     switch (effect.kind) {
       case "send":
         // A node ignores its own frames, so a message to itself would be lost.
-        if (effect.to === this.id) this.#world.fail("no node sends to itself", effect.message.kind);
-        this.#append(effect.to, undefined, effect.message);
+        if (effect.to === this.id) this.#world.failInvariant("no node sends to itself", effect.message.kind);
+        this.#appendToOutbox(effect.to, undefined, effect.message);
         return;
       case "broadcast":
-        this.#append(undefined, effect.scope, effect.message);
+        this.#appendToOutbox(undefined, effect.scope, effect.message);
         return;
       case "probe":
         if (this.#believesConnected) this.#world.probe(this, effect.node);
@@ -312,7 +312,7 @@ export class SimNode implements NetworkEndpoint {
         this.isSubscribed = true;
         return;
       case "wrote":
-        this.#wroteInTurn = true;
+        this.#hasWrittenInTurn = true;
         return;
       case "answer": {
         const tracked = this.requests.get(effect.request);
@@ -325,18 +325,18 @@ export class SimNode implements NetworkEndpoint {
       case "exit":
         if (!this.isRunning(effect.pid)) return;
         this.processes.set(effect.pid, effect.reason);
-        this.feed({ kind: "exited", pid: effect.pid, reason: effect.reason });
-        this.#replace(effect.pid);
+        this.feedInput({ kind: "exited", pid: effect.pid, reason: effect.reason });
+        this.#replaceProcess(effect.pid);
         return;
       case "resolve":
-        this.#world.resolve(this, effect);
+        this.#world.runResolver(this, effect);
         return;
       case "ready":
         this.isReady = true;
-        this.#world.ready(this);
+        this.#world.onNodeReady(this);
         return;
       case "fatal":
-        this.#world.clock.after(0, () => this.depart());
+        this.#world.clock.after(0, () => this.leaveCluster());
         return;
       case "notify":
       case "nameEvent":
@@ -349,22 +349,22 @@ export class SimNode implements NetworkEndpoint {
     }
   }
 
-  #replace(pid: Pid): void {
+  #replaceProcess(pid: Pid): void {
     const index = this.pids.indexOf(pid);
     if (index < 0) return;
-    this.#serial += 1;
-    const next = makePid(this.id, this.#serial);
+    this.#lastProcessSerial += 1;
+    const next = makePid(this.id, this.#lastProcessSerial);
     this.processes.set(next, undefined);
     this.pids[index] = next;
     this.formerPids[index] = pid;
-    this.feed({ kind: "spawned", pid: next });
+    this.feedInput({ kind: "spawned", pid: next });
   }
 
   /**
    * Queues a message. It joins the last frame only if that has the same destination, which preserves the order of
    * messages.
    */
-  #append(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
+  #appendToOutbox(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
     // As in production, drop messages while the node knows that it is disconnected. Log replication repairs the gap.
     if (!this.#believesConnected) return;
     const last = this.#outbox.at(-1);
@@ -373,9 +373,9 @@ export class SimNode implements NetworkEndpoint {
   }
 
   #beginTurn(): void {
-    if (this.#isInTurn || (this.#outbox.length === 0 && !this.#wroteInTurn)) return;
+    if (this.#isInTurn || (this.#outbox.length === 0 && !this.#hasWrittenInTurn)) return;
     this.#isInTurn = true;
-    const [min, max] = this.#turnMs;
+    const [min, max] = this.#turnDurationMs;
     if (max === 0) this.#endTurn();
     else
       this.#world.clock.after(min + fraction(this.#random) * (max - min), () => {
@@ -385,8 +385,8 @@ export class SimNode implements NetworkEndpoint {
   }
 
   #endTurn(): void {
-    if (this.#wroteInTurn) this.feed({ kind: "flush" });
-    this.#wroteInTurn = false;
+    if (this.#hasWrittenInTurn) this.feedInput({ kind: "flush" });
+    this.#hasWrittenInTurn = false;
     this.#isInTurn = false;
     const frames = this.#outbox;
     if (frames.length === 0) return;
@@ -394,13 +394,13 @@ export class SimNode implements NetworkEndpoint {
     const { frameMessages = Number.POSITIVE_INFINITY } = this.#world.plan;
     for (const { to, scope, messages } of frames) {
       for (let first = 0; first < messages.length; first += frameMessages)
-        this.#world.transmit(this, to, scope, messages.slice(first, first + frameMessages));
+        this.#world.transmitMessages(this, to, scope, messages.slice(first, first + frameMessages));
     }
   }
 
   /** As in production, keep a timer that is too early: an extra wake-up is cheaper than resetting it after each step. */
-  #setTick(): void {
-    const dueMs = this.machine.deadlineMs;
+  #scheduleTick(): void {
+    const dueMs = this.stateMachine.deadlineMs;
     if (dueMs === undefined || (this.#tickAtMs !== undefined && this.#tickAtMs <= dueMs)) return;
     this.#cancelTick?.();
     this.#tickAtMs = dueMs;
@@ -409,13 +409,13 @@ export class SimNode implements NetworkEndpoint {
 
   readonly #tick = (): void => {
     this.#tickAtMs = undefined;
-    const dueMs = this.machine.deadlineMs;
+    const dueMs = this.stateMachine.deadlineMs;
     if (!this.isAlive || dueMs === undefined) return;
-    if (this.clock.now().monotonicMs + ROUNDING_MS < dueMs) {
-      this.#setTick();
+    if (this.clock.now().monotonicMs + ROUNDING_TOLERANCE_MS < dueMs) {
+      this.#scheduleTick();
       return;
     }
-    if (this.clock.isDrifting) this.#world.effective.add("drift");
-    this.feed({ kind: "tick" });
+    if (this.clock.isDrifting) this.#world.effectiveFaults.add("drift");
+    this.feedInput({ kind: "tick" });
   };
 }

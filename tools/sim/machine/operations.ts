@@ -4,7 +4,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeInput } from "../../../src/machine/types.ts";
 import type { Operation } from "../plan.ts";
 import type { SimNode } from "./node.ts";
-import type { World } from "./world.ts";
+import type { SimulatedCluster } from "./world.ts";
 
 /** Scopes that only some nodes open, keyed by the group that is used in each. */
 export const EXTRA_SCOPES: ReadonlyMap<string, string> = new Map([
@@ -12,18 +12,18 @@ export const EXTRA_SCOPES: ReadonlyMap<string, string> = new Map([
   ["h", "further aside"],
 ]);
 
-const META_LIMIT = { name: "metadataBytes", bytes: 8_192 };
+const METADATA_SIZE_LIMIT = { name: "metadataBytes", bytes: 8_192 };
 
 /** Executes the operations of a plan. Operations on a node that is not running are skipped. */
 export class OperationRunner {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
   execute(operation: Operation): void {
-    const node = this.#world.at(operation.node);
+    const node = this.#world.nodeAt(operation.node);
     // A paused node cannot make requests.
     if (node === undefined || !node.isReady || node.isPaused) return;
     switch (operation.kind) {
@@ -36,11 +36,11 @@ export class OperationRunner {
         this.#unregister(node, operation);
         return;
       case "update": {
-        const revision = node.machine.names(DEFAULT_SCOPE)?.whereis(operation.name)?.revision;
+        const revision = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(operation.name)?.revision;
         if (revision === undefined) return;
-        const meta = Value.encode(operation.meta, META_LIMIT, "meta");
+        const meta = Value.encode(operation.meta, METADATA_SIZE_LIMIT, "meta");
         const { name } = operation;
-        this.#ask(node, (request) => ({
+        this.#submitRequest(node, (request) => ({
           kind: "updateName",
           request,
           scope: DEFAULT_SCOPE,
@@ -70,7 +70,7 @@ export class OperationRunner {
       }
       case "monitor":
       case "monitorNode":
-        this.#watch(node, operation);
+        this.#startMonitor(node, operation);
         return;
       case "aside":
         this.#joinInExtraScope(node, operation);
@@ -97,17 +97,17 @@ export class OperationRunner {
     node: SimNode,
     { kind, name, owner, process }: Extract<Operation, { kind: "register" | "takeover" | "transfer" }>,
   ): void {
-    const pid = this.#world.at(owner)?.pids[process];
+    const pid = this.#world.nodeAt(owner)?.pids[process];
     // In production, a draining node accepts no new work for its own processes.
     if (pid === undefined || (node.isLeaving && owner === node.nodeIndex)) return;
     if (kind === "transfer") {
-      this.#ask(node, (request) => ({ kind, request, scope: DEFAULT_SCOPE, name, to: pid }));
+      this.#submitRequest(node, (request) => ({ kind, request, scope: DEFAULT_SCOPE, name, to: pid }));
       return;
     }
     const takeover = kind === "takeover";
     // Each registration gets unique metadata, so that mixed-up or invented metadata is detected.
-    const meta = Value.encode(`given ${this.#world.requests.length}`, META_LIMIT, "meta");
-    this.#ask(node, (request) => ({
+    const meta = Value.encode(`given ${this.#world.requests.length}`, METADATA_SIZE_LIMIT, "meta");
+    this.#submitRequest(node, (request) => ({
       kind: "register",
       request,
       scope: DEFAULT_SCOPE,
@@ -121,13 +121,19 @@ export class OperationRunner {
   }
 
   #unregister(node: SimNode, { name, of }: Extract<Operation, { kind: "unregister" }>): void {
-    const pid = of === undefined ? undefined : this.#world.at(of.owner)?.pids[of.process];
+    const pid = of === undefined ? undefined : this.#world.nodeAt(of.owner)?.pids[of.process];
     if (of !== undefined && pid === undefined) return;
-    this.#ask(node, (request) => ({ kind: "unregister", request, scope: DEFAULT_SCOPE, name, pid }));
+    this.#submitRequest(node, (request) => ({
+      kind: "unregister",
+      request,
+      scope: DEFAULT_SCOPE,
+      name,
+      pid,
+    }));
   }
 
-  #ask(node: SimNode, make: (request: number) => Extract<NodeInput, { request: number }>): void {
-    this.#world.requests.push(node.ask(make));
+  #submitRequest(node: SimNode, make: (request: number) => Extract<NodeInput, { request: number }>): void {
+    this.#world.requests.push(node.submitRequest(make));
   }
 
   #joinOrLeave(node: SimNode, operation: Extract<Operation, { kind: "join" | "leave" }>): void {
@@ -137,8 +143,8 @@ export class OperationRunner {
     if (pids.length === 0) return;
     const { group } = operation;
     const common = { scope: DEFAULT_SCOPE, group, pids } as const;
-    if (operation.kind === "leave") node.feed({ kind: "leave", ...common });
-    else if (!node.isLeaving) node.feed({ kind: "join", ...common, meta: encodeMeta(operation.meta) });
+    if (operation.kind === "leave") node.feedInput({ kind: "leave", ...common });
+    else if (!node.isLeaving) node.feedInput({ kind: "join", ...common, meta: encodeMeta(operation.meta) });
   }
 
   /** Joins a group in an extra scope, opening the scope first if needed. */
@@ -147,38 +153,38 @@ export class OperationRunner {
     const scope = EXTRA_SCOPES.get(of);
     if (as !== "member" || scope === undefined) return;
     if (pid === undefined || !node.isRunning(pid) || node.isLeaving) return;
-    if (node.machine.groups(scope) === undefined)
-      this.#ask(node, (request) => ({ kind: "openScope", request, scope, resolver: 0 }));
-    node.feed({ kind: "join", scope, group: of, pids: [pid], meta: undefined });
+    if (node.stateMachine.groups(scope) === undefined)
+      this.#submitRequest(node, (request) => ({ kind: "openScope", request, scope, resolver: 0 }));
+    node.feedInput({ kind: "join", scope, group: of, pids: [pid], meta: undefined });
   }
 
   #updateMember(node: SimNode, operation: Extract<Operation, { kind: "updateMember" }>): void {
     const pid = node.pids[operation.process];
     const { group } = operation;
-    if (pid === undefined || node.machine.groups(DEFAULT_SCOPE)?.has(group, pid) !== true) return;
-    const meta = Value.encode(operation.meta, META_LIMIT, "meta");
-    node.feed({ kind: "updateMember", scope: DEFAULT_SCOPE, group, pid, meta });
+    if (pid === undefined || node.stateMachine.groups(DEFAULT_SCOPE)?.has(group, pid) !== true) return;
+    const meta = Value.encode(operation.meta, METADATA_SIZE_LIMIT, "meta");
+    node.feedInput({ kind: "updateMember", scope: DEFAULT_SCOPE, group, pid, meta });
   }
 
-  #watch(node: SimNode, operation: Extract<Operation, { kind: "monitor" | "monitorNode" }>): void {
+  #startMonitor(node: SimNode, operation: Extract<Operation, { kind: "monitor" | "monitorNode" }>): void {
     const { forMs = 0 } = operation;
     let make: (monitor: number) => NodeInput;
     if (operation.kind === "monitorNode") {
-      const watched = this.#world.at(operation.watched)?.id;
+      const watched = this.#world.nodeAt(operation.watched)?.id;
       if (watched === undefined) return;
       make = (monitor) => ({ kind: "monitorNode", monitor, node: watched });
     } else {
-      const owner = this.#world.at(operation.owner);
+      const owner = this.#world.nodeAt(operation.owner);
       const former = operation.former === true ? owner?.formerPids[operation.process] : undefined;
       const pid = former ?? owner?.pids[operation.process];
       if (pid === undefined) return;
       make = (monitor) => ({ kind: "monitor", monitor, pid });
     }
     const monitor = node.monitor(make);
-    if (forMs > 0) this.#world.clock.after(forMs, () => node.feed({ kind: "demonitor", monitor }));
+    if (forMs > 0) this.#world.clock.after(forMs, () => node.feedInput({ kind: "demonitor", monitor }));
   }
 }
 
 function encodeMeta(given: number | undefined): Value | undefined {
-  return given === undefined ? undefined : Value.encode(given, META_LIMIT, "meta");
+  return given === undefined ? undefined : Value.encode(given, METADATA_SIZE_LIMIT, "meta");
 }

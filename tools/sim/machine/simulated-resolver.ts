@@ -11,9 +11,9 @@ export function simulateResolver(
 ): ResolverOutcome | undefined {
   switch (behaviour) {
     case "oldest":
-      return outcomeOf(keepOldest(clash) as Verdict);
+      return resolverOutcomeOf(keepOldest(clash) as Verdict);
     case "newest":
-      return outcomeOf(keepNewest(clash) as Verdict);
+      return resolverOutcomeOf(keepNewest(clash) as Verdict);
     case "notify":
       return keepContender(clash, clash.contenders.length - 1, "notify");
     case "none":
@@ -34,7 +34,7 @@ function keepContender(clash: Clash, index: number, losers: "exit" | "notify"): 
   return winner === undefined ? { kind: "failed" } : { kind: "keep", winner, meta: undefined, losers };
 }
 
-function outcomeOf(verdict: Verdict): ResolverOutcome {
+function resolverOutcomeOf(verdict: Verdict): ResolverOutcome {
   if (verdict.keep === "none") return { kind: "none", notify: "notify" in verdict && verdict.notify };
   return {
     kind: "keep",

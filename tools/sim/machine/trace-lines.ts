@@ -23,7 +23,7 @@ export interface TraceLine {
   /** For a message, the index of the sending node. */
   readonly from?: number | undefined;
   /** The new state of the node's diagram lane, if the plan does not imply it. */
-  readonly lane?: LaneState | undefined;
+  readonly lane?: DiagramLaneState | undefined;
 }
 
 export type Tracer = (line: TraceLine) => void;
@@ -41,7 +41,7 @@ export function traceStep(
     const from = world.nodeOf(input.from)?.nodeIndex;
     traceMessages(input.messages, (text, about) => tracer({ ...common, kind: "receive", text, about, from }));
   } else if (!UNTRACED_INPUTS.has(input.kind)) {
-    tracer({ ...common, kind: "input", ...describe(input.kind, input) });
+    tracer({ ...common, kind: "input", ...describeForTrace(input.kind, input) });
   }
   for (const effect of effects) {
     if (UNTRACED_EFFECTS.has(effect.kind)) continue;
@@ -56,7 +56,7 @@ export function traceMessages(
 ): void {
   for (const message of messages) {
     if (PERIODIC_MESSAGES.has(message.kind)) continue;
-    const { text, about } = describe(message.kind, message);
+    const { text, about } = describeForTrace(message.kind, message);
     line(text, about);
   }
 }
@@ -84,32 +84,32 @@ const UNTRACED_INPUTS: ReadonlySet<string> = new Set(["tick", "flush", "watching
 /** Effects that the trace leaves out. A message is traced where it arrives or is lost, not where it is sent. */
 const UNTRACED_EFFECTS: ReadonlySet<string> = new Set(["probe", "log", "wrote", "send", "broadcast"]);
 
-interface Description {
+interface TraceDescription {
   readonly text: string;
   readonly about: readonly string[];
 }
 
-function describeEffect(node: SimNode, effect: NodeEffect): Description {
+function describeEffect(node: SimNode, effect: NodeEffect): TraceDescription {
   if (effect.kind === "answer") {
     const command = node.requests.get(effect.request)?.command;
     const { answer } = effect;
-    const how = answer.kind === "error" ? codeOf(answer.error) : answer.kind;
-    const tracked = describe(command?.kind ?? "request", command);
+    const how = answer.kind === "error" ? errorCodeOf(answer.error) : answer.kind;
+    const tracked = describeForTrace(command?.kind ?? "request", command);
     return { text: `${tracked.text}: ${how}`, about: tracked.about };
   }
   if (effect.kind === "nameEvent" || effect.kind === "groupEvent" || effect.kind === "nodeEvent") {
     const { event } = effect;
-    return describe(`sees ${event.kind}`, event, "reason" in event ? event.reason.kind : "");
+    return describeForTrace(`sees ${event.kind}`, event, "reason" in event ? event.reason.kind : "");
   }
-  if (effect.kind === "down") return describe(`down: ${effect.down.reason.kind}`, effect.down);
-  if (effect.kind === "resolve") return describe("resolver runs", effect.details);
-  return describe(effect.kind, effect, "reason" in effect ? effect.reason.kind : "");
+  if (effect.kind === "down") return describeForTrace(`down: ${effect.down.reason.kind}`, effect.down);
+  if (effect.kind === "resolve") return describeForTrace("resolver runs", effect.details);
+  return describeForTrace(effect.kind, effect, "reason" in effect ? effect.reason.kind : "");
 }
 
 /** More ids would not fit on one diagram row. */
 const MAX_IDS_SHOWN = 5;
 
-function describe(kind: string, subject: unknown, why = ""): Description {
+function describeForTrace(kind: string, subject: unknown, why = ""): TraceDescription {
   const about = new Set<string>();
   collectIds(subject, about);
   const shown = [...about].slice(0, MAX_IDS_SHOWN);
@@ -138,8 +138,8 @@ function collectIds(value: unknown, into: Set<string>): void {
   }
 }
 
-function codeOf(error: Error): string {
+function errorCodeOf(error: Error): string {
   return "code" in error ? String(error.code) : error.name;
 }
 
-export type LaneState = "up" | "paused" | "offline" | "absent";
+export type DiagramLaneState = "up" | "paused" | "offline" | "absent";

@@ -11,14 +11,14 @@ import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../invariant.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { TraceHash } from "../trace-hash.ts";
-import { Violation } from "../violation.ts";
+import { InvariantViolation } from "../violation.ts";
 import { Network } from "./network.ts";
 import { SimNode, type TrackedRequest } from "./node.ts";
 import { simulateResolver } from "./simulated-resolver.ts";
 import { type Tracer, traceMessages, traceStep } from "./trace-lines.ts";
 
 /** A run with more events than this counts as a livelock. Correct runs stay far below it. */
-const LIVELOCK_EVENTS = 200_000;
+const LIVELOCK_EVENT_LIMIT = 200_000;
 
 /** How long a node waits for an arbiter before it asks the next one. */
 export const ARBITER_TIMEOUT_MS = 3_000;
@@ -43,7 +43,7 @@ export interface ResolverCall {
 }
 
 /** An injected fault and the time span in which it was active. */
-export interface Disturbance {
+export interface FaultPeriod {
   readonly kind: Fault["kind"];
   readonly fromMs: number;
   untilMs: number;
@@ -52,24 +52,24 @@ export interface Disturbance {
 }
 
 export interface WorldHooks {
-  readonly invariants: readonly ((world: World) => Invariant)[];
+  readonly invariants: readonly ((world: SimulatedCluster) => Invariant)[];
   /** A clash resolver that overrides the one in the plan. */
   readonly resolver?: ((clash: Clash) => ResolverOutcome) | undefined;
   /** Failure detection settings for all nodes. They override the defaults and the plan. */
-  readonly times?: Partial<FailureDetection> | undefined;
+  readonly timingOverrides?: Partial<FailureDetection> | undefined;
   /** Overrides the number of events at which a run counts as a livelock, for runs that are long on purpose. */
   readonly maxEvents?: number | undefined;
   /** Receives a human-readable trace line for each event. */
   readonly tracer?: Tracer | undefined;
 }
 
-type Hook<K extends keyof Invariant> = NonNullable<Invariant[K]>;
+type InvariantHook<K extends keyof Invariant> = NonNullable<Invariant[K]>;
 
 /**
  * One run of a plan on the nodes' state machines. It is synchronous, uses a virtual clock, and takes all randomness
  * from the seed.
  */
-export class World {
+export class SimulatedCluster {
   readonly clock = new VirtualClock();
   readonly random: Random;
   readonly network: Network;
@@ -77,22 +77,22 @@ export class World {
   /** Every node incarnation that was started, including dead ones. */
   readonly allNodes: SimNode[] = [];
   readonly resolverCalls: ResolverCall[] = [];
-  readonly disturbances: Disturbance[] = [];
+  readonly disturbances: FaultPeriod[] = [];
   /** Every request, in order. */
   readonly requests: TrackedRequest[] = [];
   /** How often each kind of fault was injected. */
-  readonly injected = new Map<Fault["kind"], number>();
+  readonly injectedFaults = new Map<Fault["kind"], number>();
   /** The kinds of fault that had an observable effect: a lost or late message, unfinished work, or a wrong clock. */
-  readonly effective = new Set<Fault["kind"]>();
+  readonly effectiveFaults = new Set<Fault["kind"]>();
   readonly coveragePoints = new Set<string>();
-  events = 0;
-  readonly #present = new Map<number, SimNode>();
-  readonly #byId = new Map<NodeId, SimNode>();
+  eventCount = 0;
+  readonly #presentNodes = new Map<number, SimNode>();
+  readonly #nodesById = new Map<NodeId, SimNode>();
   readonly #invariants: readonly Invariant[];
-  readonly #stepHooks: readonly Hook<"afterStep">[];
-  readonly #visibleStepHooks: readonly Hook<"afterVisibleStep">[];
-  readonly #effectHooks: readonly Hook<"afterEffects">[];
-  readonly #sendHooks: readonly Hook<"afterSend">[];
+  readonly #stepHooks: readonly InvariantHook<"afterStep">[];
+  readonly #visibleStepHooks: readonly InvariantHook<"afterVisibleStep">[];
+  readonly #effectHooks: readonly InvariantHook<"afterEffects">[];
+  readonly #sendHooks: readonly InvariantHook<"afterSend">[];
   readonly #hooks: WorldHooks;
   readonly #tracer: WorldHooks["tracer"];
   readonly #userRandom: Random;
@@ -103,15 +103,15 @@ export class World {
     hooks: WorldHooks,
   ) {
     this.random = new SeededRandom(plan.seed);
-    this.network = new Network(this.clock, this.random.fork("network"), plan.delayMs, this.effective);
+    this.network = new Network(this.clock, this.random.fork("network"), plan.delayMs, this.effectiveFaults);
     this.#userRandom = this.random.fork("user code");
     this.#hooks = hooks;
     this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
-    this.#stepHooks = hooksOf(this.#invariants, "afterStep");
-    this.#visibleStepHooks = hooksOf(this.#invariants, "afterVisibleStep");
-    this.#effectHooks = hooksOf(this.#invariants, "afterEffects");
-    this.#sendHooks = hooksOf(this.#invariants, "afterSend");
+    this.#stepHooks = collectInvariantHooks(this.#invariants, "afterStep");
+    this.#visibleStepHooks = collectInvariantHooks(this.#invariants, "afterVisibleStep");
+    this.#effectHooks = collectInvariantHooks(this.#invariants, "afterEffects");
+    this.#sendHooks = collectInvariantHooks(this.#invariants, "afterSend");
   }
 
   get nowMs(): number {
@@ -119,16 +119,16 @@ export class World {
   }
 
   /** The nodes that are currently running. */
-  get present(): readonly SimNode[] {
-    return [...this.#present.values()];
+  get presentNodes(): readonly SimNode[] {
+    return [...this.#presentNodes.values()];
   }
 
-  at(nodeIndex: number): SimNode | undefined {
-    return this.#present.get(nodeIndex);
+  nodeAt(nodeIndex: number): SimNode | undefined {
+    return this.#presentNodes.get(nodeIndex);
   }
 
   nodeOf(id: NodeId): SimNode | undefined {
-    return this.#byId.get(id);
+    return this.#nodesById.get(id);
   }
 
   /** Runs the final checks of all invariants, long after the last fault. */
@@ -136,11 +136,11 @@ export class World {
     for (const invariant of this.#invariants) invariant.atQuiescence?.();
   }
 
-  fail(invariant: string, seen: string): never {
-    throw new Violation(invariant, seen, this.nowMs);
+  failInvariant(invariant: string, seen: string): never {
+    throw new InvariantViolation(invariant, seen, this.nowMs);
   }
 
-  cover(name: string): void {
+  recordCoverage(name: string): void {
     this.coveragePoints.add(name);
   }
 
@@ -151,9 +151,9 @@ export class World {
 
   /** Called after a state machine step, before its effects are applied. */
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    this.events += 1;
-    if (this.events > (this.#hooks.maxEvents ?? LIVELOCK_EVENTS))
-      this.fail("no livelock", `${this.events} events`);
+    this.eventCount += 1;
+    if (this.eventCount > (this.#hooks.maxEvents ?? LIVELOCK_EVENT_LIMIT))
+      this.failInvariant("no livelock", `${this.eventCount} events`);
     const { trace } = this;
     trace.add(Math.round(this.nowMs * 1_000));
     trace.add(node.nodeIndex * 64 + effects.length);
@@ -176,20 +176,20 @@ export class World {
     for (const hook of this.#effectHooks) hook(node, input);
   }
 
-  transmit(
+  transmitMessages(
     from: SimNode,
     to: NodeId | undefined,
     scope: string | undefined,
     messages: readonly ClusterMessage[],
   ): void {
-    const stamp = from.machine.stamp(from.clock.now());
+    const stamp = from.stateMachine.stamp(from.clock.now());
     for (const hook of this.#sendHooks) hook(from, stamp);
     if (to !== undefined) {
-      const receiver = this.#byId.get(to);
+      const receiver = this.#nodesById.get(to);
       if (receiver !== undefined) this.#send(from, receiver, stamp, messages);
       return;
     }
-    for (const other of this.#present.values()) {
+    for (const other of this.#presentNodes.values()) {
       if (other !== from && (scope !== undefined || other.isSubscribed))
         this.#send(from, other, stamp, messages);
     }
@@ -214,49 +214,55 @@ export class World {
   }
 
   probe(from: SimNode, to: NodeId): void {
-    const node = this.#byId.get(to);
+    const node = this.#nodesById.get(to);
     if (node === undefined) return;
-    this.network.probe(from, node, node.nodeIndex, () => from.feed({ kind: "noResponders", node: to }));
+    this.network.probe(from, node, node.nodeIndex, () => from.feedInput({ kind: "noResponders", node: to }));
   }
 
   probeSubscribers(from: SimNode): void {
-    if (!this.#hasSubscribers(from)) this.network.reply(from, () => from.feed({ kind: "noSubscribers" }));
-    this.network.reply(from, () => from.feed({ kind: "noResponders", node: from.id }));
+    if (!this.#hasSubscribers(from))
+      this.network.reply(from, () => from.feedInput({ kind: "noSubscribers" }));
+    this.network.reply(from, () => from.feedInput({ kind: "noResponders", node: from.id }));
   }
 
   #hasSubscribers(from: SimNode): boolean {
-    return [...this.#present.values()].some(
+    return [...this.#presentNodes.values()].some(
       (other) =>
         other !== from && other.isSubscribed && this.network.seesSubscriber(from, other, other.nodeIndex),
     );
   }
 
-  ready(node: SimNode): void {
+  onNodeReady(node: SimNode): void {
     for (let count = 0; count < this.plan.processes; count += 1) node.spawn();
-    node.feed({ kind: "watching", scope: DEFAULT_SCOPE, names: true, groups: true });
+    node.feedInput({ kind: "watching", scope: DEFAULT_SCOPE, names: true, groups: true });
   }
 
-  ended(node: SimNode): void {
+  onNodeEnded(node: SimNode): void {
     this.traceEvent(node.nodeIndex, "ended", `${node.id} ends`);
-    if (this.#present.get(node.nodeIndex) === node) this.#present.delete(node.nodeIndex);
+    if (this.#presentNodes.get(node.nodeIndex) === node) this.#presentNodes.delete(node.nodeIndex);
     for (const pid of node.pids) {
       if (node.processes.get(pid) === undefined)
         node.processes.set(pid, { kind: "nodeDown", node: node.id, cause: "disconnected" });
     }
   }
 
-  resolve(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
+  runResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
     const roll = fraction(this.#userRandom);
     const decided =
       this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
-    this.cover(`a resolver runs: ${resolver}`);
+    this.recordCoverage(`a resolver runs: ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
     this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
     if (decided === undefined) return;
     const [least, most] = resolverMs;
     this.clock.after(least + fraction(this.#userRandom) * (most - least), () =>
-      node.feed({ kind: "resolved", scope: effect.details.scope, clash: effect.clash, outcome: decided }),
+      node.feedInput({
+        kind: "resolved",
+        scope: effect.details.scope,
+        clash: effect.clash,
+        outcome: decided,
+      }),
     );
   }
 
@@ -273,8 +279,8 @@ export class World {
   }
 
   /** Starts a node at this index, killing the one that runs there, if any. */
-  start(nodeIndex: number, name = `n${nodeIndex}`): SimNode {
-    const former = this.#present.get(nodeIndex);
+  startNode(nodeIndex: number, name = `n${nodeIndex}`): SimNode {
+    const former = this.#presentNodes.get(nodeIndex);
     former?.kill();
     this.#incarnations += 1;
     const roll = this.random.fork(`incarnation:${nodeIndex}:${this.#incarnations}`);
@@ -284,13 +290,13 @@ export class World {
       ...DEFAULT_TIMES,
       arbiterTimeoutMs: ARBITER_TIMEOUT_MS,
       probeEveryMs: this.plan.probeEveryMs,
-      ...this.#hooks.times,
+      ...this.#hooks.timingOverrides,
     };
     const node = new SimNode(this, id, nodeIndex, times);
-    this.#present.set(nodeIndex, node);
-    this.#byId.set(id, node);
+    this.#presentNodes.set(nodeIndex, node);
+    this.#nodesById.set(id, node);
     this.allNodes.push(node);
-    node.feed({
+    node.feedInput({
       kind: "start",
       serverId: node.serverId,
       replaces: true,
@@ -301,9 +307,12 @@ export class World {
 }
 
 /** Binds the hooks once, because they are called on every step. */
-function hooksOf<K extends keyof Invariant>(invariants: readonly Invariant[], kind: K): readonly Hook<K>[] {
+function collectInvariantHooks<K extends keyof Invariant>(
+  invariants: readonly Invariant[],
+  kind: K,
+): readonly InvariantHook<K>[] {
   return invariants.flatMap((invariant) => {
     const hook = invariant[kind];
-    return hook === undefined ? [] : [hook.bind(invariant) as Hook<K>];
+    return hook === undefined ? [] : [hook.bind(invariant) as InvariantHook<K>];
   });
 }

@@ -5,17 +5,17 @@ import { isStoreNetworkFault } from "./unreliable-store.ts";
 import type { ObjectWorld } from "./world.ts";
 
 /** Time until all nodes know that a node hosts objects, even over a slow link. */
-const HOST_DISCOVERY_MS = 2_000;
+const MAX_HOST_DISCOVERY_TIME_MS = 2_000;
 const DEFAULT_DRAIN_DEADLINE_MS = 30_000;
 /** Time for a node to stop after its drain deadline: it hands over its role in granting names, and notifies its peers. */
-const STOP_AFTER_DRAIN_MS = 2_500;
+const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
 
 /** Injects a plan's faults into the object simulation, and ends them on schedule. */
 export class ObjectFaultInjector {
   readonly injected = new Map<string, number>();
   readonly #world: ObjectWorld;
   readonly #activeFaults = new Set<() => void>();
-  #isOver = false;
+  #isFaultPhaseOver = false;
 
   constructor(world: ObjectWorld) {
     this.#world = world;
@@ -23,38 +23,38 @@ export class ObjectFaultInjector {
 
   /** Ends all faults that are still active. */
   endAll(): void {
-    this.#isOver = true;
+    this.#isFaultPhaseOver = true;
     for (const end of this.#activeFaults) end();
     this.#activeFaults.clear();
   }
 
   async inject(fault: ObjectFault): Promise<void> {
     this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-    const { leases, nodes, singletons, store } = this.#world;
+    const { leases, nodes, singletonChecker: singletons, store } = this.#world;
     const { network } = nodes;
     this.#world.recordEvent("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
     const starter =
       "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.lastStartedOn : undefined;
     const name = starter?.name ?? ("node" in fault ? `n${fault.node}` : "");
     const member = nodes.at(name);
-    const endLater = (end: () => void): void => this.#scheduleEnd(fault.forMs, end);
+    const endLater = (end: () => void): void => this.#scheduleFaultEnd(fault.forMs, end);
     switch (fault.kind) {
       case "crash":
         nodes.kill(name);
         return endLater(() => void this.#world.restartIfDown(fault.node));
       case "drain":
       case "deploy": {
-        if (member?.state !== "running" || !this.#mayLeave(member)) return;
+        if (member?.state !== "running" || !this.#canNodeLeave(member)) return;
         const endFault = this.#world.beginFault();
-        await this.#drain(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
+        await this.#drainNode(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
         endFault();
         if (fault.kind === "deploy") this.#world.deploy(fault.node);
-        if (this.#isOver) await this.#world.restartIfDown(fault.node);
+        if (this.#isFaultPhaseOver) await this.#world.restartIfDown(fault.node);
         else endLater(() => void this.#world.restartIfDown(fault.node));
         return;
       }
       case "hang":
-        return endLater(this.#world.hangs.begin(fault.callback));
+        return endLater(this.#world.hangInjector.startHang(fault.callback));
       case "pause":
         if (member === undefined || member.clock.isPaused) return;
         nodes.pause(member);
@@ -91,10 +91,10 @@ export class ObjectFaultInjector {
     }
   }
 
-  async #drain(member: NodeInstance, deadlineMs = DEFAULT_DRAIN_DEADLINE_MS): Promise<void> {
+  async #drainNode(member: NodeInstance, deadlineMs = DEFAULT_DRAIN_DEADLINE_MS): Promise<void> {
     const { nodes, plan } = this.#world;
     const canBeLate = plan.faults.some(({ kind }) => kind === "pause" || kind === "clock");
-    const cancel = member.clock.after(deadlineMs + STOP_AFTER_DRAIN_MS, () => {
+    const cancel = member.clock.after(deadlineMs + STOP_AFTER_DRAIN_TIMEOUT_MS, () => {
       if (!canBeLate)
         this.#world.fail(
           DRAIN_MEETS_DEADLINE,
@@ -105,7 +105,7 @@ export class ObjectFaultInjector {
     cancel();
   }
 
-  #scheduleEnd(forMs: number, end: () => void): void {
+  #scheduleFaultEnd(forMs: number, end: () => void): void {
     const endFault = this.#world.beginFault();
     const over = (): void => {
       end();
@@ -118,9 +118,11 @@ export class ObjectFaultInjector {
   }
 
   /** Without a store, a node may leave only if another node can take over its in-memory states. */
-  #mayLeave(member: NodeInstance): boolean {
+  #canNodeLeave(member: NodeInstance): boolean {
     const isSettled = (other: NodeInstance): boolean =>
-      other !== member && other.state === "running" && this.#world.hasHosted(other, HOST_DISCOVERY_MS);
+      other !== member &&
+      other.state === "running" &&
+      this.#world.hasHosted(other, MAX_HOST_DISCOVERY_TIME_MS);
     return this.#world.plan.variant !== "memory" || this.#world.nodes.present.some(isSettled);
   }
 }

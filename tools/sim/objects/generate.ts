@@ -1,5 +1,5 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { OBJECTS } from "../any-plan.ts";
+import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { withOptionalFeatures } from "./optional-features.ts";
 import { MAX_HARMLESS_DELAY_MS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
@@ -59,7 +59,7 @@ export function generateObjectPlan(seed: string): ObjectPlan {
     scenarios.push(generateRareScenario(rarePicker, { nodes, key, restAtMs }));
   return withOptionalFeatures(random.fork("extras"), {
     format: 1,
-    workload: OBJECTS,
+    workload: OBJECTS_WORKLOAD,
     seed,
     nodes,
     variant,

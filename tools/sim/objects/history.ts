@@ -1,5 +1,5 @@
 import type { Outcome } from "../../../src/kernel/errors.ts";
-import type { Violation } from "../violation.ts";
+import type { InvariantViolation } from "../violation.ts";
 import {
   ACKNOWLEDGED_WRITES_PERSIST,
   CALLS_KEEP_ORDER,
@@ -28,21 +28,21 @@ export interface ListEntry {
   readonly outcomes: Set<"done" | Outcome>;
 }
 
-type ReportViolation = (rule: string, seen: string) => Violation;
+type ReportViolation = (rule: string, seen: string) => InvariantViolation;
 
 /** Records calls and their outcomes, and compares them with the objects' final states. */
 export class ObjectHistory {
   readonly #entries = new Map<string, ListEntry>();
   /** All entries that any read has returned, by object key. */
-  readonly #read = new Map<string, Set<string>>();
-  readonly #tokens = new Map<string, bigint>();
+  readonly #observedReads = new Map<string, Set<string>>();
+  readonly #fencingTokens = new Map<string, bigint>();
   readonly #isStrict: boolean;
-  readonly #fail: ReportViolation;
+  readonly #reportViolation: ReportViolation;
 
   /** @param isStrict whether an object is guaranteed to have at most one owner at a time */
   constructor(isStrict: boolean, fail: ReportViolation) {
     this.#isStrict = isStrict;
-    this.#fail = fail;
+    this.#reportViolation = fail;
   }
 
   recordCall(call: Omit<ListEntry, "startCount" | "pendingCalls" | "outcomes">): ListEntry {
@@ -68,18 +68,21 @@ export class ObjectHistory {
     if (entry === undefined) return 0;
     entry.startCount += 1;
     if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
-      this.#fail(NO_DUPLICATE_EXECUTION, `${text} began ${entry.startCount} times`);
+      this.#reportViolation(NO_DUPLICATE_EXECUTION, `${text} began ${entry.startCount} times`);
     if (token === undefined || !this.#isStrict) return entry.startCount;
-    const highest = this.#tokens.get(entry.key) ?? 0n;
+    const highest = this.#fencingTokens.get(entry.key) ?? 0n;
     if (token < highest)
-      this.#fail(NO_CALL_ON_STALE_OWNER, `${text} began with token ${token}, after one with ${highest}`);
-    this.#tokens.set(entry.key, token);
+      this.#reportViolation(
+        NO_CALL_ON_STALE_OWNER,
+        `${text} began with token ${token}, after one with ${highest}`,
+      );
+    this.#fencingTokens.set(entry.key, token);
     return entry.startCount;
   }
 
   /** The entries that a read of a strict object must return if it starts now: all that were acknowledged or read before. */
   requiredEntries(key: string): readonly string[] {
-    const read = [...(this.#read.get(key) ?? [])];
+    const read = [...(this.#observedReads.get(key) ?? [])];
     if (!this.#isStrict) return [];
     for (const entry of this.#entries.values())
       if (entry.key === key && entry.outcomes.has("done") && !entry.isAlarm) read.push(entry.text);
@@ -90,10 +93,10 @@ export class ObjectHistory {
   checkRead(key: string, entries: readonly string[], known: readonly string[]): void {
     const missing = known.find((text) => !entries.includes(text));
     if (missing !== undefined)
-      this.#fail(STRICT_READS_ARE_FRESH, `${missing} is not in ${key}: ${entries.join(" ")}`);
-    const read = this.#read.get(key) ?? new Set();
+      this.#reportViolation(STRICT_READS_ARE_FRESH, `${missing} is not in ${key}: ${entries.join(" ")}`);
+    const read = this.#observedReads.get(key) ?? new Set();
     for (const text of entries) read.add(text);
-    this.#read.set(key, read);
+    this.#observedReads.set(key, read);
   }
 
   /** @param finalEntries the object's entries at the end of the run */
@@ -101,25 +104,29 @@ export class ObjectHistory {
     const positions = new Map(finalEntries.map((text, position) => [text, position] as const));
     const list = `${key}: ${finalEntries.join(" ")}`;
     if (positions.size < finalEntries.length)
-      this.#fail(NO_DUPLICATE_EXECUTION, `an entry is twice in ${list}`);
+      this.#reportViolation(NO_DUPLICATE_EXECUTION, `an entry is twice in ${list}`);
     const last = new Map<string, { readonly text: string; readonly position: number }>();
     for (const entry of this.#entries.values()) {
       if (entry.key !== key) continue;
       const { outcomes, caller, isAlarm, isNested = false, named, pendingCalls, text } = entry;
       const position = positions.get(text);
       if (outcomes.has("done") && position === undefined)
-        this.#fail(isAlarm ? SAVED_ALARMS_FIRE : ACKNOWLEDGED_WRITES_PERSIST, `${text} is not in ${list}`);
+        this.#reportViolation(
+          isAlarm ? SAVED_ALARMS_FIRE : ACKNOWLEDGED_WRITES_PERSIST,
+          `${text} is not in ${list}`,
+        );
       const isRefused = pendingCalls === 0 && !outcomes.has("done") && !outcomes.has("unknown");
       if (isRefused && position !== undefined)
-        this.#fail(REJECTED_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
+        this.#reportViolation(REJECTED_CALLS_HAVE_NO_EFFECT, `${text} (${[...outcomes]}) is in ${list}`);
       // Only acknowledged direct calls have a guaranteed order: a cancelled call may still start late.
       if (isAlarm || isNested || named || position === undefined || !outcomes.has("done")) continue;
       const before = last.get(caller);
       if (before !== undefined && before.position > position)
-        this.#fail(CALLS_KEEP_ORDER, `${text} precedes ${before.text} in ${list}`);
+        this.#reportViolation(CALLS_KEEP_ORDER, `${text} precedes ${before.text} in ${list}`);
       last.set(caller, { text, position });
     }
-    const gone = [...(this.#read.get(key) ?? [])].find((text) => !positions.has(text));
-    if (gone !== undefined) this.#fail(READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
+    const gone = [...(this.#observedReads.get(key) ?? [])].find((text) => !positions.has(text));
+    if (gone !== undefined)
+      this.#reportViolation(READS_RETURN_SAVED_STATE, `${gone} was read, and is not in ${list}`);
   }
 }

@@ -12,7 +12,7 @@ const ON_STOP_TARGET_KEY = "z";
 type CallEnding = Extract<ObjectOperation, { kind: "add" }>["last"];
 type FailureAfterSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
 
-interface ListState {
+interface ListObjectState {
   entries: string[];
   /** The entry that the pending alarm will add, and when. `hasFailed`: the failure planned in `afterSave` has happened. */
   next:
@@ -26,7 +26,7 @@ interface ListState {
 }
 
 /** Declared explicitly, because TypeScript cannot infer a self-referential type. */
-interface CallableList extends AnyObjectType {
+interface CallableListObject extends AnyObjectType {
   readonly definition: {
     readonly calls: {
       ask(self: never, others: readonly string[], text: string): Promise<void>;
@@ -35,7 +35,7 @@ interface CallableList extends AnyObjectType {
   };
 }
 
-export interface ListSettings {
+export interface ListObjectSettings {
   readonly strict: boolean;
   readonly idleMs: number;
   readonly hasOnStart: boolean;
@@ -51,15 +51,15 @@ export interface ListSettings {
   /** Called when the alarm fires, `lateMs` after it was due. `text` is undefined if no alarm was set. */
   readonly onAlarm: (text: string | undefined, lateMs: number, isRetry: boolean) => void;
   /** The call that `onStop` makes to another object, if any. */
-  readonly onStop: ((other: Remote<CallableList>) => Promise<void>) | undefined;
+  readonly onStop: ((other: Remote<CallableListObject>) => Promise<void>) | undefined;
   readonly cover: (point: string) => void;
 }
 
 /** Defines the test object: an append-only list, in which lost, duplicated or reordered calls are visible. */
-export function defineListObject(name: string, settings: ListSettings) {
+export function defineListObject(name: string, settings: ListObjectSettings) {
   const { maybeHang, hasOnStart, idleMs, cover, onNestedCall, onBegin, onStop, sleep, strict } = settings;
   return defineObject(name, {
-    state: (): ListState => ({ entries: [], next: undefined }),
+    state: (): ListObjectState => ({ entries: [], next: undefined }),
     strict,
     idleMs,
     calls: {
@@ -99,7 +99,7 @@ export function defineListObject(name: string, settings: ListSettings) {
         }
         const answered = onNestedCall(self.key, next);
         try {
-          await self.object(objectNamed<CallableList>(name), next).ask(rest, text);
+          await self.object(objectNamed<CallableListObject>(name), next).ask(rest, text);
         } finally {
           answered();
         }
@@ -112,14 +112,14 @@ export function defineListObject(name: string, settings: ListSettings) {
       cover(`an object stops: ${why}`);
       await maybeHang("onStop", self.key);
       if (self.key !== ON_STOP_TARGET_KEY)
-        await onStop?.(self.object(objectNamed<CallableList>(name), ON_STOP_TARGET_KEY));
+        await onStop?.(self.object(objectNamed<CallableListObject>(name), ON_STOP_TARGET_KEY));
     },
   });
 }
 
 async function handleAlarm(
-  self: Self<ListState>,
-  { crash, maybeHang, cover, onAlarm }: ListSettings,
+  self: Self<ListObjectState>,
+  { crash, maybeHang, cover, onAlarm }: ListObjectSettings,
 ): Promise<void> {
   const { next } = self.state;
   onAlarm(next?.text, self.nowMs - (next?.atMs ?? 0), next?.hasFailed === true);

@@ -2,7 +2,6 @@ import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { objectNamed } from "../../../src/features/objects/define.ts";
 import type { Remote } from "../../../src/features/objects/types.ts";
 import { CallCircleError, CallFailedError, type Outcome, RollcallError } from "../../../src/kernel/errors.ts";
-import { stackOf } from "./context.ts";
 import type { ListEntry } from "./history.ts";
 import {
   CALL_CYCLES_ARE_REJECTED,
@@ -13,12 +12,13 @@ import {
 } from "./invariants.ts";
 import { LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
+import { stackTraceOf } from "./run-context.ts";
 import { holdStrictName } from "./strict-names.ts";
 import type { ObjectWorld } from "./world.ts";
 
 export const CALL_TIMEOUT_MS = 20_000;
 /** An idle object must answer within this time, even while it moves to another node. */
-const MAX_IDLE_RESPONSE_MS = 3_000;
+const MAX_IDLE_RESPONSE_TIME_MS = 3_000;
 
 type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
 
@@ -44,14 +44,15 @@ export class ObjectOperationRunner {
     const node = this.#nodeAt(operation.node);
     if (member === undefined || node === undefined) return;
     if (operation.kind === "lock") return void holdStrictName(this.#world, member, operation);
-    if (operation.kind === "resign") return this.#world.singletons?.leaveAndJoin(member);
-    if (operation.kind === "note") return void this.#world.singletons?.call(member, `at ${operation.atMs}`);
+    if (operation.kind === "resign") return this.#world.singletonChecker?.leaveAndJoin(member);
+    if (operation.kind === "note")
+      return void this.#world.singletonChecker?.call(member, `at ${operation.atMs}`);
     const { key } = operation;
     this.#operationCount += 1;
     const text = `${key}:${this.#operationCount}`;
     switch (operation.kind) {
       case "read":
-        return this.#read(node, key);
+        return this.#readList(node, key);
       case "patient":
         return this.#readFromSlowStore(node, key);
       case "add": {
@@ -59,9 +60,9 @@ export class ObjectOperationRunner {
         if (again !== undefined)
           this.#world.nodes.clock.after(again.afterMs, () => {
             const other = this.#nodeAt(again.node);
-            if (other !== undefined) void this.#add(other, operation, text);
+            if (other !== undefined) void this.#addListEntry(other, operation, text);
           });
-        return this.#add(node, operation, text);
+        return this.#addListEntry(node, operation, text);
       }
       case "alarm": {
         const entry = this.#world.history.recordCall({
@@ -74,11 +75,11 @@ export class ObjectOperationRunner {
         return this.#awaitOutcome(
           entry,
           node,
-          listProxy(node, key).ring(text, operation.afterMs, operation.afterSave),
+          createListObjectProxy(node, key).ring(text, operation.afterMs, operation.afterSave),
         );
       }
       case "postpone":
-        return this.#postpone(node, key, operation.afterMs);
+        return this.#postponeAlarm(node, key, operation.afterMs);
       case "ask": {
         const path = [key, ...operation.others];
         const last = path.at(-1) ?? key;
@@ -94,7 +95,7 @@ export class ObjectOperationRunner {
         return this.#awaitOutcome(
           entry,
           node,
-          listProxy(node, key).ask(operation.others, entry.text),
+          createListObjectProxy(node, key).ask(operation.others, entry.text),
           isCycle,
         );
       }
@@ -106,11 +107,11 @@ export class ObjectOperationRunner {
     return member?.state === "running" ? member.node : undefined;
   }
 
-  #add(node: ClusterNode, { key, last, named, workMs }: AddOperation, text: string): Promise<void> {
+  #addListEntry(node: ClusterNode, { key, last, named, workMs }: AddOperation, text: string): Promise<void> {
     const entry = this.#world.history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
     // Without a store, an object that stops itself loses its state, so skip that step.
     const isKept = this.#world.plan.variant === "memory" && last === "end";
-    const list = listProxy(node, key, named ? text : undefined);
+    const list = createListObjectProxy(node, key, named ? text : undefined);
     return this.#awaitOutcome(entry, node, list.add(text, workMs, isKept ? "return" : last));
   }
 
@@ -126,7 +127,7 @@ export class ObjectOperationRunner {
     const beganMs = nodes.nowMs;
     try {
       await call;
-      if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_RESPONSE_MS)
+      if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_RESPONSE_TIME_MS)
         this.#world.fail(
           LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
           `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
@@ -138,29 +139,30 @@ export class ObjectOperationRunner {
       this.#world.recordEvent(node.name, `is told that ${text} is done`);
     } catch (error) {
       // The outcome of the outer call does not reveal whether its nested calls took effect.
-      const outcome = entry.isNested ? "unknown" : outcomeOf(error);
+      const outcome = entry.isNested ? "unknown" : callOutcomeOf(error);
       history.recordOutcome(entry, outcome);
       this.#world.recordEvent(node.name, `is told that ${text} failed (${outcome}): ${String(error)}`);
       if (error instanceof RollcallError) coverage.add(`${error.code}, ${error.outcome}`);
       const isExpected = error instanceof RollcallError && error.outcome !== undefined;
       if (!isExpected && !isBusClosedError(error))
-        this.#world.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackOf(error)}`);
+        this.#world.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackTraceOf(error)}`);
       if (
         hasOnlyGracefulFaults &&
         !(isBusy && this.#drainMayAbortCalls) &&
         !(error instanceof CallFailedError) &&
         !isBusClosedError(error)
       )
-        this.#world.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackOf(error)}`);
+        this.#world.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackTraceOf(error)}`);
       if (isCycle && isCallCycleError(error)) coverage.add("a call cycle is rejected");
     }
   }
 
-  async #postpone(node: ClusterNode, key: string, afterMs: number): Promise<void> {
+  async #postponeAlarm(node: ClusterNode, key: string, afterMs: number): Promise<void> {
     try {
-      if (await listProxy(node, key).postpone(afterMs)) this.#world.coverage.add("an alarm is postponed");
+      if (await createListObjectProxy(node, key).postpone(afterMs))
+        this.#world.coverage.add("an alarm is postponed");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
     }
   }
 
@@ -171,32 +173,32 @@ export class ObjectOperationRunner {
       faults.every((fault) => fault.kind === "store" && fault.what === "crawl") &&
       hasOnlyGracefulFaults({ faults: [], operations });
     try {
-      await listProxy(node, key).entries();
+      await createListObjectProxy(node, key).entries();
       this.#world.coverage.add("a slow store answers");
     } catch (error) {
       if (isOnlySlow) this.#world.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
     }
   }
 
-  async #read(node: ClusterNode, key: string): Promise<void> {
+  async #readList(node: ClusterNode, key: string): Promise<void> {
     const { history } = this.#world;
     const known = history.requiredEntries(key);
     try {
-      const entries = await listProxy(node, key).entries();
+      const entries = await createListObjectProxy(node, key).entries();
       this.#world.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
       history.checkRead(key, entries, known);
       this.#world.coverage.add("a read succeeds");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
     }
   }
 }
 
-export function listProxy(node: ClusterNode, key: string, id?: string): Remote<ListObjectType> {
+export function createListObjectProxy(node: ClusterNode, key: string, id?: string): Remote<ListObjectType> {
   return node.object(objectNamed<ListObjectType>(LIST_TYPE_NAME), key, { timeoutMs: CALL_TIMEOUT_MS, id });
 }
 
-function outcomeOf(error: unknown): Outcome {
+function callOutcomeOf(error: unknown): Outcome {
   return error instanceof RollcallError ? (error.outcome ?? "unknown") : "unknown";
 }
 

@@ -1,11 +1,11 @@
 import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { HANG_WARNING_MS } from "./callback-hangs.ts";
+import { HANG_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
 import { LIST_TYPE_NAME } from "./list-object.ts";
 import { HANGABLE_CALLBACKS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
-import { addOperation } from "./scenarios.ts";
-import { SINGLETON_FAILOVER_MS } from "./singleton-checker.ts";
+import { createAddOperation } from "./scenarios.ts";
+import { SINGLETON_FAILOVER_DEADLINE_MS } from "./singleton-checker.ts";
 
 type PlanFeature = (picker: RandomPicker, plan: ObjectPlan) => ObjectPlan;
 
@@ -113,15 +113,15 @@ function addLongCallDuringDrain(picker: RandomPicker, plan: ObjectPlan): ObjectP
   const node = picker.between(0, plan.nodes - 1);
   const caller = (node + 1) % plan.nodes;
   const operations = [
-    ...SAME_SHARD_KEYS.map((key) => addOperation(key, caller, atMs - 500)),
-    addOperation(
+    ...SAME_SHARD_KEYS.map((key) => createAddOperation(key, caller, atMs - 500)),
+    createAddOperation(
       busy,
       caller,
       atMs - 100,
       picker.between(4_000, 15_000),
       picker.pick(["return", "poll"] as const),
     ),
-    ...idle.map((key) => addOperation(key, caller, atMs + picker.between(0, 4_000))),
+    ...idle.map((key) => createAddOperation(key, caller, atMs + picker.between(0, 4_000))),
   ];
   const deadlineMs = picker.pick([2_000, 5_000, 30_000]);
   return withActions(plan, operations, [{ kind: "drain", atMs, forMs: 1_000, node, deadlineMs }]);
@@ -136,11 +136,11 @@ function addHangingCallback(picker: RandomPicker, plan: ObjectPlan): ObjectPlan 
   const { atMs, node } = pickTimeAndNode(picker, plan);
   if (plan.singleton === undefined) {
     const callback = picker.pick(HANGABLE_CALLBACKS.slice(2));
-    const forMs = picker.pick([picker.between(1, HANG_WARNING_MS), 1.5 * HANG_WARNING_MS]);
+    const forMs = picker.pick([picker.between(1, HANG_WARNING_DEADLINE_MS), 1.5 * HANG_WARNING_DEADLINE_MS]);
     // These operations trigger each of the object callbacks.
     const operations: ObjectOperation[] = [
       { kind: "alarm", atMs: atMs + 10, node, key: "i", afterMs: 100 },
-      addOperation("i", node, atMs + 500, 0, "end"),
+      createAddOperation("i", node, atMs + 500, 0, "end"),
     ];
     return withActions(plan, operations, [{ kind: "hang", atMs, forMs, callback }]);
   }
@@ -152,7 +152,7 @@ function addHangingCallback(picker: RandomPicker, plan: ObjectPlan): ObjectPlan 
   }));
   const callback = picker.pick(HANGABLE_CALLBACKS.slice(0, 2));
   return withActions(maybeWithoutFaults(picker, plan), resigns, [
-    { kind: "hang", atMs, forMs: SINGLETON_FAILOVER_MS + 5_000, callback },
+    { kind: "hang", atMs, forMs: SINGLETON_FAILOVER_DEADLINE_MS + 5_000, callback },
   ]);
 }
 
@@ -163,7 +163,7 @@ function addStopBeforeAlarm(picker: RandomPicker, plan: ObjectPlan): ObjectPlan 
   const alarm = { kind: "alarm", atMs, node, key: "j", afterMs: picker.between(3_000, 8_000) } as const;
   return withActions(maybeWithoutFaults(picker, plan), [
     alarm,
-    addOperation("j", node, atMs + 100, 0, "end"),
+    createAddOperation("j", node, atMs + 100, 0, "end"),
   ]);
 }
 

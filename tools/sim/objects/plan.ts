@@ -1,12 +1,12 @@
 import { z } from "zod";
-import { OBJECTS, parseWorkloadPlan } from "../any-plan.ts";
+import { OBJECTS_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 
-const ms = z.number().min(0);
-const nodeIndex = z.number().int().min(0);
-const operationFields = { atMs: ms, node: nodeIndex, key: z.string() };
+const millisecondsSchema = z.number().min(0);
+const nodeIndexSchema = z.number().int().min(0);
+const operationFields = { atMs: millisecondsSchema, node: nodeIndexSchema, key: z.string() };
 
 /** An operation that application code performs on an object, a singleton or a strict name. */
-const operation = z.discriminatedUnion("kind", [
+const operationSchema = z.discriminatedUnion("kind", [
   /**
    * Appends an entry to the object's list. `named`: the call has an idempotency id, so it is retried until its timeout
    * and applied once. `again`: the application repeats the same call after `afterMs`, from that node.
@@ -15,8 +15,8 @@ const operation = z.discriminatedUnion("kind", [
     kind: z.literal("add"),
     ...operationFields,
     named: z.boolean(),
-    again: z.object({ afterMs: ms, node: nodeIndex }).optional(),
-    workMs: ms,
+    again: z.object({ afterMs: millisecondsSchema, node: nodeIndexSchema }).optional(),
+    workMs: millisecondsSchema,
     /** How the call ends. With `poll`, its work stops early when `self.signal` aborts. */
     last: z.enum(["return", "throw", "save", "end", "forgetAndThrow", "poll"]),
   }),
@@ -30,65 +30,81 @@ const operation = z.discriminatedUnion("kind", [
   z.object({
     kind: z.literal("alarm"),
     ...operationFields,
-    afterMs: ms,
+    afterMs: millisecondsSchema,
     afterSave: z.enum(["throw", "crash"]).optional(),
   }),
   /** Reschedules the object's alarm, if it has one. */
-  z.object({ kind: z.literal("postpone"), ...operationFields, afterMs: ms }),
+  z.object({ kind: z.literal("postpone"), ...operationFields, afterMs: millisecondsSchema }),
   /** A chain of calls from object to object, whose last object appends an entry. The chain may contain a cycle. */
   z.object({ kind: z.literal("ask"), ...operationFields, others: z.array(z.string()).min(1) }),
   /** Calls the singleton. */
-  z.object({ kind: z.literal("note"), atMs: ms, node: nodeIndex }),
+  z.object({ kind: z.literal("note"), atMs: millisecondsSchema, node: nodeIndexSchema }),
   /** The node withdraws as a candidate for the singleton, and then joins again. */
-  z.object({ kind: z.literal("resign"), atMs: ms, node: nodeIndex }),
+  z.object({ kind: z.literal("resign"), atMs: millisecondsSchema, node: nodeIndexSchema }),
   /** A new process acquires a strict name, and releases it after `holdMs`. */
   z.object({
     kind: z.literal("lock"),
-    atMs: ms,
-    node: nodeIndex,
+    atMs: millisecondsSchema,
+    node: nodeIndexSchema,
     name: z.string(),
     wait: z.boolean(),
-    holdMs: ms,
+    holdMs: millisecondsSchema,
     by: z.enum(["release", "exit"]),
   }),
 ]);
-export type ObjectOperation = z.infer<typeof operation>;
+export type ObjectOperation = z.infer<typeof operationSchema>;
 
 /** The callbacks that can be made to hang. The first two belong to the singleton, the others to objects. */
 export const HANGABLE_CALLBACKS = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
 export type CallbackName = (typeof HANGABLE_CALLBACKS)[number];
 
-const timing = { atMs: ms, forMs: ms };
+const timingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
 
 /** An injected fault, which ends after `forMs`. */
 export const faultSchema = z.discriminatedUnion("kind", [
   /** The node crashes, and a node with the same name starts after `forMs`. */
-  z.object({ kind: z.literal("crash"), ...timing, node: nodeIndex }),
+  z.object({ kind: z.literal("crash"), ...timingFields, node: nodeIndexSchema }),
   /** The node shuts down gracefully, and a node with the same name starts after `forMs`. */
-  z.object({ kind: z.literal("drain"), ...timing, node: nodeIndex, deadlineMs: ms.optional() }),
+  z.object({
+    kind: z.literal("drain"),
+    ...timingFields,
+    node: nodeIndexSchema,
+    deadlineMs: millisecondsSchema.optional(),
+  }),
   /** Like a drain, but the replacement node has a higher `deployment` number. */
-  z.object({ kind: z.literal("deploy"), ...timing, node: nodeIndex }),
+  z.object({ kind: z.literal("deploy"), ...timingFields, node: nodeIndexSchema }),
   /** This callback hangs on the next node that runs it, until the fault ends. */
-  z.object({ kind: z.literal("hang"), ...timing, callback: z.enum(HANGABLE_CALLBACKS) }),
+  z.object({ kind: z.literal("hang"), ...timingFields, callback: z.enum(HANGABLE_CALLBACKS) }),
   /** Pauses a node. `ofSingleton`: pause the node that last started the singleton instead, if there is one. */
-  z.object({ kind: z.literal("pause"), ...timing, node: nodeIndex, ofSingleton: z.boolean().optional() }),
-  z.object({ kind: z.literal("disconnect"), ...timing, node: nodeIndex }),
+  z.object({
+    kind: z.literal("pause"),
+    ...timingFields,
+    node: nodeIndexSchema,
+    ofSingleton: z.boolean().optional(),
+  }),
+  z.object({ kind: z.literal("disconnect"), ...timingFields, node: nodeIndexSchema }),
   /** Partitions the node from all others. With `leases`, it cannot reach the lease servers either. */
-  z.object({ kind: z.literal("cut"), ...timing, node: nodeIndex, leases: z.boolean() }),
-  z.object({ kind: z.literal("clog"), ...timing, node: nodeIndex, to: nodeIndex, byMs: ms }),
+  z.object({ kind: z.literal("cut"), ...timingFields, node: nodeIndexSchema, leases: z.boolean() }),
+  z.object({
+    kind: z.literal("clog"),
+    ...timingFields,
+    node: nodeIndexSchema,
+    to: nodeIndexSchema,
+    byMs: millisecondsSchema,
+  }),
   /** The link from `node` to `to` loses this share of its frames. */
   z.object({
     kind: z.literal("deaf"),
-    ...timing,
-    node: nodeIndex,
-    to: nodeIndex,
+    ...timingFields,
+    node: nodeIndexSchema,
+    to: nodeIndexSchema,
     share: z.number().min(0).max(1),
   }),
   /** The node's clocks run at `rate`, and its wall clock first jumps by `stepMs`. Leases tolerate 1% drift. */
   z.object({
     kind: z.literal("clock"),
-    ...timing,
-    node: nodeIndex,
+    ...timingFields,
+    node: nodeIndexSchema,
     rate: z.number().positive(),
     stepMs: z.number(),
   }),
@@ -99,7 +115,7 @@ export const faultSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("store"),
-    ...timing,
+    ...timingFields,
     what: z.enum(["stall", "refuse", "loseAnswers", "slow", "double", "rob", "hang", "crawl"]),
   }),
 ]);
@@ -108,28 +124,28 @@ export type ObjectFault = z.infer<typeof faultSchema>;
 export const objectPlanSchema = z
   .object({
     format: z.literal(1),
-    workload: z.literal(OBJECTS),
+    workload: z.literal(OBJECTS_WORKLOAD),
     seed: z.string(),
     nodes: z.number().int().min(1).max(16),
     /** The kind of objects. `memory` objects have no store. */
     variant: z.enum(["available", "strict", "memory"]),
     /** A singleton for which all nodes are candidates. Its `start`, `stop` and `handle` each take `workMs`. */
-    singleton: z.object({ strict: z.boolean(), workMs: ms }).optional(),
+    singleton: z.object({ strict: z.boolean(), workMs: millisecondsSchema }).optional(),
     /** Whether the store implements the optional `dueShards` method. */
     listsShards: z.boolean().optional(),
     /** Whether `onStop` calls another object. */
     onStopCalls: z.boolean().optional(),
     idleMs: z.number().positive(),
-    delayMs: z.tuple([ms, ms]),
+    delayMs: z.tuple([millisecondsSchema, millisecondsSchema]),
     /** The start of quiescence: no faults and no new operations after this time. */
-    restAtMs: ms,
-    operations: z.array(operation),
+    restAtMs: millisecondsSchema,
+    operations: z.array(operationSchema),
     faults: z.array(faultSchema),
   })
   .superRefine(({ faults, nodes, operations }, context) => {
     for (const [list, all] of Object.entries({ operations, faults }))
       for (const [index, each] of all.entries())
-        if (nodesOf(each).some((node) => node >= nodes))
+        if (nodeIndexesUsedBy(each).some((node) => node >= nodes))
           context.addIssue({
             code: "custom",
             path: [list, index, "node"],
@@ -139,7 +155,7 @@ export const objectPlanSchema = z
 export type ObjectPlan = z.infer<typeof objectPlanSchema>;
 
 /** Returns the indexes of the nodes that an operation or fault refers to. */
-export function nodesOf(each: ObjectOperation | ObjectFault): readonly number[] {
+export function nodeIndexesUsedBy(each: ObjectOperation | ObjectFault): readonly number[] {
   const nodes = "node" in each ? [each.node] : [];
   if ("to" in each) nodes.push(each.to);
   if ("again" in each && each.again !== undefined) nodes.push(each.again.node);
@@ -173,5 +189,5 @@ export function objectKeysOf(operation: ObjectOperation): readonly string[] {
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid object plan */
 export function parseObjectPlan(text: string): ObjectPlan {
-  return parseWorkloadPlan(text, objectPlanSchema, OBJECTS);
+  return parseWorkloadPlan(text, objectPlanSchema, OBJECTS_WORKLOAD);
 }

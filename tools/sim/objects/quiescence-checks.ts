@@ -1,7 +1,6 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { groupOf, hostMetaOf } from "../../../src/features/objects/host-meta.ts";
 import { hasBit, SHARDS } from "../../../src/features/objects/shards.ts";
-import { stackOf } from "./context.ts";
 import {
   ACKNOWLEDGED_WRITES_PERSIST,
   EVERY_OBJECT_IS_CALLABLE,
@@ -9,23 +8,24 @@ import {
   ONE_OWNER_PER_SHARD,
 } from "./invariants.ts";
 import { LIST_TYPE_NAME } from "./list-object.ts";
-import { CALL_TIMEOUT_MS, listProxy } from "./operations.ts";
+import { CALL_TIMEOUT_MS, createListObjectProxy } from "./operations.ts";
 import { objectKeysOf } from "./plan.ts";
+import { stackTraceOf } from "./run-context.ts";
 import { checkStrictNamesAcquirable } from "./strict-names.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
 import type { ObjectWorld } from "./world.ts";
 
 /** Time for the cluster to settle: leases expire, dead nodes are detected, and retries complete. */
-export const SETTLE_MS = 45_000;
+export const SETTLE_PERIOD_MS = 45_000;
 const CHECK_TIMEOUT_MS = 60_000;
 /** The check waits for idle objects to be deactivated only if their `idleMs` is at most this. */
-const MAX_AWAITED_IDLE_MS = 5_000;
+const MAX_AWAITED_IDLE_TIMEOUT_MS = 5_000;
 /** Time until the periodic sweeps have removed idle objects and abandoned calls. */
-const IDLE_SWEEP_MS = 12_000;
+const IDLE_SWEEP_WAIT_MS = 12_000;
 /** The most timers that an idle node may have: heartbeats, probes, lease renewal and alarm polling. */
 const MAX_IDLE_TIMERS = 8;
 /** How long a search of all shards for alarms may take. */
-const ALARM_SEARCH_MS = 1_000;
+const ALARM_SEARCH_TIMEOUT_MS = 1_000;
 
 /**
  * Checks, after all faults have ended, that every node can call every object, that all see the same state, and that
@@ -33,35 +33,35 @@ const ALARM_SEARCH_MS = 1_000;
  */
 export async function checkAtQuiescence(world: ObjectWorld): Promise<void> {
   const keys = [...new Set(world.plan.operations.flatMap(objectKeysOf))];
-  if (world.singletons !== undefined)
-    await awaitWithin(world, world.singletons.checkAtQuiescence(), CHECK_TIMEOUT_MS);
-  await awaitWithin(world, checkStrictNamesAcquirable(world), CHECK_TIMEOUT_MS);
+  if (world.singletonChecker !== undefined)
+    await awaitWithTimeout(world, world.singletonChecker.checkAtQuiescence(), CHECK_TIMEOUT_MS);
+  await awaitWithTimeout(world, checkStrictNamesAcquirable(world), CHECK_TIMEOUT_MS);
   const finalEntries = new Map<string, readonly string[]>();
-  await awaitWithin(world, checkObjectStates(world, keys, finalEntries), 2 * CALL_TIMEOUT_MS);
-  checkOwners(world);
-  for (const node of nodesOf(world)) {
+  await awaitWithTimeout(world, checkObjectStates(world, keys, finalEntries), 2 * CALL_TIMEOUT_MS);
+  checkShardOwners(world);
+  for (const node of presentNodesOf(world)) {
     const { failedSaves, sentOn } = node.stats().objects;
     if (failedSaves > 0) world.coverage.add("a save fails");
     if (sentOn > 0) world.coverage.add("a call is forwarded");
   }
   const { idleMs, variant } = world.plan;
-  if (variant !== "memory" && idleMs <= MAX_AWAITED_IDLE_MS) {
-    await world.nodes.runFor(2 * idleMs + IDLE_SWEEP_MS);
+  if (variant !== "memory" && idleMs <= MAX_AWAITED_IDLE_TIMEOUT_MS) {
+    await world.nodes.runFor(2 * idleMs + IDLE_SWEEP_WAIT_MS);
     // A running alarm search has one timer per store request, so wait for it to finish.
-    for (let waitedMs = 0; waitedMs < ALARM_SEARCH_MS && hasExcessTimers(world); waitedMs += 100)
+    for (let waitedMs = 0; waitedMs < ALARM_SEARCH_TIMEOUT_MS && hasExcessTimers(world); waitedMs += 100)
       await world.nodes.runFor(100);
-    for (const node of nodesOf(world)) checkNoLeaks(world, node);
-    await awaitWithin(world, checkReloadedStates(world, finalEntries), CALL_TIMEOUT_MS);
+    for (const node of presentNodesOf(world)) checkNoLeaks(world, node);
+    await awaitWithTimeout(world, checkReloadedStates(world, finalEntries), CALL_TIMEOUT_MS);
   }
-  await awaitWithin(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
+  await awaitWithTimeout(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
 }
 
-function nodesOf({ nodes }: ObjectWorld): readonly ClusterNode[] {
+function presentNodesOf({ nodes }: ObjectWorld): readonly ClusterNode[] {
   return nodes.present.flatMap(({ node }) => node ?? []);
 }
 
 /** Advances virtual time until the promise settles, and fails the run if that takes longer than `withinMs`. */
-async function awaitWithin(world: ObjectWorld, promise: Promise<void>, withinMs: number): Promise<void> {
+async function awaitWithTimeout(world: ObjectWorld, promise: Promise<void>, withinMs: number): Promise<void> {
   promise.catch(() => undefined);
   if (!(await world.nodes.runUntilSettled(promise, withinMs)))
     throw world.fail(EVERY_OBJECT_IS_CALLABLE, `still pending after ${withinMs} ms`);
@@ -78,23 +78,23 @@ async function checkObjectStates(
   // then.
   const named = plan.faults.some((fault) => fault.kind === "store" && isStoreNetworkFault(fault.what));
   for (const key of keys)
-    for (const node of nodesOf(world)) {
+    for (const node of presentNodesOf(world)) {
       const text = `${key}:last of ${node.name}`;
       const entry = history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
       try {
-        await listProxy(node, key, named ? text : undefined).add(text, 0, "return");
+        await createListObjectProxy(node, key, named ? text : undefined).add(text, 0, "return");
         history.recordOutcome(entry, "done");
-        const entries = await listProxy(node, key).entries();
+        const entries = await createListObjectProxy(node, key).entries();
         finalEntries.set(key, entries);
         history.checkFinalState(key, entries);
       } catch (error) {
-        world.fail(EVERY_OBJECT_IS_CALLABLE, `${node.name} cannot call ${key}: ${stackOf(error)}`);
+        world.fail(EVERY_OBJECT_IS_CALLABLE, `${node.name} cannot call ${key}: ${stackTraceOf(error)}`);
       }
     }
 }
 
-function checkOwners(world: ObjectWorld): void {
-  for (const node of nodesOf(world)) {
+function checkShardOwners(world: ObjectWorld): void {
+  for (const node of presentNodesOf(world)) {
     const hosts = node.groups
       .members(groupOf(LIST_TYPE_NAME))
       .map((host) => ({ host, meta: hostMetaOf(host) }));
@@ -133,10 +133,10 @@ async function checkReloadedStates(
   world: ObjectWorld,
   finalEntries: ReadonlyMap<string, readonly string[]>,
 ): Promise<void> {
-  const [node] = nodesOf(world);
+  const [node] = presentNodesOf(world);
   if (node === undefined) return;
   for (const [key, before] of finalEntries) {
-    const entries = await listProxy(node, key).entries();
+    const entries = await createListObjectProxy(node, key).entries();
     if (entries.join(" ") !== before.join(" "))
       world.fail(ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
   }

@@ -1,12 +1,12 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_THROW_RULE, type RunResult } from "../run.ts";
-import { Violation } from "../violation.ts";
-import { stackOf } from "./context.ts";
+import { NO_EXCEPTION_INVARIANT, type RunResult } from "../run.ts";
+import { InvariantViolation } from "../violation.ts";
 import { ObjectFaultInjector } from "./faults.ts";
 import { ObjectOperationRunner } from "./operations.ts";
 import type { ObjectPlan } from "./plan.ts";
-import { checkAtQuiescence, SETTLE_MS } from "./quiescence-checks.ts";
+import { checkAtQuiescence, SETTLE_PERIOD_MS } from "./quiescence-checks.ts";
+import { stackTraceOf } from "./run-context.ts";
 import { ObjectWorld } from "./world.ts";
 
 /**
@@ -14,23 +14,23 @@ import { ObjectWorld } from "./world.ts";
  * clock.
  */
 export function runObjectPlan(plan: ObjectPlan, tracer?: Tracer): Promise<RunResult> {
-  return runWorld(new ObjectWorld(plan, tracer), execute);
+  return runObjectWorld(new ObjectWorld(plan, tracer), executePlan);
 }
 
 /** Runs `execute` with real time and randomness blocked, and reports the first invariant violation. */
-export async function runWorld<W extends ObjectWorld>(
+export async function runObjectWorld<W extends ObjectWorld>(
   world: W,
-  execute: (world: W, faults: ObjectFaultInjector) => Promise<void>,
+  executePlan: (world: W, faults: ObjectFaultInjector) => Promise<void>,
 ): Promise<RunResult> {
   const faults = new ObjectFaultInjector(world);
   const guard = new DeterminismGuard((problem, cause) =>
-    world.fail(NO_THROW_RULE, `${problem}: ${stackOf(cause)}`),
+    world.fail(NO_EXCEPTION_INVARIANT, `${problem}: ${stackTraceOf(cause)}`),
   );
   guard.install();
   try {
-    await execute(world, faults);
+    await executePlan(world, faults);
   } catch (error) {
-    if (!(error instanceof Violation)) world.fail(NO_THROW_RULE, stackOf(error));
+    if (!(error instanceof InvariantViolation)) world.fail(NO_EXCEPTION_INVARIANT, stackTraceOf(error));
   } finally {
     guard.remove();
     for (const { name } of world.nodes.present) world.nodes.kill(name);
@@ -48,7 +48,7 @@ export async function runWorld<W extends ObjectWorld>(
   };
 }
 
-async function execute(world: ObjectWorld, faults: ObjectFaultInjector): Promise<void> {
+async function executePlan(world: ObjectWorld, faults: ObjectFaultInjector): Promise<void> {
   const { nodes, plan } = world;
   const operations = new ObjectOperationRunner(world);
   for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) void world.start(nodeIndex);
@@ -57,6 +57,6 @@ async function execute(world: ObjectWorld, faults: ObjectFaultInjector): Promise
   for (const fault of plan.faults) nodes.clock.after(fault.atMs, () => void faults.inject(fault));
   await nodes.runFor(plan.restAtMs);
   faults.endAll();
-  await nodes.runFor(SETTLE_MS);
+  await nodes.runFor(SETTLE_PERIOD_MS);
   await checkAtQuiescence(world);
 }

@@ -19,15 +19,15 @@ interface ScenarioOptions {
 
 /** Time until an isolated node has released its strict objects, so that a call it then makes times out. */
 const ISOLATED_CALL_DELAY_MS = [12_000, 16_000] as const;
-const OUTAGE_MS = 38_000;
+const OUTAGE_DURATION_MS = 38_000;
 
 /** Roughly the duration of a lease. The pauses below last longer than that. */
-const LEASE_MS = 9_000;
-const LONG_PAUSE_MS = [13_000, 18_000] as const;
+const LEASE_DURATION_MS = 9_000;
+const LONG_PAUSE_DURATION_RANGE_MS = [13_000, 18_000] as const;
 
 type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
 
-export function addOperation(
+export function createAddOperation(
   key: string,
   node: number,
   atMs: number,
@@ -39,17 +39,17 @@ export function addOperation(
 
 export function generateScenario(picker: RandomPicker, options: ScenarioOptions): ObjectScenario {
   const scenarios = [
-    callBurstDuringDrain,
-    alarmOfIdleObject,
-    postponedAlarm,
-    alarmBeforeHandover,
-    ...(options.isStrict ? [pauseBeyondLease, pauseBeyondLease] : []),
+    generateCallBurstDuringDrain,
+    generateIdleObjectAlarm,
+    generatePostponedAlarm,
+    generateAlarmBeforeHandover,
+    ...(options.isStrict ? [generatePauseBeyondLease, generatePauseBeyondLease] : []),
   ];
   return picker.pick(scenarios)(picker, options);
 }
 
 /** One caller sends a burst of calls to an object while a node drains. */
-function callBurstDuringDrain(
+function generateCallBurstDuringDrain(
   picker: RandomPicker,
   { key, nodes, restAtMs }: ScenarioOptions,
 ): ObjectScenario {
@@ -59,7 +59,7 @@ function callBurstDuringDrain(
   // With "end", the object stops after each call and is reactivated by the next.
   const last = picker.pick(["return", "end"] as const);
   const operations = Array.from({ length: picker.between(4, 30) }, (_, index) =>
-    addOperation(key, node, atMs + index * everyMs, picker.pick([0, 0, 0, 20]), last),
+    createAddOperation(key, node, atMs + index * everyMs, picker.pick([0, 0, 0, 20]), last),
   );
   const leaves = {
     kind: "drain",
@@ -70,20 +70,23 @@ function callBurstDuringDrain(
 }
 
 /** An object sets its alarm and is never called again. It may stop at once, or move to another node. */
-function alarmOfIdleObject(picker: RandomPicker, { key, nodes, restAtMs }: ScenarioOptions): ObjectScenario {
+function generateIdleObjectAlarm(
+  picker: RandomPicker,
+  { key, nodes, restAtMs }: ScenarioOptions,
+): ObjectScenario {
   const atMs = picker.between(500, picker.pick([3_000, restAtMs]));
   const node = picker.between(0, nodes - 1);
   const afterMs = picker.between(500, 28_000);
   const operations: ObjectOperation[] = [
-    addOperation(key, node, atMs),
+    createAddOperation(key, node, atMs),
     { kind: "alarm", atMs: atMs + 50, node, key, afterMs },
   ];
-  if (picker.withProbability(0.4)) operations.push(addOperation(key, node, atMs + 100, 0, "end"));
+  if (picker.withProbability(0.4)) operations.push(createAddOperation(key, node, atMs + 100, 0, "end"));
   return { operations, faults: [], endsAtMs: 0 };
 }
 
 /** An object sets its alarm just before it is handed over to a restarted node. */
-function alarmBeforeHandover(
+function generateAlarmBeforeHandover(
   picker: RandomPicker,
   { key, nodes, restAtMs }: ScenarioOptions,
 ): ObjectScenario {
@@ -96,19 +99,22 @@ function alarmBeforeHandover(
     afterMs: picker.between(15_000, 24_000),
   };
   const operations: ObjectOperation[] = [
-    addOperation(key, other, atMs + awayMs / 2),
+    createAddOperation(key, other, atMs + awayMs / 2),
     { kind: "alarm", node: other, key, ...alarm },
   ];
   return { operations, faults: [{ kind: "drain", atMs, forMs: awayMs, node }], endsAtMs: 0 };
 }
 
 /** An object is busy when its alarm is due, and the next queued call postpones the alarm. */
-function postponedAlarm(picker: RandomPicker, { key, nodes, restAtMs }: ScenarioOptions): ObjectScenario {
+function generatePostponedAlarm(
+  picker: RandomPicker,
+  { key, nodes, restAtMs }: ScenarioOptions,
+): ObjectScenario {
   const atMs = picker.between(1_000, restAtMs);
   const node = picker.between(0, nodes - 1);
   const operations: ObjectOperation[] = [
     { kind: "alarm", atMs, node, key, afterMs: 200 },
-    addOperation(key, node, atMs + 100, 300),
+    createAddOperation(key, node, atMs + 100, 300),
     {
       kind: "postpone",
       atMs: atMs + picker.between(110, 190),
@@ -121,17 +127,20 @@ function postponedAlarm(picker: RandomPicker, { key, nodes, restAtMs }: Scenario
 }
 
 /** A node with queued calls is paused for longer than its leases last, while other nodes keep calling the same object. */
-function pauseBeyondLease(picker: RandomPicker, { key, nodes, restAtMs }: ScenarioOptions): ObjectScenario {
-  const atMs = picker.between(3_000, Math.max(3_000, restAtMs - LONG_PAUSE_MS[1]));
-  const forMs = picker.between(...LONG_PAUSE_MS);
+function generatePauseBeyondLease(
+  picker: RandomPicker,
+  { key, nodes, restAtMs }: ScenarioOptions,
+): ObjectScenario {
+  const atMs = picker.between(3_000, Math.max(3_000, restAtMs - LONG_PAUSE_DURATION_RANGE_MS[1]));
+  const forMs = picker.between(...LONG_PAUSE_DURATION_RANGE_MS);
   const node = picker.between(0, nodes - 1);
   const before = Array.from({ length: picker.between(2, 5) }, () =>
-    addOperation(key, node, atMs - picker.between(10, 100), picker.between(100, 500)),
+    createAddOperation(key, node, atMs - picker.between(10, 100), picker.between(100, 500)),
   );
   const meanwhile = Array.from({ length: picker.between(1, 3) }, () =>
-    addOperation(key, (node + 1) % nodes, atMs + picker.between(LEASE_MS, forMs)),
+    createAddOperation(key, (node + 1) % nodes, atMs + picker.between(LEASE_DURATION_MS, forMs)),
   );
-  const operations = [addOperation(key, node, atMs - 1_000), ...before, ...meanwhile];
+  const operations = [createAddOperation(key, node, atMs - 1_000), ...before, ...meanwhile];
   return { operations, faults: [{ kind: "pause", atMs, forMs, node }], endsAtMs: atMs + forMs };
 }
 
@@ -140,11 +149,11 @@ export function generateRareScenario(
   picker: RandomPicker,
   options: Omit<ScenarioOptions, "isStrict">,
 ): ObjectScenario {
-  return picker.pick([longIsolation, rollingRestart])(picker, options);
+  return picker.pick([generateLongIsolation, generateRollingRestart])(picker, options);
 }
 
 /** Restarts every node within seconds, while the store receives duplicates of the previous owners' requests. */
-function rollingRestart(
+function generateRollingRestart(
   picker: RandomPicker,
   { key, nodes, restAtMs }: Omit<ScenarioOptions, "isStrict">,
 ): ObjectScenario {
@@ -156,7 +165,7 @@ function rollingRestart(
     (_, node) => ({ kind: "drain", atMs: atMs + (node + 1) * everyMs, forMs: 100, node }) as const,
   );
   const operations = Array.from({ length: 4 * (nodes + 2) }, (_, index) =>
-    addOperation(key, index % nodes, atMs + Math.round((index * everyMs) / 4)),
+    createAddOperation(key, index % nodes, atMs + Math.round((index * everyMs) / 4)),
   );
   return {
     operations,
@@ -166,16 +175,16 @@ function rollingRestart(
 }
 
 /** Isolates a node for so long that its call to a strict object finds no owner and times out. */
-function longIsolation(
+function generateLongIsolation(
   picker: RandomPicker,
   { key, nodes, restAtMs }: Omit<ScenarioOptions, "isStrict">,
 ): ObjectScenario {
   const atMs = picker.between(1_000, restAtMs);
   const node = picker.between(0, nodes - 1);
-  const operations = [addOperation(key, node, atMs + picker.between(...ISOLATED_CALL_DELAY_MS))];
-  const alone = { atMs, forMs: OUTAGE_MS, node };
+  const operations = [createAddOperation(key, node, atMs + picker.between(...ISOLATED_CALL_DELAY_MS))];
+  const alone = { atMs, forMs: OUTAGE_DURATION_MS, node };
   const fault = picker.withProbability(0.5)
     ? ({ kind: "disconnect", ...alone } as const)
     : ({ kind: "cut", ...alone, leases: true } as const);
-  return { operations, faults: [fault], endsAtMs: atMs + OUTAGE_MS };
+  return { operations, faults: [fault], endsAtMs: atMs + OUTAGE_DURATION_MS };
 }

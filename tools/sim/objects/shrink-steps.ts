@@ -5,7 +5,7 @@ import {
   withEarlierQuiescence,
   withShorterDurations,
 } from "../shrink.ts";
-import { nodesOf, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
+import { nodeIndexesUsedBy, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
 
 const PLAN_SHRINK_STEPS: readonly ShrinkStep<ObjectPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
@@ -21,8 +21,10 @@ function withNodeCount(plan: ObjectPlan, nodes: number): ObjectPlan {
   return {
     ...plan,
     nodes,
-    operations: plan.operations.filter((operation) => nodesOf(operation).every((node) => node < nodes)),
-    faults: plan.faults.filter((fault) => nodesOf(fault).every((node) => node < nodes)),
+    operations: plan.operations.filter((operation) =>
+      nodeIndexesUsedBy(operation).every((node) => node < nodes),
+    ),
+    faults: plan.faults.filter((fault) => nodeIndexesUsedBy(fault).every((node) => node < nodes)),
   };
 }
 

@@ -1,9 +1,9 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunContext } from "./context.ts";
 import { AT_MOST_ONE_HOLDER, TOKENS_INCREASE } from "./invariants.ts";
+import type { ObjectRunContext } from "./run-context.ts";
 
 /** A short interval, so that this timer is the first to fire after a process pause. */
-const WRITE_EVERY_MS = 25;
+const WRITE_INTERVAL_MS = 25;
 
 /** A lease on a strict name, or a singleton's role. */
 interface NameOwnership {
@@ -14,33 +14,36 @@ interface NameOwnership {
 
 /** Checks that a name has one holder at a time, from the viewpoint of a resource that the name protects. */
 export class SingleHolderChecker {
-  readonly #world: RunContext;
-  readonly #last = new Map<string, { readonly member: NodeInstance; readonly hold: NameOwnership }>();
+  readonly #world: ObjectRunContext;
+  readonly #lastOwnerships = new Map<
+    string,
+    { readonly member: NodeInstance; readonly hold: NameOwnership }
+  >();
 
-  constructor(world: RunContext) {
+  constructor(world: ObjectRunContext) {
     this.#world = world;
   }
 
-  begin(member: NodeInstance, name: string, hold: NameOwnership): void {
-    const last = this.#last.get(name);
-    this.#last.set(name, { member, hold });
+  trackOwnership(member: NodeInstance, name: string, hold: NameOwnership): void {
+    const last = this.#lastOwnerships.get(name);
+    this.#lastOwnerships.set(name, { member, hold });
     if (last !== undefined) {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
         this.#world.fail(TOKENS_INCREASE, `${name} has token ${token} on ${member.name}, after ${before}`);
       // Querying a paused node would wake it, so its next simulated write does the check instead.
-      if (!last.member.clock.isPaused) this.#check(last.member, name, last.hold);
+      if (!last.member.clock.isPaused) this.#checkSingleHolder(last.member, name, last.hold);
     }
     const write = (): void => {
-      this.#check(member, name, hold);
+      this.#checkSingleHolder(member, name, hold);
       const { nodes, plan } = this.#world;
-      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(WRITE_EVERY_MS, write);
+      if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(WRITE_INTERVAL_MS, write);
     };
     write();
   }
 
-  #check(member: NodeInstance, name: string, hold: NameOwnership): void {
-    const last = this.#last.get(name);
+  #checkSingleHolder(member: NodeInstance, name: string, hold: NameOwnership): void {
+    const last = this.#lastOwnerships.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
       this.#world.fail(
         AT_MOST_ONE_HOLDER,

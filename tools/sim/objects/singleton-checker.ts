@@ -3,7 +3,6 @@ import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { CallbackHangInjector } from "./callback-hangs.ts";
-import { type RunContext, stackOf } from "./context.ts";
 import {
   AT_MOST_ONE_HOLDER,
   EXACTLY_ONE_SINGLETON_RUNS,
@@ -12,17 +11,18 @@ import {
   SINGLETON_STATE_IS_HANDED_OVER,
 } from "./invariants.ts";
 import { hasOnlyGracefulFaults, type ObjectPlan } from "./plan.ts";
+import { type ObjectRunContext, stackTraceOf } from "./run-context.ts";
 import type { SingleHolderChecker } from "./single-holder-checker.ts";
 
 const SINGLETON_NAME = "journal";
 /** Time until all nodes know about a new candidate for the singleton. */
-const CANDIDATE_DISCOVERY_MS = 2_000;
+const MAX_CANDIDATE_DISCOVERY_TIME_MS = 2_000;
 /** If the `start` or `stop` of a non-strict singleton hangs, another node must run the singleton within this time. */
-export const SINGLETON_FAILOVER_MS = 35_000;
+export const SINGLETON_FAILOVER_DEADLINE_MS = 35_000;
 
-type SingletonContext = RunContext & {
-  readonly hangs: CallbackHangInjector;
-  readonly holders: SingleHolderChecker;
+type SingletonContext = ObjectRunContext & {
+  readonly hangInjector: CallbackHangInjector;
+  readonly holderChecker: SingleHolderChecker;
 };
 
 interface SingletonCandidate {
@@ -44,7 +44,7 @@ export class SingletonChecker {
   /** The state that the last `stop` returned, and the candidates that could receive it. */
   #lastHandover: { readonly entries: string; readonly successors: readonly SingletonCandidate[] } | undefined;
   /** Entries acknowledged by the current instance, or by the earlier instances whose state it inherited. */
-  #acknowledged: string[] = [];
+  #acknowledgedEntries: string[] = [];
   /** Describes the singleton's `start` or `stop` callback that is currently running. */
   #runningCallback: string | undefined;
   /** Whether hanging callbacks are the plan's only faults. */
@@ -65,9 +65,13 @@ export class SingletonChecker {
   join(member: NodeInstance): void {
     if (member.state !== "running" || member.node === undefined) return;
     const { strict } = this.#settings;
-    const singleton = member.node.singleton<string[]>(SINGLETON_NAME, (role) => this.#start(member, role), {
-      strict,
-    });
+    const singleton = member.node.singleton<string[]>(
+      SINGLETON_NAME,
+      (role) => this.#startInstance(member, role),
+      {
+        strict,
+      },
+    );
     this.#candidates.set(member, { member, singleton, sinceMs: this.#world.nodes.nowMs, isLeaving: false });
   }
 
@@ -89,7 +93,7 @@ export class SingletonChecker {
       this.#world.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
       return true;
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
       return false;
     }
   }
@@ -113,14 +117,14 @@ export class SingletonChecker {
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
 
-  async #start(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
+  async #startInstance(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
     if (member.state === "gone") return {};
     const world = this.#world;
     const { strict, workMs } = this.#settings;
     world.recordEvent(member.name, `starts ${SINGLETON_NAME} with ${role.handed}`);
     world.coverage.add(`a singleton starts: ${strict ? "strict" : "available"}`);
     if (strict ? world.isDriftWithinBound : world.hasOnlyGracefulFaults)
-      world.holders.begin(member, SINGLETON_NAME, role);
+      world.holderChecker.trackOwnership(member, SINGLETON_NAME, role);
     if (strict && this.#hasOnlyHangFaults && this.#runningCallback !== undefined)
       world.fail(
         AT_MOST_ONE_HOLDER,
@@ -136,12 +140,12 @@ export class SingletonChecker {
       handle: async (entry) => {
         await pause(member.clock, workMs);
         entries.push(String(entry));
-        this.#acknowledged.push(String(entry));
+        this.#acknowledgedEntries.push(String(entry));
       },
       stop: async () => {
         const state = [...entries];
         await this.#runCallback(member, "stop");
-        const lost = this.#acknowledged.find((entry) => !state.includes(entry));
+        const lost = this.#acknowledgedEntries.find((entry) => !state.includes(entry));
         if (world.hasOnlyGracefulFaults && lost !== undefined)
           world.fail(SINGLETON_STATE_IS_HANDED_OVER, `${lost} came after stop() began`);
         this.#lastHandover = { entries: state.join(), successors: this.#successorsOf(member) };
@@ -153,7 +157,7 @@ export class SingletonChecker {
   #checkHandedOverState(member: NodeInstance, handed: readonly string[] | undefined): void {
     const lastHandover = this.#lastHandover;
     this.#lastHandover = undefined;
-    if (handed === undefined) this.#acknowledged = [];
+    if (handed === undefined) this.#acknowledgedEntries = [];
     else this.#world.coverage.add("a singleton's state is handed over");
     const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
     if (this.#world.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
@@ -164,19 +168,19 @@ export class SingletonChecker {
   }
 
   async #runCallback(member: NodeInstance, callback: "start" | "stop"): Promise<void> {
-    const { hangs, nodes } = this.#world;
-    const hanging = hangs.maybeHang(member, callback, SINGLETON_NAME);
+    const { hangInjector, nodes } = this.#world;
+    const hanging = hangInjector.maybeHang(member, callback, SINGLETON_NAME);
     let isOver = false;
     this.#runningCallback = `${callback} on ${member.name}`;
     if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#settings.strict) {
       const started = this.#instances.length;
-      nodes.clock.after(SINGLETON_FAILOVER_MS, () => {
+      nodes.clock.after(SINGLETON_FAILOVER_DEADLINE_MS, () => {
         if (isOver || nodes.present.length === 1) return;
         this.#world.coverage.add("a singleton fails over after a hang");
         if (this.#instances.length === started)
           this.#world.fail(
             HANGING_SINGLETON_FAILS_OVER,
-            `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_MS} ms`,
+            `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_DEADLINE_MS} ms`,
           );
       });
     }
@@ -186,7 +190,7 @@ export class SingletonChecker {
   }
 
   #successorsOf(member: NodeInstance): readonly SingletonCandidate[] {
-    const knownMs = this.#world.nodes.nowMs - CANDIDATE_DISCOVERY_MS;
+    const knownMs = this.#world.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
     return [...this.#candidates.values()].filter((each) => each.member !== member && each.sinceMs < knownMs);
   }
 }

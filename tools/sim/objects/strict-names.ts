@@ -1,9 +1,9 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { stackOf } from "./context.ts";
 import { AT_MOST_ONE_HOLDER, NO_UNEXPECTED_ERRORS, STRICT_NAMES_ARE_ACQUIRABLE } from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
+import { stackTraceOf } from "./run-context.ts";
 import type { ObjectWorld } from "./world.ts";
 
 type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;
@@ -23,7 +23,7 @@ export async function holdStrictName(
     const lease = await node.strictNames.register(name, process, { wait, timeoutMs: ACQUIRE_TIMEOUT_MS });
     world.recordEvent(member.name, `holds ${name} with token ${lease.token}`);
     world.coverage.add("a strict name is held");
-    if (world.isDriftWithinBound && lease.isHeld()) world.holders.begin(member, name, lease);
+    if (world.isDriftWithinBound && lease.isHeld()) world.holderChecker.trackOwnership(member, name, lease);
     await pause(member.clock, holdMs, lease.signal);
     const found = await node.strictNames.lookup(name);
     if (world.isDriftWithinBound && member.state !== "gone" && lease.isHeld() && found?.token !== lease.token)
@@ -32,7 +32,7 @@ export async function holdStrictName(
     return true;
   } catch (error) {
     world.recordEvent(member.name, `does not hold ${name}: ${String(error)}`);
-    if (!(error instanceof RollcallError)) world.fail(NO_UNEXPECTED_ERRORS, stackOf(error));
+    if (!(error instanceof RollcallError)) world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
     return false;
   } finally {
     process.exit();

@@ -11,7 +11,7 @@ const MAX_REQUEST_DELAY_MS = 8_000;
 const MAX_TAKEOVER_DELAY_MS = 100;
 
 /** Longer than the timeout of a store request's first attempt, and shorter than that of the second. */
-const SLOW_REQUEST_MS = STORE_TIMEOUT_MS + 1_000;
+const SLOW_REQUEST_DELAY_MS = STORE_TIMEOUT_MS + 1_000;
 
 const STORE_NETWORK_FAULTS = ["slow", "double", "rob", "hang", "crawl"] as const;
 type StoreNetworkFault = (typeof STORE_NETWORK_FAULTS)[number];
@@ -51,11 +51,11 @@ export class UnreliableObjectStore implements ObjectStore {
   }
 
   claim(...args: Parameters<ObjectStore["claim"]>): ReturnType<ObjectStore["claim"]> {
-    return this.#deliver(() => this.#reportIfSuperseded("claim", this.store.claim(...args)));
+    return this.#deliverRequest(() => this.#reportIfSuperseded("claim", this.store.claim(...args)));
   }
 
   save(...args: Parameters<ObjectStore["save"]>): ReturnType<ObjectStore["save"]> {
-    return this.#deliver(async () => {
+    return this.#deliverRequest(async () => {
       const answer = await this.#reportIfSuperseded("save", this.store.save(...args));
       if (this.#activeFaults.has("rob") && fraction(this.#random) < 0.3) {
         void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#random) ** 3).then(() =>
@@ -68,12 +68,12 @@ export class UnreliableObjectStore implements ObjectStore {
   }
 
   due(...args: Parameters<ObjectStore["due"]>): ReturnType<ObjectStore["due"]> {
-    return this.#deliver(() => this.store.due(...args));
+    return this.#deliverRequest(() => this.store.due(...args));
   }
 
   /** Adds the optional `dueShards` method to this store. */
   enableDueShards(): void {
-    this.dueShards = (type, beforeMs) => this.#deliver(() => this.store.dueShards(type, beforeMs));
+    this.dueShards = (type, beforeMs) => this.#deliverRequest(() => this.store.dueShards(type, beforeMs));
   }
 
   /** Claims the object as another owner, which then never uses it. */
@@ -87,10 +87,10 @@ export class UnreliableObjectStore implements ObjectStore {
     return answer;
   }
 
-  async #deliver<T>(run: () => Promise<T>): Promise<T> {
+  async #deliverRequest<T>(run: () => Promise<T>): Promise<T> {
     const isDuplicated = this.#activeFaults.has("double");
     if (this.#activeFaults.has("hang")) return new Promise(() => undefined);
-    if (this.#activeFaults.has("crawl")) await pause(this.#clock, SLOW_REQUEST_MS);
+    if (this.#activeFaults.has("crawl")) await pause(this.#clock, SLOW_REQUEST_DELAY_MS);
     if (this.#activeFaults.has("slow")) await this.#randomDelay();
     const answer = run();
     // Send the duplicate only after the original. Otherwise a save could be reported as rejected although it was

@@ -11,23 +11,23 @@ interface WaitEdge {
  * time.
  */
 export class WaitForGraph {
-  readonly #waits = new Set<WaitEdge>();
+  readonly #waitEdges = new Set<WaitEdge>();
 
   /** Records that one object waits for another. Call `end` on the result when the call settles. */
-  begin(caller: Key, callee: Key, sinceMs: number): { readonly wait: WaitEdge; end(): void } {
+  recordWait(caller: Key, callee: Key, sinceMs: number): { readonly wait: WaitEdge; end(): void } {
     const wait = { caller: String(caller), callee: String(callee), sinceMs };
-    this.#waits.add(wait);
-    return { wait, end: () => void this.#waits.delete(wait) };
+    this.#waitEdges.add(wait);
+    return { wait, end: () => void this.#waitEdges.delete(wait) };
   }
 
   /** Returns the cycle that this call is part of, or undefined if the call has ended or is in no cycle. */
   cycleOf(wait: WaitEdge): readonly WaitEdge[] | undefined {
     const cycle: WaitEdge[] = [];
-    let next: WaitEdge | undefined = this.#waits.has(wait) ? wait : undefined;
+    let next: WaitEdge | undefined = this.#waitEdges.has(wait) ? wait : undefined;
     while (next !== undefined && !cycle.includes(next)) {
       cycle.push(next);
       const { callee }: WaitEdge = next;
-      next = [...this.#waits].find(({ caller }) => caller === callee);
+      next = [...this.#waitEdges].find(({ caller }) => caller === callee);
     }
     return next === wait ? cycle : undefined;
   }

@@ -4,11 +4,10 @@ import { DEFAULT_LEASE_SETTINGS } from "../../../src/lease/settings.ts";
 import { CuttableLeases } from "../../../src/testing/memory-leases.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { NO_THROW_RULE } from "../run.ts";
+import { NO_EXCEPTION_INVARIANT } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
-import { Violation } from "../violation.ts";
+import { InvariantViolation } from "../violation.ts";
 import { CallbackHangInjector } from "./callback-hangs.ts";
-import type { RunContext } from "./context.ts";
 import { ObjectHistory } from "./history.ts";
 import {
   ALARMS_FIRE_ON_TIME,
@@ -18,6 +17,7 @@ import {
 } from "./invariants.ts";
 import { defineListObject, LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectPlan, objectKeysOf } from "./plan.ts";
+import type { ObjectRunContext } from "./run-context.ts";
 import { SingleHolderChecker } from "./single-holder-checker.ts";
 import { SingletonChecker } from "./singleton-checker.ts";
 import { UnreliableObjectStore } from "./unreliable-store.ts";
@@ -28,9 +28,9 @@ const LEASE_SERVERS = 3;
 const MAX_CLOCK_DRIFT = 0.01;
 const MAX_EVENTS_PER_RUN = 1_500_000;
 /** Time until newly started nodes know each other, and time until the leases of dead nodes have expired. */
-const STARTUP_MS = 3_000;
-const FAULT_RECOVERY_MS = 20_000;
-const CYCLE_DETECTION_MS = 1_000;
+const STARTUP_PERIOD_MS = 3_000;
+const FAULT_RECOVERY_PERIOD_MS = 20_000;
+const CYCLE_DETECTION_DEADLINE_MS = 1_000;
 /** How late an alarm may fire, in addition to the time taken by calls queued before it. */
 const MAX_ALARM_DELAY_MS = 3_000;
 
@@ -38,7 +38,7 @@ const MAX_ALARM_DELAY_MS = 3_000;
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
  * observations.
  */
-export class ObjectWorld implements RunContext {
+export class ObjectWorld implements ObjectRunContext {
   readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly history: ObjectHistory;
@@ -46,18 +46,18 @@ export class ObjectWorld implements RunContext {
   readonly leases: CuttableLeases;
   readonly trace = new TraceHash();
   readonly coverage = new Set<string>();
-  readonly hangs: CallbackHangInjector = new CallbackHangInjector(this);
-  readonly holders: SingleHolderChecker = new SingleHolderChecker(this);
-  readonly singletons: SingletonChecker | undefined;
+  readonly hangInjector: CallbackHangInjector = new CallbackHangInjector(this);
+  readonly holderChecker: SingleHolderChecker = new SingleHolderChecker(this);
+  readonly singletonChecker: SingletonChecker | undefined;
   readonly hasOnlyGracefulFaults: boolean;
   readonly isDriftWithinBound: boolean;
-  violation: Violation | undefined;
-  readonly #waits = new WaitForGraph();
+  violation: InvariantViolation | undefined;
+  readonly #waitForGraph = new WaitForGraph();
   readonly #deployments = new Map<number, number>();
   readonly #hostedAtMs = new Map<NodeInstance, number>();
   readonly #hasExactClocks: boolean;
   #activeFaultCount = 0;
-  #faultFreeFromMs = STARTUP_MS;
+  #faultFreeFromMs = STARTUP_PERIOD_MS;
 
   constructor(plan: ObjectPlan, tracer: Tracer | undefined) {
     this.plan = plan;
@@ -77,7 +77,7 @@ export class ObjectWorld implements RunContext {
     });
     const clocks = plan.faults.filter((fault) => fault.kind === "clock");
     this.hasOnlyGracefulFaults = hasOnlyGracefulFaults(plan);
-    this.singletons = plan.singleton && new SingletonChecker(this, plan.singleton);
+    this.singletonChecker = plan.singleton && new SingletonChecker(this, plan.singleton);
     this.isDriftWithinBound = clocks.every(({ rate }) => Math.abs(rate - 1) < MAX_CLOCK_DRIFT);
     this.#hasExactClocks = clocks.length === 0;
     this.history = new ObjectHistory(plan.variant === "strict" && this.isDriftWithinBound, (...why) =>
@@ -92,8 +92,8 @@ export class ObjectWorld implements RunContext {
     this.leases = new CuttableLeases(LEASE_SERVERS, settings, clock, random.fork("leases"));
   }
 
-  fail(invariant: string, seen: string): Violation {
-    this.violation ??= new Violation(invariant, seen, this.nodes.nowMs);
+  fail(invariant: string, seen: string): InvariantViolation {
+    this.violation ??= new InvariantViolation(invariant, seen, this.nodes.nowMs);
     return this.violation;
   }
 
@@ -102,7 +102,7 @@ export class ObjectWorld implements RunContext {
     this.#activeFaultCount += 1;
     return () => {
       this.#activeFaultCount -= 1;
-      this.#faultFreeFromMs = this.nodes.nowMs + FAULT_RECOVERY_MS;
+      this.#faultFreeFromMs = this.nodes.nowMs + FAULT_RECOVERY_PERIOD_MS;
     };
   }
 
@@ -110,7 +110,7 @@ export class ObjectWorld implements RunContext {
     const { operations, singleton, variant } = this.plan;
     const hasLeases =
       variant === "strict" || singleton?.strict === true || operations.some(({ kind }) => kind === "lock");
-    const logger = this.hangs.loggerOf(`n${nodeIndex}`);
+    const logger = this.hangInjector.loggerOf(`n${nodeIndex}`);
     const options = { logger, limits: { singletonMs: 30_000 }, ...(hasLeases && { leases: this.leases }) };
     const member = this.nodes.start(`n${nodeIndex}`, options);
     try {
@@ -118,7 +118,7 @@ export class ObjectWorld implements RunContext {
       if (member.state !== "running") return;
       this.host(member, node, this.#deployments.get(nodeIndex) ?? 0);
       this.#hostedAtMs.set(member, this.nodes.nowMs);
-      this.singletons?.join(member);
+      this.singletonChecker?.join(member);
     } catch (error) {
       this.recordEvent(member.name, `could not start: ${String(error)}`);
       // A network fault kept the node from joining. Restart it, as a process supervisor would.
@@ -172,11 +172,12 @@ export class ObjectWorld implements RunContext {
 
   #abortIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
-    if (this.nodes.events > MAX_EVENTS_PER_RUN) throw this.fail(NO_THROW_RULE, "the run never becomes idle");
+    if (this.nodes.events > MAX_EVENTS_PER_RUN)
+      throw this.fail(NO_EXCEPTION_INVARIANT, "the run never becomes idle");
   }
 
   /** Crashes the node and restarts it immediately. */
-  #crash(member: NodeInstance): Promise<void> {
+  #crashNode(member: NodeInstance): Promise<void> {
     if (member.state === "running" && this.nodes.nowMs < this.plan.restAtMs) {
       this.beginFault()();
       void this.start(Number(member.name.slice(1)));
@@ -203,26 +204,27 @@ export class ObjectWorld implements RunContext {
       idleMs: variant === "memory" ? Number.POSITIVE_INFINITY : idleMs,
       hasOnStart: faults.some((fault) => fault.kind === "hang" && fault.callback === "onStart"),
       sleep: (ms, signal) => pause(member.clock, ms, signal),
-      maybeHang: (callback, key) => this.hangs.maybeHang(member, callback, String(key)),
-      crash: () => this.#crash(member),
+      maybeHang: (callback, key) => this.hangInjector.maybeHang(member, callback, String(key)),
+      crash: () => this.#crashNode(member),
       onBegin: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
         if (this.history.recordStart(text, token) > 1) this.coverage.add("a call with an id restarts");
       },
       onNestedCall: (caller, callee) => {
-        const { end, wait } = this.#waits.begin(caller, callee, this.nodes.nowMs);
+        const { end, wait } = this.#waitForGraph.recordWait(caller, callee, this.nodes.nowMs);
         // A cycle within a single call chain has been rejected by then, so this one is formed by two chains.
-        this.nodes.clock.after(CYCLE_DETECTION_MS / 5, () => {
-          if (this.#waits.cycleOf(wait) !== undefined) this.coverage.add("two call chains form a cycle");
+        this.nodes.clock.after(CYCLE_DETECTION_DEADLINE_MS / 5, () => {
+          if (this.#waitForGraph.cycleOf(wait) !== undefined)
+            this.coverage.add("two call chains form a cycle");
         });
-        this.nodes.clock.after(CYCLE_DETECTION_MS, () => {
-          const cycle = this.#waits.cycleOf(wait) ?? [];
+        this.nodes.clock.after(CYCLE_DETECTION_DEADLINE_MS, () => {
+          const cycle = this.#waitForGraph.cycleOf(wait) ?? [];
           const isOld = cycle.every(({ sinceMs }) => sinceMs <= wait.sinceMs);
           if (cycle.length > 0 && isOld && this.#isFaultFreeSince(wait.sinceMs))
             this.fail(
               CALL_CYCLES_ARE_REJECTED,
-              `after ${CYCLE_DETECTION_MS} ms these still wait: ${cycle.map(({ caller }) => caller).join(", ")}`,
+              `after ${CYCLE_DETECTION_DEADLINE_MS} ms these still wait: ${cycle.map(({ caller }) => caller).join(", ")}`,
             );
         });
         return end;

@@ -6,14 +6,14 @@ import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { simulateResolver } from "../machine/simulated-resolver.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import { nodeIndexOf, type RunRecord } from "./run-record.ts";
 
 /** A resolver that takes longer than this may time out, and its verdict is then ignored. */
-const TIMELY_VERDICT_MS = 4_000;
+const VERDICT_DEADLINE_MS = 4_000;
 
 /** Falsy metadata values that a verdict may give the winner. Other verdicts use a string. */
-const FALSY_METAS = [0, "", false, null] as const;
+const FALSY_METADATA_VALUES = [0, "", false, null] as const;
 
 interface ResolverCall {
   readonly member: NodeInstance;
@@ -71,7 +71,7 @@ export class ResolverChecker {
    *
    * @returns a per-name resolver for every second request, and a callback to call when the request succeeds
    */
-  choose(
+  chooseResolver(
     member: NodeInstance,
     name: string,
     pid: Pid,
@@ -121,7 +121,7 @@ export class ResolverChecker {
           "a scope has its own resolver",
           `${forScope} decides about ${clash.name} in ${clash.scope}`,
         );
-      if (hasScopeResolver) this.#record.cover("a scope's own resolver decides");
+      if (hasScopeResolver) this.#record.recordCoverage("a scope's own resolver decides");
       this.#checkExpectedResolver(member(), clash, resolverId);
       const outcome = simulateResolver(resolver, clash, fraction(this.#random));
       this.#recordCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
@@ -133,9 +133,10 @@ export class ResolverChecker {
         const { losers, winner } = outcome;
         this.#verdictCount += 1;
         const meta =
-          FALSY_METAS[this.#verdictCount % (FALSY_METAS.length + 1)] ?? `kept ${this.#verdictCount}`;
+          FALSY_METADATA_VALUES[this.#verdictCount % (FALSY_METADATA_VALUES.length + 1)] ??
+          `kept ${this.#verdictCount}`;
         // Record only verdicts of the default scope, because the second scope may use the same names.
-        if (clash.scope === DEFAULT_SCOPE && ms < TIMELY_VERDICT_MS)
+        if (clash.scope === DEFAULT_SCOPE && ms < VERDICT_DEADLINE_MS)
           this.#lastVerdicts.set(clash.name, { atMs: this.#record.world.nowMs, meta, winner, by: member() });
         return { keep: winner, losers, meta };
       }
@@ -154,7 +155,7 @@ export class ResolverChecker {
     for (const [name, { atMs, by, meta, winner }] of this.#lastVerdicts) {
       const found = names.whereis(name);
       // A write that waited for a link between servers may take effect much later.
-      const writingMs = plan.network === undefined ? 3_000 : FAULT_EFFECT_MS;
+      const writingMs = plan.network === undefined ? 3_000 : MAX_FAULT_DETECTION_TIME_MS;
       const isWritten = plan.operations.some(
         (each) =>
           (("name" in each && each.name === name) || ("of" in each && each.of === name)) &&
@@ -168,7 +169,7 @@ export class ResolverChecker {
         this.#record.wasDisturbed(atMs - 500, Number.POSITIVE_INFINITY)
       )
         continue;
-      this.#record.cover("a verdict comes with metadata");
+      this.#record.recordCoverage("a verdict comes with metadata");
       if (found.meta !== meta)
         this.#record.fail(
           "a clash winner has the verdict's metadata",
@@ -186,7 +187,7 @@ export class ResolverChecker {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
     const allowedResolvers = this.#allowedResolvers.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
-    if (resolverId !== undefined) this.#record.cover("a name has a resolver of its own");
+    if (resolverId !== undefined) this.#record.recordCoverage("a name has a resolver of its own");
     if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
       this.#record.fail(
         "the resolver of the oldest holder decides",
@@ -198,9 +199,9 @@ export class ResolverChecker {
     const record = this.#record;
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);
-    record.observe(member.name, `judges ${clash.name}: ${pids.join()}`);
-    record.cover(`a resolver runs: ${record.plan.resolver}`);
-    record.cover(`a clash of ${Math.min(pids.length, 3)}`);
+    record.recordObservation(member.name, `judges ${clash.name}: ${pids.join()}`);
+    record.recordCoverage(`a resolver runs: ${record.plan.resolver}`);
+    record.recordCoverage(`a clash of ${Math.min(pids.length, 3)}`);
     for (const pid of pids) this.#contenderPids.add(pid);
     if (isPartitionFreePlan(record.plan))
       record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
@@ -215,7 +216,7 @@ export class ResolverChecker {
       !this.#isRunning(previous.winner) ||
       record.wasDisturbed(previous.atMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
-    if (isJustified) record.cover("a clash is resolved again for a valid reason");
+    if (isJustified) record.recordCoverage("a clash is resolved again for a valid reason");
     else record.fail("a clash is resolved once", `${key}: at ${previous.atMs.toFixed(1)} ms, and again`);
   }
 }

@@ -1,4 +1,4 @@
-import { RESOLVERS } from "../plan.ts";
+import { RESOLVER_BEHAVIOURS } from "../plan.ts";
 
 /*
  * Coverage points: situations that a batch of shell-tier runs must reach, as seen by programs or in node counters. If no
@@ -146,5 +146,5 @@ const RARE_COVERAGE_POINTS = [
 export const EXPECTED_SHELL_COVERAGE: readonly string[] = [
   ...COMMON_COVERAGE_POINTS,
   ...RARE_COVERAGE_POINTS,
-  ...RESOLVERS.map((behaviour) => `a resolver runs: ${behaviour}`),
+  ...RESOLVER_BEHAVIOURS.map((behaviour) => `a resolver runs: ${behaviour}`),
 ];

@@ -1,10 +1,10 @@
 import { DuplicateNodeError } from "../../../src/kernel/errors.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** A healthy node rejects a duplicate of its name within this time. */
-const REJECTION_MS = 2_000;
+const DUPLICATE_REJECTION_DEADLINE_MS = 2_000;
 
 /** Starts a second node with a running node's name, and checks that it fails with an error that identifies the first. */
 export function checkDuplicateNodeName(record: RunRecord, { member, node }: NodeProgram): void {
@@ -13,7 +13,8 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
   record.duplicateStoppedAtMs.set(node.id, Number.POSITIVE_INFINITY);
   const end = (): void => void record.duplicateStoppedAtMs.set(node.id, world.nowMs);
   const mayBeUnreachable = (): boolean =>
-    member.state !== "running" || record.wasDisturbed(atMs - FAULT_EFFECT_MS, world.nowMs, [member.name]);
+    member.state !== "running" ||
+    record.wasDisturbed(atMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [member.name]);
   world.startNamesake(member.name).then(
     (duplicate) => {
       if (!mayBeUnreachable())
@@ -22,11 +23,11 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
     },
     (error: unknown) => {
       end();
-      record.observe(member.name, `its namesake: ${String(error)}`);
-      record.cover("a duplicate node name is refused");
+      record.recordObservation(member.name, `its namesake: ${String(error)}`);
+      record.recordCoverage("a duplicate node name is refused");
       if (mayBeUnreachable()) return;
       const isExpectedError = error instanceof DuplicateNodeError && error.other === node.id;
-      if (!isExpectedError || world.nowMs - atMs > REJECTION_MS)
+      if (!isExpectedError || world.nowMs - atMs > DUPLICATE_REJECTION_DEADLINE_MS)
         record.fail(
           "node names are unique",
           `beside ${node.id}, after ${world.nowMs - atMs} ms: ${String(error)}`,

@@ -3,12 +3,12 @@ import { nodeOfPid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** The exit reasons that a program can pass to `exit()`. */
-const EXPLICIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
+const EXPLICIT_EXIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
 
 /** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
 export class ExitReasonChecker {
   readonly #record: RunRecord;
-  readonly #expected = new Map<Pid, string>();
+  readonly #expectedReasons = new Map<Pid, string>();
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -25,11 +25,11 @@ export class ExitReasonChecker {
 
   /** Records the reason that a process is about to exit with. */
   expectReason(pid: Pid, reason: ExitReason): void {
-    this.#expected.set(pid, formatReason(reason));
+    this.#expectedReasons.set(pid, formatExitReason(reason));
   }
 
   hasExpectedReason(pid: Pid): boolean {
-    return this.#expected.has(pid);
+    return this.#expectedReasons.has(pid);
   }
 
   /**
@@ -38,11 +38,11 @@ export class ExitReasonChecker {
    * @param mustBeExact the process was alive when the observer began to watch it, and no fault has separated them since
    */
   checkReported(observer: string, pid: Pid, reason: { readonly kind: string }, mustBeExact = false): void {
-    if (!EXPLICIT_REASONS.has(reason.kind) && !mustBeExact) return;
-    const reported = formatReason(reason);
-    const expected = this.#expected.get(pid);
-    if (reported === expected) this.#record.cover(`an exit reason is reported: ${reason.kind}`);
-    else if (expected !== undefined || EXPLICIT_REASONS.has(reason.kind))
+    if (!EXPLICIT_EXIT_REASONS.has(reason.kind) && !mustBeExact) return;
+    const reported = formatExitReason(reason);
+    const expected = this.#expectedReasons.get(pid);
+    if (reported === expected) this.#record.recordCoverage(`an exit reason is reported: ${reason.kind}`);
+    else if (expected !== undefined || EXPLICIT_EXIT_REASONS.has(reason.kind))
       this.#record.fail(
         "exit reasons are reported accurately",
         `${reported} of ${pid} on ${observer}, expected ${expected}, from ${nodeOfPid(pid)}`,
@@ -51,7 +51,7 @@ export class ExitReasonChecker {
 }
 
 /** Formats the parts of an exit reason that are sent to other nodes. */
-function formatReason(reason: { readonly kind: string; readonly error?: unknown }): string {
+function formatExitReason(reason: { readonly kind: string; readonly error?: unknown }): string {
   const { error, kind } = reason;
   if (!(error instanceof Error)) return kind;
   return `${kind}: ${error.name}, ${error.message}, ${"code" in error ? error.code : ""}`;

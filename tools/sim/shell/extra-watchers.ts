@@ -12,32 +12,32 @@ import { WatchViews } from "./watch-views.ts";
 export class ExtraWatcherChecker {
   readonly #record: RunRecord;
   readonly #exitReasons: ExitReasonChecker;
-  readonly #permanent: { readonly program: NodeProgram; readonly views: WatchViews }[] = [];
+  readonly #permanentWatchers: { readonly program: NodeProgram; readonly views: WatchViews }[] = [];
 
   constructor(record: RunRecord, exitReasons: ExitReasonChecker) {
     this.#record = record;
     this.#exitReasons = exitReasons;
   }
 
-  begin(program: NodeProgram, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
+  openWatcher(program: NodeProgram, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
     const { member } = program;
     const cancellation = new ListenerCountingSignal();
     const views = new WatchViews(this.#record, member, program, {
-      ...{ exitReasons: this.#exitReasons, watchesOne: one, paceMs },
+      ...{ exitReasons: this.#exitReasons, watchesOne: one, readDelayMs: paceMs },
       signal: cancellation.signal,
     });
     if (forMs === 0) {
-      this.#permanent.push({ program, views });
+      this.#permanentWatchers.push({ program, views });
       return;
     }
     const end = (): void => {
       if (member.state !== "running") return;
-      if (paceMs === 0) views.compare(program);
+      if (paceMs === 0) views.compareWithTables(program);
       // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.end(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
       else this.#closeAndCheckListeners(program, views, cancellation);
-      this.#record.cover(`a temporary watch is closed by ${by}`);
+      this.#record.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
     member.clock.after(forMs, () => member.clock.endOfTurn(end));
@@ -60,9 +60,9 @@ export class ExtraWatcherChecker {
     const open = new Map(
       programs.map((program) => [program, program.views.size + program.filteredWatches.size]),
     );
-    for (const { program, views } of this.#permanent) {
+    for (const { program, views } of this.#permanentWatchers) {
       if (program.member.state !== "running") continue;
-      if (!views.isReading) views.compare(program);
+      if (!views.isReading) views.compareWithTables(program);
       open.set(program, (open.get(program) ?? 0) + views.size);
     }
     for (const [{ node }, count] of open) {

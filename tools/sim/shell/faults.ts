@@ -1,7 +1,7 @@
 import { fraction } from "../../../src/kernel/random.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeFault } from "../machine/trace-lines.ts";
-import { isSurvivable } from "../network-bounds.ts";
+import { isSurvivableFault } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import { nodeNameAt, type RunRecord } from "./run-record.ts";
@@ -22,7 +22,11 @@ export class FaultInjector {
     if (fault.kind === "successor") return;
     const record = this.#record;
     record.injected.set(fault.kind, (record.injected.get(fault.kind) ?? 0) + 1);
-    record.observe("node" in fault ? nodeNameAt(fault.node) : "world", describeFault(fault), "fault");
+    record.recordObservation(
+      "node" in fault ? nodeNameAt(fault.node) : "world",
+      describeFault(fault),
+      "fault",
+    );
     const { network } = record.world;
     switch (fault.kind) {
       case "cut": {
@@ -41,7 +45,7 @@ export class FaultInjector {
         return;
       }
       case "repeat":
-        this.#endAfter(fault.forMs, network.repeat(nodeNameAt(fault.from), nodeNameAt(fault.to)));
+        this.#scheduleFaultEnd(fault.forMs, network.repeat(nodeNameAt(fault.from), nodeNameAt(fault.to)));
         return;
       case "busRestart":
         this.#restartBus(fault);
@@ -50,8 +54,8 @@ export class FaultInjector {
       case "break": {
         const link = record.links[fault.link];
         if (link === undefined) return;
-        record.recordLinkFault(fault.forMs, isSurvivable(fault, record.plan));
-        this.#endAfter(fault.forMs, link[fault.kind]());
+        record.recordLinkFault(fault.forMs, isSurvivableFault(fault, record.plan));
+        this.#scheduleFaultEnd(fault.forMs, link[fault.kind]());
         return;
       }
       case "narrow":
@@ -97,7 +101,7 @@ export class FaultInjector {
       case "pause":
         this.#record.recordFault([member.name], fault.forMs);
         world.pause(member);
-        this.#endAfter(fault.forMs, () => world.resume(member));
+        this.#scheduleFaultEnd(fault.forMs, () => world.resume(member));
         return;
       case "crash":
         this.#record.recordFault([member.name], 0);
@@ -113,7 +117,7 @@ export class FaultInjector {
         return;
       case "drift":
         member.clock.setRate(fault.rate);
-        this.#endAfter(fault.forMs, () => member.clock.setRate(1));
+        this.#scheduleFaultEnd(fault.forMs, () => member.clock.setRate(1));
         return;
       case "step":
         member.clock.stepWall(fault.byMs);
@@ -125,16 +129,16 @@ export class FaultInjector {
     const { network, clock } = this.#record.world;
     this.#record.recordFault([name], forMs, true);
     network.disconnectUnnoticed(name);
-    if (noticeMs === 0) this.#noticeDrop(name);
-    else clock.after(noticeMs, () => this.#noticeDrop(name));
-    this.#endAfter(forMs, () => network.reconnect(name));
+    if (noticeMs === 0) this.#noticeDisconnect(name);
+    else clock.after(noticeMs, () => this.#noticeDisconnect(name));
+    this.#scheduleFaultEnd(forMs, () => network.reconnect(name));
   }
 
-  #noticeDrop(name: string): void {
+  #noticeDisconnect(name: string): void {
     const { world } = this.#record;
     const member = world.at(name);
-    if (member !== undefined && this.#programs.promises.hasPendingRequest(member))
-      this.#record.cover("the bus disconnects while a request is pending");
+    if (member !== undefined && this.#programs.promiseTracker.hasPendingRequest(member))
+      this.#record.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }
 
@@ -144,8 +148,8 @@ export class FaultInjector {
     const restartRandom = world.random.fork(`bus restart:${fault.atMs}`);
     for (const { name } of world.present) {
       world.network.disconnectUnnoticed(name);
-      world.clock.after(fraction(restartRandom) * 50, () => this.#noticeDrop(name));
-      this.#endAfter(fault.forMs + fraction(restartRandom) * fault.spreadMs, () =>
+      world.clock.after(fraction(restartRandom) * 50, () => this.#noticeDisconnect(name));
+      this.#scheduleFaultEnd(fault.forMs + fraction(restartRandom) * fault.spreadMs, () =>
         world.network.reconnect(name),
       );
     }
@@ -153,10 +157,10 @@ export class FaultInjector {
 
   #recordLastingFault(names: readonly string[] | undefined, forMs: number, end: () => void): void {
     this.#record.recordFault(names, forMs);
-    this.#endAfter(forMs, end);
+    this.#scheduleFaultEnd(forMs, end);
   }
 
-  #endAfter(forMs: number, end: () => void): void {
+  #scheduleFaultEnd(forMs: number, end: () => void): void {
     this.#activeFaultEnders.add(end);
     this.#record.world.clock.after(forMs, () => {
       this.#activeFaultEnders.delete(end);

@@ -6,8 +6,8 @@ import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./run-record.ts";
 
-type Tables = Pick<Scope, "names" | "groups">;
-type Event = NameEvent | GroupEvent;
+type WatchedTables = Pick<Scope, "names" | "groups">;
+type WatchedEvent = NameEvent | GroupEvent;
 
 /** The events that one watch received about one name or group. */
 interface EventLog {
@@ -17,13 +17,13 @@ interface EventLog {
 }
 
 interface EventLogPair {
-  readonly of: string;
+  readonly subject: string;
   readonly unfiltered: EventLog;
   readonly filtered: EventLog;
 }
 
-const NAMES = ["x", "y", "relay 0"];
-const GROUPS = ["g", "h", "workers"];
+const WATCHED_NAMES = ["x", "y", "relay 0"];
+const WATCHED_GROUPS = ["g", "h", "workers"];
 
 /**
  * Checks that a watch on one name or group gets the same events for it, in the same order, as a watch on the whole
@@ -32,7 +32,7 @@ const GROUPS = ["g", "h", "workers"];
 export class FilteredWatchChecker {
   readonly #record: RunRecord;
   readonly #member: NodeInstance;
-  readonly #pairs: EventLogPair[] = [];
+  readonly #eventLogPairs: EventLogPair[] = [];
   #watches = 0;
 
   constructor(record: RunRecord, member: NodeInstance) {
@@ -45,13 +45,13 @@ export class FilteredWatchChecker {
     return this.#watches;
   }
 
-  listen(scope: string, { groups, names }: Tables): void {
-    this.#openWatches(`names in ${scope}`, NAMES, (name) => names.watch(name));
-    this.#openWatches(`groups in ${scope}`, GROUPS, (group) => groups.watch(group));
+  listen(scope: string, { groups, names }: WatchedTables): void {
+    this.#openWatches(`names in ${scope}`, WATCHED_NAMES, (name) => names.watch(name));
+    this.#openWatches(`groups in ${scope}`, WATCHED_GROUPS, (group) => groups.watch(group));
   }
 
   atQuiescence(): void {
-    for (const { of, unfiltered, filtered } of this.#pairs) {
+    for (const { subject: of, unfiltered, filtered } of this.#eventLogPairs) {
       if (unfiltered.isBehind || filtered.isBehind) continue;
       const length = Math.max(unfiltered.entries.length, filtered.entries.length);
       for (let index = 0; index < length; index += 1) {
@@ -65,14 +65,18 @@ export class FilteredWatchChecker {
     }
   }
 
-  #openWatches(what: string, keys: readonly string[], watch: (key?: string) => WatchIterator<Event>): void {
+  #openWatches(
+    what: string,
+    keys: readonly string[],
+    watch: (key?: string) => WatchIterator<WatchedEvent>,
+  ): void {
     const pairs = keys.map((key) => ({
       key,
-      of: `${key} of the ${what}`,
+      subject: `${key} of the ${what}`,
       unfiltered: { entries: [], isBehind: false } as EventLog,
       filtered: { entries: [], isBehind: false } as EventLog,
     }));
-    this.#pairs.push(...pairs);
+    this.#eventLogPairs.push(...pairs);
     this.#readEvents(
       watch(),
       pairs.map(({ key, unfiltered }) => ({ key, log: unfiltered })),
@@ -81,7 +85,7 @@ export class FilteredWatchChecker {
   }
 
   #readEvents(
-    events: WatchIterator<Event>,
+    events: WatchIterator<WatchedEvent>,
     logs: readonly { readonly key: string; readonly log: EventLog }[],
   ): void {
     this.#watches += 1;
@@ -96,7 +100,7 @@ export class FilteredWatchChecker {
         for (const { key, log } of logs) {
           const about = filterEvent(event, key);
           if (about === undefined) continue;
-          if (event.kind === "clash") this.#record.cover("a filtered watch reports a clash");
+          if (event.kind === "clash") this.#record.recordCoverage("a filtered watch reports a clash");
           log.entries.push(JSON.stringify(about));
         }
       }
@@ -107,7 +111,7 @@ export class FilteredWatchChecker {
 }
 
 /** Returns the part of an event that concerns this name or group, if any. */
-function filterEvent(event: Event, key: string): Readonly<Record<string, unknown>> | undefined {
+function filterEvent(event: WatchedEvent, key: string): Readonly<Record<string, unknown>> | undefined {
   if ("registrations" in event)
     return { ...event, registrations: [...event.registrations].filter(({ name }) => name === key) };
   if ("groups" in event) return { ...event, groups: [...event.groups].filter(([group]) => group === key) };

@@ -2,7 +2,7 @@ import type { Operation, Plan } from "../plan.ts";
 import type { RandomPicker } from "../random-picker.ts";
 
 /** The timeouts that callers choose from. */
-export const TIMEOUTS_MS = [30, 200, 1_000, 3_000];
+export const CALL_TIMEOUT_CHOICES_MS = [30, 200, 1_000, 3_000];
 
 /** Generates calls with short timeouts, half of them around a fault. Some replies exceed the maximum frame size. */
 export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[] {
@@ -41,7 +41,7 @@ export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[
       node: picker.between(0, nodes - 1),
       process: picker.between(0, processes - 1),
       to: { owner: picker.between(0, nodes - 1), process: picker.between(0, processes - 1) },
-      withinMs: picker.pick(TIMEOUTS_MS),
+      withinMs: picker.pick(CALL_TIMEOUT_CHOICES_MS),
       by: picker.pick(["time", "signal"] as const),
       holdMs: picker.pick([0, 0, 30]),
       answerBytes: picker.pick([10, 10, 3_000, 40_000, 400_000]),

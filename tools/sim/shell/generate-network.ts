@@ -1,20 +1,20 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { byTime } from "../generate.ts";
-import { survivableMs } from "../network-bounds.ts";
+import { compareByTime } from "../generate.ts";
+import { maxSurvivableFaultMs } from "../network-bounds.ts";
 import type { Fault, Operation, Plan } from "../plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateShellPlan } from "./generate.ts";
 
-type Network = NonNullable<Plan["network"]>;
+type NetworkSettings = NonNullable<Plan["network"]>;
 
 const LINK_DELAYS_MS = [2, 40, 150, 500, 1_000] as const;
 /** 4 and 20 Mbit/s, or unlimited. */
-const BANDWIDTHS = [500_000, 2_500_000, undefined] as const;
+const LINK_BANDWIDTH_CHOICES = [500_000, 2_500_000, undefined] as const;
 /** The time that the first nodes get to meet, before the operations begin. */
-const WARM_UP_MS = 8_000;
+const WARM_UP_PERIOD_MS = 8_000;
 /** The time after the operations, in which links fail and a node joins. */
-const LINK_FAULT_PHASE_MS = 12_000;
-const ENTRY_BYTES = 5_000;
+const LINK_FAULT_PERIOD_MS = 12_000;
+const TABLE_ENTRY_BYTES = 5_000;
 /** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
 const MAX_ANSWER_BYTES = 3_000;
 
@@ -25,12 +25,12 @@ export function generateNetworkPlan(seed: string): Plan {
   const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const afterWarmUp = <T extends { readonly atMs: number }>(each: T): T => ({
     ...each,
-    atMs: each.atMs + WARM_UP_MS,
+    atMs: each.atMs + WARM_UP_PERIOD_MS,
   });
   const plan = {
     ...base,
     network: generateNetwork(picker("shape")),
-    restAtMs: WARM_UP_MS + base.restAtMs + LINK_FAULT_PHASE_MS,
+    restAtMs: WARM_UP_PERIOD_MS + base.restAtMs + LINK_FAULT_PERIOD_MS,
   };
   // Most plans have no other faults, because those switch off many of the checks.
   const others = picker("others").withProbability(0.3)
@@ -42,27 +42,27 @@ export function generateNetworkPlan(seed: string): Plan {
     nodes: plan.nodes - starts.length,
     operations: [...base.operations.map(withSmallAnswer), ...generateLargeTable(picker("table"))]
       .map(afterWarmUp)
-      .sort(byTime),
+      .sort(compareByTime),
     faults: [
       ...starts,
       ...others.map(afterWarmUp),
       ...generateLinkFaults(picker("link faults"), plan),
       ...generateLateJoiner(picker("newcomer"), plan),
-    ].sort(byTime),
+    ].sort(compareByTime),
   };
 }
 
-function generateNetwork(picker: RandomPicker): Network {
+function generateNetwork(picker: RandomPicker): NetworkSettings {
   const servers = picker.pick([1, 2, 2, 2, 3, 3]);
-  const links: Network["links"] = [];
+  const links: NetworkSettings["links"] = [];
   for (let right = 1; right < servers; right += 1) {
     for (let left = 0; left < right; left += 1) {
-      const [delayMs, bytesPerSecond] = [picker.pick(LINK_DELAYS_MS), picker.pick(BANDWIDTHS)];
+      const [delayMs, bytesPerSecond] = [picker.pick(LINK_DELAYS_MS), picker.pick(LINK_BANDWIDTH_CHOICES)];
       links.push({ between: [left, right], delayMs, ...(bytesPerSecond && { bytesPerSecond }) });
     }
   }
   const nodeBytesPerSecond =
-    servers === 1 || picker.withProbability(0.3) ? picker.pick(BANDWIDTHS) : undefined;
+    servers === 1 || picker.withProbability(0.3) ? picker.pick(LINK_BANDWIDTH_CHOICES) : undefined;
   return { servers, links, ...(nodeBytesPerSecond && { nodeBytesPerSecond }) };
 }
 
@@ -85,29 +85,32 @@ function generateLargeTable(picker: RandomPicker): Operation[] {
     process: 0,
     as: "member",
     of: `table ${index}`,
-    bytes: ENTRY_BYTES,
+    bytes: TABLE_ENTRY_BYTES,
   }));
 }
 
-function generateLinkFaults(picker: RandomPicker, plan: Plan & { readonly network: Network }): Fault[] {
+function generateLinkFaults(
+  picker: RandomPicker,
+  plan: Plan & { readonly network: NetworkSettings },
+): Fault[] {
   const { links } = plan.network;
   return Array.from({ length: links.length === 0 ? 0 : picker.pick([0, 1, 1, 2]) }, () => {
     const kind = picker.pick(["stall", "break"] as const);
-    const longestMs = Math.floor(survivableMs(kind, plan));
+    const longestMs = Math.floor(maxSurvivableFaultMs(kind, plan));
     const forMs = picker.pick([
       picker.between(10, 1_000),
       picker.between(1_000, longestMs),
       longestMs,
-      LINK_FAULT_PHASE_MS,
+      LINK_FAULT_PERIOD_MS,
     ]);
-    const atMs = picker.between(WARM_UP_MS, plan.restAtMs - forMs);
+    const atMs = picker.between(WARM_UP_PERIOD_MS, plan.restAtMs - forMs);
     return { kind, atMs, forMs, link: picker.between(0, links.length - 1) };
   });
 }
 
 /** Starts one more node after the name and group tables have been filled. */
 function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
-  const atMs = picker.between(WARM_UP_MS + 1_000, restAtMs);
+  const atMs = picker.between(WARM_UP_PERIOD_MS + 1_000, restAtMs);
   // Lower node indexes are reserved for the nodes that other faults start.
   return [{ kind: "restart", atMs, node: nodes + picker.between(3, 5) }];
 }

@@ -7,7 +7,7 @@ import { RandomPicker } from "../random-picker.ts";
 export const UNWATCHED_TOPIC = "yard";
 
 /** A node that has run for this long is known to all other nodes. */
-export const PROPAGATION_MS = 2_100;
+export const MAX_NODE_DISCOVERY_TIME_MS = 2_100;
 
 /** Generates operations that exercise rarely used options. Each workload has its own random stream. */
 export function generateRareOptions(random: Random, plan: Plan): Operation[] {
@@ -88,7 +88,7 @@ function generateMulticalls(picker: RandomPicker, { nodes, processes, restAtMs }
     process: picker.between(0, processes - 1),
   });
   return Array.from({ length: picker.between(0, 3) }, (): Operation[] => {
-    const atMs = picker.between(Math.min(PROPAGATION_MS, restAtMs), restAtMs);
+    const atMs = picker.between(Math.min(MAX_NODE_DISCOVERY_TIME_MS, restAtMs), restAtMs);
     const { owner: node, process } = pickProcess();
     const to = Array.from({ length: picker.between(2, 5) }, () => ({
       ...pickProcess(),
@@ -111,7 +111,7 @@ function generateWorkers(picker: RandomPicker, { nodes, processes, restAtMs }: P
     const node = picker.between(0, nodes - 1);
     return {
       kind: "work",
-      atMs: picker.between(Math.min(PROPAGATION_MS, restAtMs - 500), restAtMs - 500),
+      atMs: picker.between(Math.min(MAX_NODE_DISCOVERY_TIME_MS, restAtMs - 500), restAtMs - 500),
       node,
       process: picker.between(0, processes - 1),
       owner: picker.withProbability(0.3) ? node : picker.between(0, nodes - 1),

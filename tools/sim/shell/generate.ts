@@ -1,20 +1,20 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { byTime, generate } from "../generate.ts";
+import { compareByTime, generateClusterPlan } from "../generate.ts";
 import { type Fault, type Operation, type Plan, SUBSCRIBER_KINDS } from "../plan.ts";
 import { isLosslessPlan, isPartitionFreePlan } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateSplitBrain } from "../scenarios.ts";
 import {
+  CALL_TIMEOUT_CHOICES_MS,
   generateCallCycle,
   generateMixedDeadlines,
   generateTimedCalls,
-  TIMEOUTS_MS,
 } from "./generate-calls.ts";
 import { generateRareOptions } from "./generate-rare-options.ts";
 import { generateReregistrations, generateScenario, generateThirdPartyTransfer } from "./scenarios.ts";
 
 /** The topics used for presence and pub/sub. Every node watches the presences of all of them. */
-export const TOPICS = ["room", "hall"] as const;
+export const PUBSUB_TOPICS = ["room", "hall"] as const;
 
 /** A name that is registered once, and whose metadata all nodes then update. */
 export const UPDATED_NAME = "tally";
@@ -34,7 +34,7 @@ const MAX_HOLDER_CHANGE_GAP_MS = 300;
  * them.
  */
 export function generateShellPlan(seed: string): Plan {
-  const plan = generate(seed);
+  const plan = generateClusterPlan(seed);
   const random = new SeededRandom(seed).fork("shells");
   const pickerFor = (stream: string): RandomPicker => new RandomPicker(random.fork(stream));
   const hasCut = plan.faults.some(({ kind }) => kind === "cut");
@@ -92,7 +92,7 @@ export function generateShellPlan(seed: string): Plan {
     ...plan,
     watchingOne: nodeIndexes.filter(() => watchPicker.withProbability(0.4)),
     ...(frameBytes === undefined ? {} : { frameBytes }),
-    operations: [...plan.operations, ...added].sort(byTime),
+    operations: [...plan.operations, ...added].sort(compareByTime),
     faults: [
       ...[...plan.faults, ...(split?.faults ?? []), ...bulk.faults],
       ...[...fragmentLoss.faults, ...outage.faults, ...scenario.faults],
@@ -100,7 +100,7 @@ export function generateShellPlan(seed: string): Plan {
       .map((fault) =>
         fault.kind === "depart" && drains.withProbability(0.5) ? { ...fault, drains: true } : fault,
       )
-      .sort(byTime),
+      .sort(compareByTime),
   };
 }
 
@@ -260,7 +260,7 @@ const RARE_OPERATIONS = [
   "waitFor",
   "pick",
 ] as const;
-const NAMES = ["x", "y", "z"];
+const GLOBAL_NAMES = ["x", "y", "z"];
 
 /** Generates less common operations, so that every invariant is exercised. */
 function generateRareOperations(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
@@ -270,9 +270,14 @@ function generateRareOperations(picker: RandomPicker, { nodes, processes, restAt
     const kind = picker.pick(RARE_OPERATIONS);
     if (kind === "askAll") return { kind, ...common, process, group: picker.pick(["g", "h"]) };
     if (kind === "await") return { kind, ...common, what: picker.pick(["settled", "settled", "flushed"]) };
-    if (kind === "monitorHolder") return { kind, ...common, name: picker.pick(NAMES) };
+    if (kind === "monitorHolder") return { kind, ...common, name: picker.pick(GLOBAL_NAMES) };
     if (kind === "waitFor")
-      return { kind, ...common, name: picker.pick(NAMES), withinMs: picker.pick(TIMEOUTS_MS) };
+      return {
+        kind,
+        ...common,
+        name: picker.pick(GLOBAL_NAMES),
+        withinMs: picker.pick(CALL_TIMEOUT_CHOICES_MS),
+      };
     if (kind === "pick") return { kind, ...common, group: picker.pick(["g", "h"]) };
     const as = picker.pick(["name", "name", "member", "member", "speaker", "caller", "watcher"] as const);
     const of = picker.pick(as === "member" || as === "caller" ? ["g", "h"] : ["x", "y"]);
@@ -332,7 +337,7 @@ function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }:
       atMs: picker.between(400, restAtMs),
       node: picker.between(0, nodes + 1),
       process: picker.between(0, processes - 1),
-      topic: picker.pick(TOPICS),
+      topic: picker.pick(PUBSUB_TOPICS),
       key: picker.pick(["ann", "bob", "cid"]),
       how: picker.pick(["track", "track", "update", "untrack"] as const),
       meta: picker.between(0, 1_000),
@@ -350,7 +355,7 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
     atMs: picker.between(fromMs, restAtMs),
     node: picker.between(0, nodes + 1),
     process: picker.between(0, processes - 1),
-    topic: picker.pick(TOPICS),
+    topic: picker.pick(PUBSUB_TOPICS),
   });
   const subscribes = Array.from({ length: picker.between(4, 20) }, () => ({
     kind: "subscribe" as const,

@@ -11,9 +11,9 @@ interface HandlerSlots {
 }
 
 /** Time for a new node to discover its peers. */
-const DISCOVERY_MS = 2_000;
+const MAX_PEER_DISCOVERY_TIME_MS = 2_000;
 /** Time after a fault for two nodes to reconnect and send all their queued messages. */
-const RECOVERY_MS = 8_000;
+const FAULT_RECOVERY_PERIOD_MS = 8_000;
 
 /** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
 export class ConcurrencyChecker {
@@ -38,7 +38,7 @@ export class ConcurrencyChecker {
     return this.#slotsByPid.get(pid)?.limit ?? 1;
   }
 
-  begin(pid: Pid): void {
+  recordHandlerStart(pid: Pid): void {
     const slots = this.#slotsByPid.get(pid);
     if (slots === undefined) return;
     slots.activeCount += 1;
@@ -48,11 +48,11 @@ export class ConcurrencyChecker {
         "no more handlers at once than `concurrency`",
         `${activeCount} of ${pid}, not ${limit}`,
       );
-    if (activeCount > 1) this.#record.cover("a process runs two handlers at once");
-    if (activeCount > 2) this.#record.cover("a process runs three handlers at once");
+    if (activeCount > 1) this.#record.recordCoverage("a process runs two handlers at once");
+    if (activeCount > 2) this.#record.recordCoverage("a process runs three handlers at once");
   }
 
-  end(pid: Pid): void {
+  recordHandlerEnd(pid: Pid): void {
     const slots = this.#slotsByPid.get(pid);
     if (slots === undefined) return;
     if (slots.activeCount >= slots.limit) slots.freeSinceMs = this.#record.world.nowMs;
@@ -69,8 +69,8 @@ export class ConcurrencyChecker {
     const maxDeliveryMs = from === to ? 2 * plan.turnMs[1] + 1 : record.maxDeliveryMs;
     if (world.nowMs <= Math.max(sentAtMs, slots.freeSinceMs) + maxDeliveryMs) return;
     // Messages may be late while two nodes are still discovering each other.
-    if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + DISCOVERY_MS) return;
-    const sinceMs = from === to ? sentAtMs : sentAtMs - RECOVERY_MS;
+    if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + MAX_PEER_DISCOVERY_TIME_MS) return;
+    const sinceMs = from === to ? sentAtMs : sentAtMs - FAULT_RECOVERY_PERIOD_MS;
     if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;
     record.fail(
       "a message does not wait while a handler slot is free",

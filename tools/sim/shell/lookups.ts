@@ -6,7 +6,7 @@ import type { NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
 
-type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
 export class LookupChecker {
@@ -18,7 +18,7 @@ export class LookupChecker {
     this.#programs = programs;
   }
 
-  waitFor({ node, member }: NodeProgram, { name, withinMs }: OperationOf<"waitFor">): void {
+  waitFor({ node, member }: NodeProgram, { name, withinMs }: OperationOfKind<"waitFor">): void {
     const record = this.#record;
     const { nowMs } = record.world;
     const held = node.names.whereis(name)?.pid;
@@ -28,19 +28,21 @@ export class LookupChecker {
           record.fail("waitFor returns the name's holder", `${registration.pid}, not ${held}`);
         if (held !== undefined && record.world.nowMs !== nowMs)
           record.fail("waitFor returns a known holder at once", name);
-        record.cover(held === undefined ? "waitFor waits for a holder" : "waitFor finds a holder at once");
+        record.recordCoverage(
+          held === undefined ? "waitFor waits for a holder" : "waitFor finds a holder at once",
+        );
       },
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
         const missed = node.names.whereis(name)?.pid;
         if (missed !== undefined) record.fail("waitFor returns the name's holder", `${missed} holds ${name}`);
-        record.cover("waitFor ends without a holder");
+        record.recordCoverage("waitFor ends without a holder");
       },
     );
-    this.#programs.promises.watch(member, `waitFor ${name}`, waiting);
+    this.#programs.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
   }
 
-  pick(program: NodeProgram, { group }: OperationOf<"pick">): void {
+  pick(program: NodeProgram, { group }: OperationOfKind<"pick">): void {
     const { groups, id } = program.node;
     const members = groups.members(group);
     const pids = members.map(({ pid }) => pid);
@@ -59,13 +61,14 @@ export class LookupChecker {
       this.#record.fail("round robin picks every member", `${roundRobinPicks.join()} of ${pids.join()}`);
     const strategy = { hash: program.member.name };
     const picked = this.#checkPick(program, group, strategy, pids);
-    for (const other of this.#programs.all) {
+    for (const other of this.#programs.allPrograms) {
       if (other.member.state !== "running") continue;
       const known = other.node.groups.members(group).map(({ pid }) => pid);
       if (known.toSorted().join() !== pids.toSorted().join()) continue;
       if (other.node.groups.pick(group, strategy)?.pid !== picked)
         this.#record.fail("nodes with equal members pick the same one for a key", group);
-      if (other !== program && pids.length > 1) this.#record.cover("two nodes pick a member for one key");
+      if (other !== program && pids.length > 1)
+        this.#record.recordCoverage("two nodes pick a member for one key");
     }
   }
 

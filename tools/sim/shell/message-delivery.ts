@@ -1,6 +1,6 @@
 import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
-import { FAULT_EFFECT_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 import { isNumberedMessage, type NumberedMessage } from "./numbered-message.ts";
 import type { RunRecord } from "./run-record.ts";
 
@@ -19,7 +19,7 @@ interface FlushedMessage extends SentMessage {
 }
 
 /** Messages may be lost for this long after a node starts, or before a receiver leaves or crashes. */
-const MARGIN_MS = 2_000;
+const MESSAGE_LOSS_WINDOW_MS = 2_000;
 
 /** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
 export class DeliveryChecker {
@@ -27,11 +27,11 @@ export class DeliveryChecker {
   readonly #isRunning: (pid: Pid) => boolean;
   readonly #lastSentNumbers = new Map<Pid, number>();
   readonly #lastReceived = new Map<string, number>();
-  readonly #delivered = new Set<string>();
-  readonly #excluded = new Set<string>();
+  readonly #deliveredMessages = new Set<string>();
+  readonly #excludedDeliveries = new Set<string>();
   /** When each process last left each group. */
   readonly #leftAtMs = new Map<string, number>();
-  readonly #sent = new Map<Pid, SentMessage[]>();
+  readonly #sentMessages = new Map<Pid, SentMessage[]>();
   /** The groups that the sender was in when it sent each message. */
   readonly #senderGroups = new Map<string, readonly string[]>();
   readonly #expectDeliveryAfterCrash: FlushedMessage[] = [];
@@ -42,7 +42,7 @@ export class DeliveryChecker {
   }
 
   /** Creates the next numbered message from this process. */
-  next(from: Pid): NumberedMessage {
+  nextMessage(from: Pid): NumberedMessage {
     const number = (this.#lastSentNumbers.get(from) ?? 0) + 1;
     this.#lastSentNumbers.set(from, number);
     return { from, number };
@@ -61,7 +61,7 @@ export class DeliveryChecker {
     const { nowMs } = this.#record.world;
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
     if (!this.#isRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
-    if (this.#record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names)) return;
+    if (this.#record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names)) return;
     for (const group of this.#senderGroups.get(`${from} ${number}`) ?? []) {
       if (this.#leftAtMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
@@ -73,39 +73,39 @@ export class DeliveryChecker {
   }
 
   /** Records that a sent message must reach this process. */
-  expect({ from, number }: NumberedMessage, to: Pid, group?: string): void {
-    const sent = this.#sent.get(from) ?? [];
-    this.#sent.set(from, sent);
+  expectDelivery({ from, number }: NumberedMessage, to: Pid, group?: string): void {
+    const sent = this.#sentMessages.get(from) ?? [];
+    this.#sentMessages.set(from, sent);
     sent.push({ to, number, atMs: this.#record.world.nowMs, group });
   }
 
   wasDelivered({ from, number }: NumberedMessage, to: Pid): boolean {
-    return this.#delivered.has(`${from} ${to} ${number}`);
+    return this.#deliveredMessages.has(`${from} ${to} ${number}`);
   }
 
   /** Records that a published message must not reach this process. */
   expectNotDelivered({ from, number }: NumberedMessage, to: Pid): void {
-    this.#excluded.add(`${from} ${to} ${number}`);
+    this.#excludedDeliveries.add(`${from} ${to} ${number}`);
   }
 
   /** Records that a member left a group. Group messages in flight to it may be dropped. */
-  left(group: string, pid: Pid): void {
+  recordLeave(group: string, pid: Pid): void {
     this.#leftAtMs.set(`${group} ${pid}`, this.#record.world.nowMs);
   }
 
-  delivered(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
+  recordDelivery(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
     const record = this.#record;
     if (!isNumberedMessage(message)) {
       record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${to}`);
       return undefined;
     }
     const { from, number } = message;
-    record.observe(to, `hears ${number} of ${from}`);
+    record.recordObservation(to, `hears ${number} of ${from}`);
     if (sender !== from) record.fail("messages carry the right sender", `${from} as ${sender}, to ${to}`);
     this.checkOrder(message, to, false);
     const key = `${from} ${to} ${number}`;
-    this.#delivered.add(key);
-    if (this.#excluded.has(key))
+    this.#deliveredMessages.add(key);
+    if (this.#excludedDeliveries.has(key))
       record.fail("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
     return message;
   }
@@ -137,11 +137,11 @@ export class DeliveryChecker {
     return (
       sender.state !== "running" ||
       record.busFailsSoonAfter(atMs) ||
-      atMs < sender.startedAtMs + MARGIN_MS ||
-      atMs < receiver.startedAtMs + MARGIN_MS ||
+      atMs < sender.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
+      atMs < receiver.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
       record.wasDisturbed(
-        atMs - FAULT_EFFECT_MS,
-        atMs + FAULT_EFFECT_MS,
+        atMs - MAX_FAULT_DETECTION_TIME_MS,
+        atMs + MAX_FAULT_DETECTION_TIME_MS,
         [sender.name, receiver.name],
         sender.name,
       )
@@ -154,7 +154,7 @@ export class DeliveryChecker {
    * @returns a callback to call when they have been flushed and the node is about to crash
    */
   expectDeliveryAfterCrash(node: NodeId): () => void {
-    const messages = [...this.#sent].flatMap(([from, sent]) =>
+    const messages = [...this.#sentMessages].flatMap(([from, sent]) =>
       nodeOfPid(from) === node
         ? sent.filter(({ group }) => group === undefined).map((each) => ({ ...each, from }))
         : [],
@@ -183,15 +183,15 @@ export class DeliveryChecker {
 
   atQuiescence(): void {
     for (const each of this.#expectDeliveryAfterCrash) this.#checkSurvivedCrash(each);
-    for (const [from, sent] of this.#sent) {
+    for (const [from, sent] of this.#sentMessages) {
       for (const each of sent) this.#checkDelivered(from, each);
     }
   }
 
   #checkSurvivedCrash({ atMs, diedAtMs, from, number, to }: FlushedMessage): void {
-    if (this.#delivered.has(`${from} ${to} ${number}`) || !this.#isRunning(to)) return;
+    if (this.#deliveredMessages.has(`${from} ${to} ${number}`) || !this.#isRunning(to)) return;
     const record = this.#record;
-    if (!record.wasDisturbed(diedAtMs, diedAtMs + MARGIN_MS, [nameOfNode(nodeOfPid(to))]))
+    if (!record.wasDisturbed(diedAtMs, diedAtMs + MESSAGE_LOSS_WINDOW_MS, [nameOfNode(nodeOfPid(to))]))
       record.fail(
         "a flushed message survives its node's crash",
         `${number} of ${from} to ${to}, sent at ${atMs.toFixed(1)} ms`,
@@ -199,13 +199,13 @@ export class DeliveryChecker {
   }
 
   #checkDelivered(from: Pid, { to, number, atMs, group }: SentMessage): void {
-    if (this.#delivered.has(`${from} ${to} ${number}`)) return;
+    if (this.#deliveredMessages.has(`${from} ${to} ${number}`)) return;
     const record = this.#record;
     const mayBeLost =
       !this.#isRunning(to) ||
-      (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MARGIN_MS ||
+      (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||
       this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(to), atMs);
-    if (mayBeLost) record.cover("a fault loses a message");
+    if (mayBeLost) record.recordCoverage("a fault loses a message");
     else
       record.fail(
         "no message is lost without faults",

@@ -6,7 +6,7 @@ import type { NodePrograms } from "./node-programs.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
 import type { RunRecord } from "./run-record.ts";
 
-type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs and checks the messaging operations: send, call, publish and multicall. */
 export class MessagingOperations {
@@ -18,68 +18,79 @@ export class MessagingOperations {
     this.#programs = programs;
   }
 
-  sendOrCall(program: NodeProgram, { process, how, to }: OperationOf<"say">): void {
-    const { delivery, promises } = this.#programs;
+  sendOrCall(program: NodeProgram, { process, how, to }: OperationOfKind<"say">): void {
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
     const { node, member } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
     const pid =
       "name" in to
         ? node.names.whereis(to.name)?.pid
-        : this.#programs.at(to.owner)?.processes[to.process]?.pid;
+        : this.#programs.programAt(to.owner)?.processes[to.process]?.pid;
     if (pid === undefined || pid === from) return;
-    const numbered = delivery.next(from);
+    const numbered = delivery.nextMessage(from);
     delivery.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const address = "name" in to ? to : pid;
     if (how === "send") {
-      this.#record.observe(from, `sends ${numbered.number} to ${pid}`, "input");
-      this.#trySend(() => node.send(address, numbered, { from })) && this.#expect(program, numbered, pid);
+      this.#record.recordObservation(from, `sends ${numbered.number} to ${pid}`, "input");
+      this.#trySend(() => node.send(address, numbered, { from })) &&
+        this.#expectDelivery(program, numbered, pid);
       return;
     }
-    promises.watch(member, `call ${numbered.number} of ${from}`, node.call(address, numbered, { from }), {
-      result: (value) => {
-        if (value !== numbered.number || handlerThrowsOn(numbered.number))
-          this.#record.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
-        this.#record.cover("a call is answered");
+    promises.trackPromise(
+      member,
+      `call ${numbered.number} of ${from}`,
+      node.call(address, numbered, { from }),
+      {
+        result: (value) => {
+          if (value !== numbered.number || handlerThrowsOn(numbered.number))
+            this.#record.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
+          this.#record.recordCoverage("a call is answered");
+        },
+        error: ({ code, message }) => {
+          if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
+            this.#record.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
+        },
       },
-      error: ({ code, message }) => {
-        if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
-          this.#record.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
-      },
-    });
+    );
   }
 
-  publish(program: NodeProgram, { process, group }: OperationOf<"publish">): void {
+  publish(program: NodeProgram, { process, group }: OperationOfKind<"publish">): void {
     const { node } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#programs.delivery.next(from);
-    this.#programs.delivery.recordSenderGroups(numbered, node.groups.groupsOf(from));
+    const numbered = this.#programs.deliveryChecker.nextMessage(from);
+    this.#programs.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const all = node.groups.members(group).map(({ pid }) => pid);
     const except = numbered.number % 5 === 2 ? all[numbered.number % all.length] : undefined;
     const only = numbered.number % 5 === 4 ? "local" : undefined;
     const isRecipient = (pid: Pid): boolean =>
       pid !== except && (only === undefined || nodeOfPid(pid) === node.id);
     const members = all.filter(isRecipient);
-    this.#record.observe(from, `publishes ${numbered.number} to ${group}: ${members.join()}`, "input");
+    this.#record.recordObservation(
+      from,
+      `publishes ${numbered.number} to ${group}: ${members.join()}`,
+      "input",
+    );
     let count = 0;
     if (!this.#trySend(() => (count = node.groups.publish(group, numbered, { from, except, only })))) return;
-    for (const pid of all) if (!isRecipient(pid)) this.#programs.delivery.expectNotDelivered(numbered, pid);
+    for (const pid of all)
+      if (!isRecipient(pid)) this.#programs.deliveryChecker.expectNotDelivered(numbered, pid);
     if (count !== members.length)
       this.#record.fail("a publish targets every member", `${count} of ${members.length} in ${group}`);
-    for (const pid of members) this.#expect(program, numbered, pid, group);
-    if (count > 1) this.#record.cover("a publish has several recipients");
+    for (const pid of members) this.#expectDelivery(program, numbered, pid, group);
+    if (count > 1) this.#record.recordCoverage("a publish has several recipients");
   }
 
   /** Calls all members of a group, and checks that each has its own reply or failure. */
-  callGroup({ node, member, processes }: NodeProgram, { process, group }: OperationOf<"askAll">): void {
+  callGroup({ node, member, processes }: NodeProgram, { process, group }: OperationOfKind<"askAll">): void {
     const from = processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#programs.delivery.next(from);
+    const numbered = this.#programs.deliveryChecker.nextMessage(from);
     const members = node.groups.members(group).map(({ pid }) => pid);
     // A process that calls its own group would deadlock.
     if (members.includes(from)) return;
-    this.#programs.promises.watch(
+    this.#programs.promiseTracker.trackPromise(
       member,
       `askAll ${numbered.number} of ${from}`,
       node.multicall<number>({ group }, numbered, { from }),
@@ -93,27 +104,27 @@ export class MessagingOperations {
             );
           if (replies.some(({ value }) => value !== numbered.number || handlerThrowsOn(numbered.number)))
             this.#record.fail("a call returns its handler's result", `${numbered.number} in ${group}`);
-          if (replies.length > 1) this.#record.cover("a multicall gets several replies");
+          if (replies.length > 1) this.#record.recordCoverage("a multicall gets several replies");
         },
       },
     );
   }
 
   /** Calls a list of pids, and checks that running processes reply and exited ones fail, each under its own address. */
-  callPids({ node, member, processes }: NodeProgram, { process, to }: OperationOf<"askThese">): void {
+  callPids({ node, member, processes }: NodeProgram, { process, to }: OperationOfKind<"askThese">): void {
     const from = processes[process]?.pid;
     const addresses = to.flatMap(({ former, owner, process: index }) => {
-      const program = this.#programs.at(owner);
+      const program = this.#programs.programAt(owner);
       const pid =
         program && (former ? this.#programs.lastExitedAt(program, index) : program.processes[index]?.pid);
       return pid === undefined || pid === from ? [] : [pid];
     });
     if (from === undefined || new Set(addresses).size !== addresses.length) return;
-    const { delivery, promises } = this.#programs;
-    const numbered = delivery.next(from);
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
+    const numbered = delivery.nextMessage(from);
     const { nowMs } = this.#record.world;
     const wasRunning = new Set(addresses.filter((pid) => this.#programs.isRunning(pid)));
-    promises.watch(
+    promises.trackPromise(
       member,
       `askThese ${numbered.number} of ${from}`,
       node.multicall<number>(addresses, numbered, { from }),
@@ -126,7 +137,8 @@ export class MessagingOperations {
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${addresses.join()}`,
             );
-          if (replies.length > 0 && failures.length > 0) this.#record.cover("a multicall partly fails");
+          if (replies.length > 0 && failures.length > 0)
+            this.#record.recordCoverage("a multicall partly fails");
           for (const pid of addresses) {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
@@ -149,9 +161,9 @@ export class MessagingOperations {
   }
 
   /** Expects delivery only if the receiver's node is known. A message to an unknown node may be dropped. */
-  #expect({ node }: NodeProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
+  #expectDelivery({ node }: NodeProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
     if (node.nodes().some(({ id }) => id === nodeOfPid(to)))
-      this.#programs.delivery.expect(numbered, to, group);
+      this.#programs.deliveryChecker.expectDelivery(numbered, to, group);
   }
 
   #trySend(run: () => void): boolean {

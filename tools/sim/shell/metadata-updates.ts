@@ -9,8 +9,8 @@ import type { RunRecord } from "./run-record.ts";
 export class MetadataUpdateChecker {
   readonly #record: RunRecord;
   /** The acknowledged updates of the name that all nodes update. */
-  readonly #acknowledged: { readonly number: number; readonly holder: Pid }[] = [];
-  #lastNumber = 0;
+  readonly #acknowledgedUpdates: { readonly number: number; readonly holder: Pid }[] = [];
+  #lastUpdateNumber = 0;
 
   constructor(record: RunRecord) {
     this.#record = record;
@@ -21,22 +21,22 @@ export class MetadataUpdateChecker {
     names: Names,
     name: string,
   ): readonly [Promise<Registration>, { readonly result: (registration: Registration) => void }] {
-    this.#lastNumber += 1;
-    const number = this.#lastNumber;
+    this.#lastUpdateNumber += 1;
+    const number = this.#lastUpdateNumber;
     const result = ({ meta, pid }: Registration): void => {
       if (name !== UPDATED_NAME) return;
-      this.#acknowledged.push({ number, holder: pid });
-      if (!listOf(meta).includes(number))
+      this.#acknowledgedUpdates.push({ number, holder: pid });
+      if (!metadataAsList(meta).includes(number))
         this.#record.fail("an update is applied before it resolves", `${number} of ${JSON.stringify(meta)}`);
     };
-    return [names.update(name, (meta) => [...listOf(meta), number]), { result }];
+    return [names.update(name, (meta) => [...metadataAsList(meta), number]), { result }];
   }
 
   atQuiescence(programs: readonly NodeProgram[]): void {
     const found = programs[0]?.node.names.whereis(UPDATED_NAME);
-    const acknowledged = this.#acknowledged.filter(({ holder }) => holder === found?.pid);
-    if (acknowledged.length > 1) this.#record.cover("concurrent updates of one name");
-    const lost = acknowledged.filter(({ number }) => !listOf(found?.meta).includes(number));
+    const acknowledged = this.#acknowledgedUpdates.filter(({ holder }) => holder === found?.pid);
+    if (acknowledged.length > 1) this.#record.recordCoverage("concurrent updates of one name");
+    const lost = acknowledged.filter(({ number }) => !metadataAsList(found?.meta).includes(number));
     if (lost.length > 0)
       this.#record.fail(
         "no update is lost",
@@ -45,6 +45,6 @@ export class MetadataUpdateChecker {
   }
 }
 
-function listOf(meta: unknown): readonly unknown[] {
+function metadataAsList(meta: unknown): readonly unknown[] {
   return Array.isArray(meta) ? meta : [];
 }

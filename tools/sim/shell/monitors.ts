@@ -2,17 +2,17 @@ import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Down } from "../../../src/monitor/types.ts";
 import type { Monitor } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
 
-type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
-type Target = { readonly pid: Pid } | { readonly node: NodeId };
+type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type MonitorTarget = { readonly pid: Pid } | { readonly node: NodeId };
 
 interface TrackedMonitor {
   readonly program: NodeProgram;
-  readonly target: Target;
+  readonly target: MonitorTarget;
   readonly atMs: number;
   /** True if the target's node was known when the monitor was created. A monitor on an unknown node fires at once. */
   readonly isKnown: boolean;
@@ -35,12 +35,15 @@ export class MonitorChecker {
 
   /** Checks that every monitor on a dead process or node has fired. */
   atQuiescence(): void {
-    const open = new Map(this.#programs.all.map((program) => [program, 0]));
+    const open = new Map(this.#programs.allPrograms.map((program) => [program, 0]));
     for (const { program, target, state } of this.#monitors) {
       if (program.member.state !== "running" || state !== "open") continue;
       open.set(program, (open.get(program) ?? 0) + 1);
       if (this.#programs.isOver(target))
-        this.#record.fail("every monitor fires", `on ${formatTarget(target)}, of ${program.member.name}`);
+        this.#record.fail(
+          "every monitor fires",
+          `on ${formatMonitorTarget(target)}, of ${program.member.name}`,
+        );
     }
     for (const [{ node }, count] of open) {
       const { monitors, cluster } = node.stats();
@@ -52,28 +55,33 @@ export class MonitorChecker {
     }
   }
 
-  begin(program: NodeProgram, operation: OperationOf<"monitor" | "monitorNode" | "monitorHolder">): void {
+  startMonitor(
+    program: NodeProgram,
+    operation: OperationOfKind<"monitor" | "monitorNode" | "monitorHolder">,
+  ): void {
     if (operation.kind === "monitorHolder") {
       const pid = program.node.names.whereis(operation.name)?.pid;
       if (pid === undefined) {
         this.#monitorUnheldName(program, operation.name);
         return;
       }
-      this.#record.cover("a holder is monitored by its name");
+      this.#record.recordCoverage("a holder is monitored by its name");
       this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
       return;
     }
-    const owner = this.#programs.at(operation.kind === "monitor" ? operation.owner : operation.watched);
+    const owner = this.#programs.programAt(
+      operation.kind === "monitor" ? operation.owner : operation.watched,
+    );
     if (owner === undefined) return;
     const pid = operation.kind === "monitor" ? owner.processes[operation.process]?.pid : undefined;
     if (operation.kind === "monitor" && pid === undefined) return;
-    const target: Target = pid === undefined ? { node: owner.node.id } : { pid };
+    const target: MonitorTarget = pid === undefined ? { node: owner.node.id } : { pid };
     const monitor = program.node.monitor(pid === undefined ? { node: owner.node.id } : pid);
     this.watch(program, target, monitor, operation.forMs ?? 0);
   }
 
   /** @param forMs cancel the monitor after this time, or never if 0 */
-  watch(program: NodeProgram, target: Target, monitor: Monitor, forMs = 0): void {
+  watch(program: NodeProgram, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     const isKnown = program.node.nodes().some(({ id }) => id === node);
     const watch: TrackedMonitor = { program, target, atMs: this.#record.world.nowMs, isKnown, state: "open" };
@@ -84,7 +92,7 @@ export class MonitorChecker {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
-        this.#record.fail("a fired monitor cannot be cancelled", formatTarget(target));
+        this.#record.fail("a fired monitor cannot be cancelled", formatMonitorTarget(target));
       if (isCancelled) watch.state = "cancelled";
     });
   }
@@ -94,36 +102,36 @@ export class MonitorChecker {
     const monitor = node.monitor({ name });
     if (monitor.cancel()) this.#record.fail("a fired monitor cannot be cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
-      this.#record.cover("an unregistered name is monitored");
+      this.#record.recordCoverage("an unregistered name is monitored");
       if (reason.kind !== "noSuchProcess")
         this.#record.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
     });
   }
 
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
-  #checkReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
+  #checkDownReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
     const { nowMs } = this.#record.world;
     const endedAtMs = this.#programs.endedAtMs(pid) ?? 0;
     const { name } = program.member;
     const names = [name, this.#record.members.get(nodeOfPid(pid))?.name ?? ""];
     const mustBeExact =
       isKnown &&
-      endedAtMs >= atMs + MONITOR_SETUP_MS &&
-      !this.#record.wasDisturbed(endedAtMs - FAULT_EFFECT_MS, nowMs, names);
+      endedAtMs >= atMs + MAX_MONITOR_SETUP_TIME_MS &&
+      !this.#record.wasDisturbed(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
     this.#programs.exitReasons.checkReported(name, pid, reason, mustBeExact);
   }
 
   #onDown(watch: TrackedMonitor, down: Down): void {
     const record = this.#record;
     const { target, program } = watch;
-    record.observe(program.member.name, `down ${formatTarget(target)}: ${down.reason.kind}`);
+    record.recordObservation(program.member.name, `down ${formatMonitorTarget(target)}: ${down.reason.kind}`);
     if (watch.state !== "open")
-      record.fail("one down for each monitor", `${formatTarget(target)}, which was ${watch.state}`);
+      record.fail("one down for each monitor", `${formatMonitorTarget(target)}, which was ${watch.state}`);
     watch.state = "fired";
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     // A stopping node must not fire monitors for its own processes. Return early, because its tables are closed.
     if ("pid" in target && down.reason.kind === "shutdown" && node === program.node.id) {
-      record.fail("a node's own stop fires none of its monitors", formatTarget(target));
+      record.fail("a node's own stop fires none of its monitors", formatMonitorTarget(target));
       return;
     }
     if ("pid" in target) {
@@ -133,29 +141,32 @@ export class MonitorChecker {
       if (held.length > 0)
         record.fail(
           "a process that is down has no names or groups",
-          `${held.join()} on ${program.member.name}, ${formatTarget(target)}`,
+          `${held.join()} on ${program.member.name}, ${formatMonitorTarget(target)}`,
         );
     }
     if (down.node !== node || down.pid !== ("pid" in target ? target.pid : undefined))
       record.fail(
         "a down event names the monitored target",
-        `${down.pid ?? down.node} for ${formatTarget(target)}`,
+        `${down.pid ?? down.node} for ${formatMonitorTarget(target)}`,
       );
-    record.cover(`a monitor fires: ${down.reason.kind}`);
-    if ("pid" in target) this.#checkReason(watch, target.pid, down);
+    record.recordCoverage(`a monitor fires: ${down.reason.kind}`);
+    if ("pid" in target) this.#checkDownReason(watch, target.pid, down);
     if (this.#programs.isOver(target)) return;
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
     const isPlausible =
       down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
-    if (!isPlausible || !record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, names))
-      record.fail("no down event without a cause", `${formatTarget(target)} runs: ${down.reason.kind}`);
+    if (!isPlausible || !record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names))
+      record.fail(
+        "no down event without a cause",
+        `${formatMonitorTarget(target)} runs: ${down.reason.kind}`,
+      );
   }
 }
 
 /** The longest time for a new monitor to reach the target's node. */
-const MONITOR_SETUP_MS = 1_500;
+const MAX_MONITOR_SETUP_TIME_MS = 1_500;
 
-function formatTarget(target: Target): string {
+function formatMonitorTarget(target: MonitorTarget): string {
   return "pid" in target ? target.pid : target.node;
 }

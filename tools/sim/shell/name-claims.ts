@@ -10,7 +10,7 @@ import type { RunRecord } from "./run-record.ts";
 
 type ClaimOperation = Extract<Operation, { kind: "claim" }>;
 
-interface Claim {
+interface NameClaim {
   readonly program: NodeProgram;
   readonly operation: ClaimOperation;
   readonly pid: Pid;
@@ -22,37 +22,37 @@ interface Claim {
 }
 
 /** An `unregister` request for a name. `untilMs` is when it was answered. */
-interface Release {
+interface NameRelease {
   readonly name: string;
   readonly pid: Pid;
   untilMs: number;
 }
 
 /** Without faults, a released name passes to the next waiting process within this time. */
-const NAME_HANDOVER_MS = 1_500;
+const NAME_HANDOVER_DEADLINE_MS = 1_500;
 
 /** Uses names as locks, and checks that each has one holder at a time and that waiting processes eventually get it. */
 export class NameClaimChecker {
   readonly #record: RunRecord;
   readonly #programs: NodePrograms;
-  readonly #claims: Claim[] = [];
+  readonly #claims: NameClaim[] = [];
   /** When each name was last released by its holder. */
   readonly #freeSinceMs = new Map<string, number>();
-  readonly #releases: Release[] = [];
+  readonly #releases: NameRelease[] = [];
 
   constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
     this.#programs = programs;
   }
 
-  begin(program: NodeProgram, operation: ClaimOperation): void {
-    const pid = this.#programs.at(operation.owner)?.processes[operation.process]?.pid;
+  startClaim(program: NodeProgram, operation: ClaimOperation): void {
+    const pid = this.#programs.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const { by, name, waits, withinMs } = operation;
     const { member, node } = program;
     const meta = `claim ${this.#claims.length}`;
     const { nowMs: atMs } = this.#record.world;
-    const claim: Claim = { program, operation, pid, meta, atMs, state: "open", mayBeReleased: false };
+    const claim: NameClaim = { program, operation, pid, meta, atMs, state: "open", mayBeReleased: false };
     this.#claims.push(claim);
     const cancellation = new ListenerCountingSignal();
     const reason = new TimeoutError("a program's patience", withinMs);
@@ -72,7 +72,7 @@ export class NameClaimChecker {
       if (!cancellation.signal.aborted && cancellation.listeners > 0)
         this.#record.fail("abort listeners are removed after use", meta);
     });
-    this.#programs.promises.watch(member, meta, settled, {
+    this.#programs.promiseTracker.trackPromise(member, meta, settled, {
       error: (error) => {
         claim.state = "refused";
         if (waits && error instanceof NameTakenError)
@@ -95,7 +95,7 @@ export class NameClaimChecker {
     }
   }
 
-  #onGranted(claim: Claim, { meta, name, pid }: Registration): void {
+  #onGranted(claim: NameClaim, { meta, name, pid }: Registration): void {
     const { operation, program } = claim;
     const { node } = program;
     // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
@@ -104,7 +104,8 @@ export class NameClaimChecker {
     if (name !== operation.name || pid !== claim.pid || !hasExpectedMeta)
       this.#record.fail("a registration matches its request", `${name}, ${pid}, ${JSON.stringify(meta)}`);
     const others = this.#claims.filter(
-      (other) => other !== claim && other.pid !== pid && this.#holds(other, name) && !other.mayBeReleased,
+      (other) =>
+        other !== claim && other.pid !== pid && this.#isNameHeld(other, name) && !other.mayBeReleased,
     );
     if (others.length > 0 && isPartitionFreePlan(this.#record.plan))
       this.#record.fail("a name has one holder at a time", `${name}: ${pid}, and ${others[0]?.pid}`);
@@ -112,16 +113,18 @@ export class NameClaimChecker {
     claim.mayBeReleased = this.#releases.some(
       (release) => release.name === name && release.pid === pid && release.untilMs >= claim.atMs,
     );
-    this.#record.cover(operation.waits ? "a name is acquired after waiting" : "a name is acquired at once");
+    this.#record.recordCoverage(
+      operation.waits ? "a name is acquired after waiting" : "a name is acquired at once",
+    );
     program.member.clock.after(operation.keepsMs, () => {
       if (program.member.state !== "running" || claim.state !== "held") return;
       for (const each of this.#claims)
-        if (each.pid === pid && this.#holds(each, name)) each.state = "released";
+        if (each.pid === pid && this.#isNameHeld(each, name)) each.state = "released";
       this.#freeSinceMs.set(name, this.#record.world.nowMs);
-      const release: Release = { name, pid, untilMs: Number.POSITIVE_INFINITY };
+      const release: NameRelease = { name, pid, untilMs: Number.POSITIVE_INFINITY };
       this.#releases.push(release);
       const released = node.names.unregister(name, { pid });
-      this.#programs.promises.watch(program.member, `unregister ${name}`, released, {
+      this.#programs.promiseTracker.trackPromise(program.member, `unregister ${name}`, released, {
         result: () => {
           release.untilMs = this.#record.world.nowMs;
         },
@@ -129,19 +132,19 @@ export class NameClaimChecker {
     });
   }
 
-  #holds({ operation, pid, state }: Claim, name: string): boolean {
+  #isNameHeld({ operation, pid, state }: NameClaim, name: string): boolean {
     return state === "held" && operation.name === name && this.#programs.isRunning(pid);
   }
 
   /** Checks that a claim timed out only because another process held the name, or had held it recently. */
-  #checkTimeoutIsJustified({ atMs, operation, meta, pid }: Claim): void {
+  #checkTimeoutIsJustified({ atMs, operation, meta, pid }: NameClaim): void {
     const { isLossless, world } = this.#record;
     const { name, withinMs } = operation;
-    this.#record.cover("waiting for a name times out");
-    if (!isLossless || withinMs < NAME_HANDOVER_MS || !this.#programs.isRunning(pid)) return;
-    if (this.#claims.some((other) => this.#holds(other, name))) return;
+    this.#record.recordCoverage("waiting for a name times out");
+    if (!isLossless || withinMs < NAME_HANDOVER_DEADLINE_MS || !this.#programs.isRunning(pid)) return;
+    if (this.#claims.some((other) => this.#isNameHeld(other, name))) return;
     const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));
-    if (world.nowMs - freeSinceMs > NAME_HANDOVER_MS)
+    if (world.nowMs - freeSinceMs > NAME_HANDOVER_DEADLINE_MS)
       this.#record.fail("a waiting registration gets a free name", `${meta}: ${name} is free`);
   }
 

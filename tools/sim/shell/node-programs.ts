@@ -7,7 +7,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEvent } from "../../../src/monitor/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import { ResolverChecker } from "./clash-resolvers.ts";
 import { ExitReasonChecker } from "./exit-reasons.ts";
 import { FilteredWatchChecker } from "./filtered-watches.ts";
@@ -17,13 +17,13 @@ import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
 import { checkStartFoundPeer } from "./node-start.ts";
 import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
-import { checkRejectsAfterStop, LOW_LIMITS } from "./rejected-operations.ts";
+import { checkRejectsAfterStop, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
 import { nodeIndexOf, nodeNameAt, type RunRecord } from "./run-record.ts";
 import { isTimedCallRequest, TimedCallChecker } from "./timed-calls.ts";
 import { WatchViews } from "./watch-views.ts";
 
 /** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
-const SMALL_WATCH_QUEUE = 4;
+const SMALL_WATCH_QUEUE_SIZE = 4;
 
 /** The default timeout of `drain()`. */
 const DRAIN_TIMEOUT_MS = 30_000;
@@ -32,19 +32,19 @@ const DRAIN_TIMEOUT_MS = 30_000;
  * How long processes take to clean up during a drain. The times differ, so that a node's processes do not finish
  * together.
  */
-const CLEANUP_MS = [20, 600, 300] as const;
+const CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
 export class NodePrograms {
-  readonly promises: PromiseTracker;
-  readonly delivery: DeliveryChecker;
-  readonly topics: PubSubChecker;
+  readonly promiseTracker: PromiseTracker;
+  readonly deliveryChecker: DeliveryChecker;
+  readonly pubSubChecker: PubSubChecker;
   readonly resolverChecker: ResolverChecker;
   readonly timedCalls: TimedCallChecker;
   readonly exitReasons: ExitReasonChecker;
-  readonly handlers: ConcurrencyChecker;
+  readonly concurrencyChecker: ConcurrencyChecker;
   readonly #record: RunRecord;
-  readonly #running = new Map<NodeInstance, NodeProgram>();
+  readonly #runningPrograms = new Map<NodeInstance, NodeProgram>();
   readonly #processes = new Map<Pid, Process>();
   /** Exit times of the processes that exited while their node kept running. */
   readonly #endedAtMs = new Map<Pid, number>();
@@ -53,27 +53,27 @@ export class NodePrograms {
   /** The nodes that finished draining before the timeout. */
   readonly #drains = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
   /** The processes that are still cleaning up during their node's drain. */
-  readonly #cleaningUp = new Set<Pid>();
+  readonly #processesCleaningUp = new Set<Pid>();
 
   constructor(record: RunRecord) {
     this.#record = record;
-    this.promises = new PromiseTracker(record);
+    this.promiseTracker = new PromiseTracker(record);
     this.exitReasons = new ExitReasonChecker(record);
-    this.handlers = new ConcurrencyChecker(record);
-    this.delivery = new DeliveryChecker(record, (pid) => this.isRunning(pid));
-    this.topics = new PubSubChecker(record, this.delivery, (pid) => this.isRunning(pid));
+    this.concurrencyChecker = new ConcurrencyChecker(record);
+    this.deliveryChecker = new DeliveryChecker(record, (pid) => this.isRunning(pid));
+    this.pubSubChecker = new PubSubChecker(record, this.deliveryChecker, (pid) => this.isRunning(pid));
     this.timedCalls = new TimedCallChecker(record, this);
     this.resolverChecker = new ResolverChecker(record, (pid) => this.isRunning(pid));
   }
 
   /** The program at this node index, if its node is running. */
-  at(nodeIndex: number): NodeProgram | undefined {
+  programAt(nodeIndex: number): NodeProgram | undefined {
     const member = this.#record.world.at(nodeNameAt(nodeIndex));
-    return member?.state === "running" ? this.#running.get(member) : undefined;
+    return member?.state === "running" ? this.#runningPrograms.get(member) : undefined;
   }
 
-  get all(): readonly NodeProgram[] {
-    return this.#record.world.present.flatMap((member) => this.#running.get(member) ?? []);
+  get allPrograms(): readonly NodeProgram[] {
+    return this.#record.world.present.flatMap((member) => this.#runningPrograms.get(member) ?? []);
   }
 
   isRunning(pid: Pid): boolean {
@@ -97,12 +97,14 @@ export class NodePrograms {
   start(nodeIndex: number): NodeInstance {
     const record = this.#record;
     const { plan, world } = record;
-    if (this.promises.hasPendingRequest()) record.cover("a node joins while name requests are pending");
+    if (this.promiseTracker.hasPendingRequest())
+      record.recordCoverage("a node joins while name requests are pending");
     const resolve = this.resolverChecker.resolver(() => member);
     const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
       resolve,
       failureDetection: { probeEveryMs: plan.probeEveryMs, arbiterTimeoutMs: 3_000 },
-      limits: nodeIndex % 2 === 1 ? { ...LOW_LIMITS, watchQueue: SMALL_WATCH_QUEUE } : undefined,
+      limits:
+        nodeIndex % 2 === 1 ? { ...LOW_RESOURCE_LIMITS, watchQueue: SMALL_WATCH_QUEUE_SIZE } : undefined,
     });
     member.started.then(
       (node) => this.#onJoined(member, node),
@@ -115,11 +117,11 @@ export class NodePrograms {
     const { node, member } = program;
     // Only the third process of a node handles messages concurrently.
     const concurrency = index === 2 ? 2 + (nodeIndexOf(member.name) % 2) : 1;
-    const process = node.spawn((message, context) => this.#handle(member, message, context), {
+    const process = node.spawn((message, context) => this.#handleMessage(member, message, context), {
       concurrency,
       onNotice: (notice) => {
-        this.#record.observe(process.pid, `notice ${notice.kind}`);
-        this.#record.cover(`a process is notified: ${notice.kind}`);
+        this.#record.recordObservation(process.pid, `notice ${notice.kind}`);
+        this.#record.recordCoverage(`a process is notified: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
         const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
@@ -129,7 +131,7 @@ export class NodePrograms {
       },
     });
     program.processes[index] = process;
-    this.handlers.addProcess(process.pid, concurrency);
+    this.concurrencyChecker.addProcess(process.pid, concurrency);
     this.#processes.set(process.pid, process);
     let isAborted = false;
     process.signal.addEventListener("abort", () => {
@@ -161,16 +163,16 @@ export class NodePrograms {
 
   /** Simulates cleanup work that a drain must wait for, and checks that the draining node rejects new joins. */
   async #cleanUpForDrain({ node, member }: NodeProgram, process: Process, index: number): Promise<void> {
-    this.#cleaningUp.add(process.pid);
+    this.#processesCleaningUp.add(process.pid);
     try {
       node.groups.join("too late", process);
       this.#record.fail("a draining node accepts no new work", process.pid);
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
-    const forMs = CLEANUP_MS[(index + nodeIndexOf(member.name)) % CLEANUP_MS.length];
+    const forMs = CLEANUP_DURATIONS_MS[(index + nodeIndexOf(member.name)) % CLEANUP_DURATIONS_MS.length];
     await new Promise<void>((resolve) => member.clock.after(forMs ?? 0, resolve));
-    this.#cleaningUp.delete(process.pid);
+    this.#processesCleaningUp.delete(process.pid);
     if (index % 2 === 1) throw new Error("an onNotice that throws in the end");
   }
 
@@ -192,20 +194,21 @@ export class NodePrograms {
   async stop(member: NodeInstance, drains = false): Promise<void> {
     const record = this.#record;
     const begunMs = record.world.nowMs;
-    if (this.promises.hasPendingRequest()) record.cover("a node leaves while name requests are pending");
-    if (drains) record.cover("a node drains");
+    if (this.promiseTracker.hasPendingRequest())
+      record.recordCoverage("a node leaves while name requests are pending");
+    if (drains) record.recordCoverage("a node drains");
     await record.world.stop(member, drains);
-    this.promises.stopped(member);
-    const program = this.#running.get(member);
+    this.promiseTracker.recordStop(member);
+    const program = this.#runningPrograms.get(member);
     if (program !== undefined) checkRejectsAfterStop(record, program);
     const endedMs = record.world.nowMs;
     if (drains && endedMs - begunMs < DRAIN_TIMEOUT_MS) {
       this.#drains.set(member, { begunMs, endedMs });
-      for (const pid of this.#cleaningUp)
+      for (const pid of this.#processesCleaningUp)
         if (record.members.get(nodeOfPid(pid)) === member)
           record.fail("a draining node waits for its processes", pid);
     }
-    record.observe(member.name, "has stopped");
+    record.recordObservation(member.name, "has stopped");
     // A stop this slow means that the handover timed out, which counts as a fault.
     if (record.world.nowMs - begunMs >= 1_000) record.recordFault([member.name], 0);
   }
@@ -213,7 +216,7 @@ export class NodePrograms {
   #onJoined(member: NodeInstance, node: ClusterNode): void {
     const record = this.#record;
     record.members.set(node.id, member);
-    record.observe(member.name, "has joined");
+    record.recordObservation(member.name, "has joined");
     checkStartFoundPeer(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
@@ -234,14 +237,14 @@ export class NodePrograms {
       filteredWatches: new FilteredWatchChecker(record, member),
       secondScope: undefined,
     };
-    this.#running.set(member, program);
+    this.#runningPrograms.set(member, program);
     // Skip nodes that watch single names only. They cover the case of a table that has no unfiltered watcher.
     if (record.plan.watchingOne?.includes(nodeIndexOf(member.name)) !== true)
       program.filteredWatches.listen(DEFAULT_SCOPE, node);
     for (let index = 0; index < record.plan.processes; index += 1) this.spawn(program, index);
     this.#spawnCleanupProcess(program);
     if (nodeIndexOf(member.name) % 3 !== 2)
-      this.promises.watch(
+      this.promiseTracker.trackPromise(
         member,
         "open aside",
         node.scope("aside", { resolve: this.resolverChecker.scopeResolver(member, "aside") }),
@@ -254,7 +257,7 @@ export class NodePrograms {
             // it too.
             const first = program.processes[0];
             if (first !== undefined)
-              this.promises.watch(member, "aside first", scope.names.register("first", first));
+              this.promiseTracker.trackPromise(member, "aside first", scope.names.register("first", first));
           },
         },
       );
@@ -266,7 +269,7 @@ export class NodePrograms {
 
   #onExited(program: NodeProgram, process: Process, reason: ExitReason): void {
     const record = this.#record;
-    record.observe(process.pid, `ends: ${reason.kind}`);
+    record.recordObservation(process.pid, `ends: ${reason.kind}`);
     if (program.member.state === "running") this.#endedAtMs.set(process.pid, record.world.nowMs);
     this.exitReasons.checkReported(program.member.name, process.pid, reason);
     if (this.exitReasons.hasExpectedReason(process.pid)) return;
@@ -275,32 +278,32 @@ export class NodePrograms {
       record.fail("only a clash terminates a process", `${process.pid}: ${reason.kind}`);
     else if (!this.resolverChecker.wasContender(process.pid))
       record.fail("only contenders shown to a resolver are terminated", process.pid);
-    record.cover("a clash loser is terminated");
+    record.recordCoverage("a clash loser is terminated");
     const index = program.processes.indexOf(process);
     if (index >= 0 && program.member.state === "running") this.spawn(program, index);
   }
 
   /** Handles a message, and counts the running handlers for the concurrency checks. */
-  async #handle(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
+  async #handleMessage(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { pid } = context.self;
-    this.handlers.begin(pid);
+    this.concurrencyChecker.recordHandlerStart(pid);
     try {
-      return await this.#dispatch(member, message, context);
+      return await this.#dispatchMessage(member, message, context);
     } finally {
-      this.handlers.end(pid);
+      this.concurrencyChecker.recordHandlerEnd(pid);
     }
   }
 
-  async #dispatch(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
+  async #dispatchMessage(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { self, from } = context;
-    if (isTimedCallRequest(message)) return this.timedCalls.handle(self.pid, message);
+    if (isTimedCallRequest(message)) return this.timedCalls.handleCall(self.pid, message);
     if (isTopicMessage(message)) {
-      this.topics.delivered(self.pid, message, context);
+      this.pubSubChecker.recordDelivery(self.pid, message, context);
       return undefined;
     }
-    const numbered = this.delivery.delivered(self.pid, message, from);
+    const numbered = this.deliveryChecker.recordDelivery(self.pid, message, from);
     if (numbered === undefined) return undefined;
-    if (member.node !== undefined) this.delivery.checkCausalOrder(member.node, numbered);
+    if (member.node !== undefined) this.deliveryChecker.checkCausalOrder(member.node, numbered);
     if (numbered.number % 7 === 3) await new Promise<void>((resolve) => member.clock.after(3, resolve));
     if (handlerThrowsOn(numbered.number)) throw new Error("a handler that throws");
     return numbered.number;
@@ -309,8 +312,8 @@ export class NodePrograms {
   #onNodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
     const record = this.#record;
-    this.timedCalls.nodeDown(member, event.node.id);
-    const names = this.#running.get(member)?.node.names;
+    this.timedCalls.recordNodeDown(member, event.node.id);
+    const names = this.#runningPrograms.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
       record.fail(
         "a process that is down has no names or groups",
@@ -318,14 +321,14 @@ export class NodePrograms {
       );
     const peer = record.members.get(event.node.id);
     if (peer === undefined || !isAlive(peer)) {
-      record.cover(
+      record.recordCoverage(
         `a dead node is declared down: ${"cause" in event.reason ? event.reason.cause : event.reason.kind}`,
       );
       return;
     }
     const { nowMs } = record.world;
-    const worst = record.worstFault(nowMs - FAULT_EFFECT_MS, [member.name, peer.name]);
-    if (worst === "fault") record.cover("a live node is declared down");
+    const worst = record.worstFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, [member.name, peer.name]);
+    if (worst === "fault") record.recordCoverage("a live node is declared down");
     else
       record.fail(
         worst === "survivable"

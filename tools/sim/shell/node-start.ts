@@ -3,7 +3,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** How long after a fault the peer may still be reconnecting, or reading what was held up. */
-const RECOVERY_MS = 1_000;
+const FAULT_RECOVERY_PERIOD_MS = 1_000;
 
 /** A node that has just joined must know another node, if one is running that it could reach. */
 export function checkStartFoundPeer(record: RunRecord, member: NodeInstance, node: ClusterNode): void {
@@ -13,10 +13,11 @@ export function checkStartFoundPeer(record: RunRecord, member: NodeInstance, nod
     (peer) =>
       peer !== member &&
       peer.state === "running" &&
-      record.worstFault(member.startedAtMs - RECOVERY_MS, [member.name, peer.name]) === undefined,
+      record.worstFault(member.startedAtMs - FAULT_RECOVERY_PERIOD_MS, [member.name, peer.name]) ===
+        undefined,
   );
   if (reachable === undefined) return;
-  record.cover("a node starts while a peer is reachable");
+  record.recordCoverage("a node starts while a peer is reachable");
   if (node.nodes().every(({ id }) => id === node.id))
     record.fail("a starting node finds a reachable peer", `${node.id} missed ${reachable.name}`);
 }

@@ -16,9 +16,9 @@ import { PresenceChecker } from "./presences.ts";
 import { exhaustLimits } from "./rejected-operations.ts";
 import { nodeIndexOf, type RunRecord } from "./run-record.ts";
 import { SecondScopeOperations } from "./second-scope.ts";
-import { SettledAndFlushedChecker } from "./settled-and-flushed.ts";
+import { WriteVisibilityChecker } from "./write-visibility-checker.ts";
 
-type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs the plan's operations through the public API. Skips operations whose node is not running. */
 export class OperationRunner {
@@ -26,14 +26,14 @@ export class OperationRunner {
   readonly #programs: NodePrograms;
   readonly #monitors: MonitorChecker;
   readonly #messaging: MessagingOperations;
-  readonly #settling: SettledAndFlushedChecker;
+  readonly #writeVisibilityChecker: WriteVisibilityChecker;
   readonly #lookups: LookupChecker;
   readonly #extraWatchers: ExtraWatcherChecker;
   readonly #secondScopeOperations: SecondScopeOperations;
-  readonly #updates: MetadataUpdateChecker;
+  readonly #metadataUpdates: MetadataUpdateChecker;
   readonly #workers: OverloadedWorkerChecker;
   readonly #presences: PresenceChecker;
-  readonly #claims: NameClaimChecker;
+  readonly #nameClaims: NameClaimChecker;
   /** The kinds of requests that were made for a name. */
   readonly #requestKinds = new Map<string, Set<string>>();
 
@@ -42,25 +42,25 @@ export class OperationRunner {
     this.#programs = programs;
     this.#monitors = new MonitorChecker(record, programs);
     this.#messaging = new MessagingOperations(record, programs);
-    this.#settling = new SettledAndFlushedChecker(record, programs);
+    this.#writeVisibilityChecker = new WriteVisibilityChecker(record, programs);
     this.#lookups = new LookupChecker(record, programs);
     this.#extraWatchers = new ExtraWatcherChecker(record, programs.exitReasons);
     this.#secondScopeOperations = new SecondScopeOperations(record, programs, this.#monitors);
-    this.#updates = new MetadataUpdateChecker(record);
-    this.#claims = new NameClaimChecker(record, programs);
+    this.#metadataUpdates = new MetadataUpdateChecker(record);
+    this.#nameClaims = new NameClaimChecker(record, programs);
     this.#presences = new PresenceChecker(record, programs);
     this.#workers = new OverloadedWorkerChecker(record, programs, this.#monitors);
   }
 
   run(operation: Operation): void {
-    const program = this.#programs.at(operation.node);
+    const program = this.#programs.programAt(operation.node);
     // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
-    for (let count = 0; count < times; count += 1) this.#run(program, operation);
+    for (let count = 0; count < times; count += 1) this.#runOperation(program, operation);
   }
 
-  #run(program: NodeProgram, operation: Operation): void {
+  #runOperation(program: NodeProgram, operation: Operation): void {
     switch (operation.kind) {
       case "register":
       case "takeover":
@@ -86,7 +86,7 @@ export class OperationRunner {
       case "monitor":
       case "monitorNode":
       case "monitorHolder":
-        this.#monitors.begin(program, operation);
+        this.#monitors.startMonitor(program, operation);
         return;
       case "say":
         this.#messaging.sendOrCall(program, operation);
@@ -98,7 +98,7 @@ export class OperationRunner {
         this.#messaging.callGroup(program, operation);
         return;
       case "await":
-        this.#settling.begin(program, operation);
+        this.#writeVisibilityChecker.startWait(program, operation);
         return;
       case "waitFor":
         this.#lookups.waitFor(program, operation);
@@ -107,7 +107,7 @@ export class OperationRunner {
         this.#lookups.pick(program, operation);
         return;
       case "look":
-        this.#extraWatchers.begin(program, operation);
+        this.#extraWatchers.openWatcher(program, operation);
         return;
       case "aside":
         this.#secondScopeOperations.run(program, operation);
@@ -132,7 +132,7 @@ export class OperationRunner {
   /** Runs the operations that exercise rarely used options. */
   #runRareOption(
     program: NodeProgram,
-    operation: OperationOf<"namesake" | "useUp" | "work" | "claim" | "askThese">,
+    operation: OperationOfKind<"namesake" | "useUp" | "work" | "claim" | "askThese">,
   ): void {
     switch (operation.kind) {
       case "namesake":
@@ -143,10 +143,10 @@ export class OperationRunner {
         if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#record, program);
         return;
       case "work":
-        this.#workers.begin(program, operation);
+        this.#workers.startWorker(program, operation);
         return;
       case "claim":
-        this.#claims.begin(program, operation);
+        this.#nameClaims.startClaim(program, operation);
         return;
       case "askThese":
         this.#messaging.callPids(program, operation);
@@ -156,9 +156,9 @@ export class OperationRunner {
 
   #runTopicOperation(
     program: NodeProgram,
-    operation: OperationOf<"present" | "subscribe" | "unsubscribe" | "broadcast">,
+    operation: OperationOfKind<"present" | "subscribe" | "unsubscribe" | "broadcast">,
   ): void {
-    const { topics } = this.#programs;
+    const { pubSubChecker: topics } = this.#programs;
     switch (operation.kind) {
       case "present":
         this.#presences.run(program, operation);
@@ -170,7 +170,7 @@ export class OperationRunner {
         topics.unsubscribe(program, operation);
         return;
       case "broadcast": {
-        const to = operation.to === undefined ? undefined : this.#programs.at(operation.to)?.node.id;
+        const to = operation.to === undefined ? undefined : this.#programs.programAt(operation.to)?.node.id;
         topics.broadcast(program, operation, to);
         return;
       }
@@ -180,47 +180,49 @@ export class OperationRunner {
   /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
   atQuiescence(): void {
     this.#monitors.atQuiescence();
-    this.#extraWatchers.atQuiescence(this.#programs.all);
-    for (const { filteredWatches } of this.#programs.all) filteredWatches.atQuiescence();
-    this.#updates.atQuiescence(this.#programs.all);
+    this.#extraWatchers.atQuiescence(this.#programs.allPrograms);
+    for (const { filteredWatches } of this.#programs.allPrograms) filteredWatches.atQuiescence();
+    this.#metadataUpdates.atQuiescence(this.#programs.allPrograms);
     this.#workers.atQuiescence();
-    this.#claims.atQuiescence();
+    this.#nameClaims.atQuiescence();
   }
 
   #runNameOperation(
     { node, member }: NodeProgram,
-    operation: OperationOf<"register" | "takeover" | "transfer" | "unregister" | "update">,
+    operation: OperationOfKind<"register" | "takeover" | "transfer" | "unregister" | "update">,
   ): void {
-    const { promises } = this.#programs;
+    const { promiseTracker: promises } = this.#programs;
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
     this.#recordRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
-      const only = of && this.#programs.at(of.owner)?.processes[of.process]?.pid;
+      const only = of && this.#programs.programAt(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
-      const released = this.#settling.recordRelease(member, names.whereis(name));
+      const released = this.#writeVisibilityChecker.recordRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
-      promises.watch(member, only === undefined ? what : `${what} of ${only}`, isDone, { result: released });
+      promises.trackPromise(member, only === undefined ? what : `${what} of ${only}`, isDone, {
+        result: released,
+      });
       return;
     }
     if (kind === "update") {
-      promises.watch(member, what, ...this.#updates.update(names, name));
+      promises.trackPromise(member, what, ...this.#metadataUpdates.update(names, name));
       return;
     }
-    const pid = this.#programs.at(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#programs.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const label = `${what} ${pid}`;
-    const { onGranted, resolve } = this.#programs.resolverChecker.choose(member, name, pid, kind);
+    const { onGranted, resolve } = this.#programs.resolverChecker.chooseResolver(member, name, pid, kind);
     const result = (registration: Registration): void => {
       onGranted();
       if (registration.name !== name || registration.pid !== pid)
         this.#record.fail("a registration matches its request", `${label}: ${registration.pid}`);
-      this.#record.cover(`done: ${kind}`);
+      this.#record.recordCoverage(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
-        this.#record.cover(`${kind} for a process of another node`);
-        this.#settling.recordRemoteRegistration(member, registration);
+        this.#record.recordCoverage(`${kind} for a process of another node`);
+        this.#writeVisibilityChecker.recordRemoteRegistration(member, registration);
       }
       // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
@@ -233,13 +235,13 @@ export class OperationRunner {
           `${name} is ${seen} on ${member.name}, not ${pid}`,
         );
     };
-    if (kind === "transfer") promises.watch(member, label, names.transfer(name, pid), { result });
+    if (kind === "transfer") promises.trackPromise(member, label, names.transfer(name, pid), { result });
     else if (kind === "takeover")
-      promises.watch(member, label, names.reregister(name, pid, { resolve }), { result });
-    else promises.watch(member, label, names.register(name, pid, { resolve }), { result });
+      promises.trackPromise(member, label, names.reregister(name, pid, { resolve }), { result });
+    else promises.trackPromise(member, label, names.register(name, pid, { resolve }), { result });
   }
 
-  #joinOrLeave({ node, member, processes }: NodeProgram, operation: OperationOf<"join" | "leave">): void {
+  #joinOrLeave({ node, member, processes }: NodeProgram, operation: OperationOfKind<"join" | "leave">): void {
     const process = processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
     const { group } = operation;
@@ -251,11 +253,11 @@ export class OperationRunner {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#programs.delivery.left(group, each.pid);
+      for (const each of all) this.#programs.deliveryChecker.recordLeave(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
-    this.#record.observe(member.name, `${operation.kind} ${group}: ${expected}`);
-    if (expected > 1) this.#record.cover("a process joined a group more than once");
+    this.#record.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
+    if (expected > 1) this.#record.recordCoverage("a process joined a group more than once");
     if (joins() !== expected)
       this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, expected ${expected}`);
   }
@@ -263,27 +265,31 @@ export class OperationRunner {
   /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */
   #writeLargeEntry(
     { node, member, processes }: NodeProgram,
-    { process, as, of, bytes }: OperationOf<"bulk">,
+    { process, as, of, bytes }: OperationOfKind<"bulk">,
   ): void {
     const holder = processes[process];
     if (holder === undefined || holder.signal.aborted) return;
     const meta = "m".repeat(bytes);
     if (as === "name") {
-      this.#programs.promises.watch(member, `bulk ${of}`, node.names.register(of, holder, { meta }));
+      this.#programs.promiseTracker.trackPromise(
+        member,
+        `bulk ${of}`,
+        node.names.register(of, holder, { meta }),
+      );
       return;
     }
     try {
       node.groups.join(of, holder, { meta });
-      this.#record.cover("done: bulk");
+      this.#record.recordCoverage("done: bulk");
     } catch (error) {
       if (!(error instanceof LimitExceededError)) throw error;
-      this.#record.cover("bulk fails: LIMIT_EXCEEDED");
+      this.#record.recordCoverage("bulk fails: LIMIT_EXCEEDED");
     }
   }
 
   #updateMember(
     { node, processes }: NodeProgram,
-    { group, process, meta }: OperationOf<"updateMember">,
+    { group, process, meta }: OperationOfKind<"updateMember">,
   ): void {
     const pid = processes[process]?.pid;
     const member = node.groups.localMembers(group).find((each) => each.pid === pid);

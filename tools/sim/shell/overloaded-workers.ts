@@ -14,21 +14,21 @@ import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
 
 type WorkOperation = Extract<Operation, { kind: "work" }>;
-type Task = WorkOperation["tasks"][number] & { readonly atMs: number };
+type WorkerTask = WorkOperation["tasks"][number] & { readonly atMs: number };
 
 /** The duration of a slow task. */
-const SLOW_TASK_MS = 20;
+const SLOW_TASK_DURATION_MS = 20;
 /** The duration of a slow task on a concurrent worker. It is long enough for other tasks to arrive meanwhile. */
-const SLOW_CONCURRENT_TASK_MS = 150;
+const SLOW_CONCURRENT_TASK_DURATION_MS = 150;
 
-interface Worker {
+interface OverloadedWorker {
   readonly work: WorkOperation;
   readonly process: Process;
   readonly client: NodeProgram;
   readonly atMs: number;
   readonly id: string;
   /** The tasks sent to the worker. Task numbers start at 1. */
-  readonly tasks: Task[];
+  readonly tasks: WorkerTask[];
   /** The number of the last task that the worker started. */
   lastStarted: number;
   /** The worker has exited or is about to exit. */
@@ -48,7 +48,7 @@ export class OverloadedWorkerChecker {
   readonly #record: RunRecord;
   readonly #programs: NodePrograms;
   readonly #monitors: MonitorChecker;
-  readonly #workers: Worker[] = [];
+  readonly #workers: OverloadedWorker[] = [];
 
   constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
     this.#record = record;
@@ -56,25 +56,29 @@ export class OverloadedWorkerChecker {
     this.#monitors = monitors;
   }
 
-  begin(client: NodeProgram, work: WorkOperation): void {
-    const host = this.#programs.at(work.owner);
+  startWorker(client: NodeProgram, work: WorkOperation): void {
+    const host = this.#programs.programAt(work.owner);
     if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
       return;
     const number = this.#workers.length;
     const process = host.node.spawn(
-      (message, context) => this.#handle(host, message as TaskMessage, context as HandlerContext),
+      (message, context) => this.#handleTask(host, message as TaskMessage, context as HandlerContext),
       { mailbox: work.mailbox, onError: work.onError, concurrency: work.concurrency },
     );
-    this.#programs.handlers.addProcess(process.pid, work.concurrency ?? 1);
+    this.#programs.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
     this.#programs.trackExtraProcess(host, process);
-    this.#programs.topics.allowUnreportedMisses(host.member);
-    const worker: Worker = {
+    this.#programs.pubSubChecker.allowUnreportedMisses(host.member);
+    const worker: OverloadedWorker = {
       ...{ work, process, client, atMs: this.#record.world.nowMs, id: `worker ${number}` },
       ...{ tasks: [], lastStarted: 0, isExiting: false },
     };
     this.#workers.push(worker);
     host.node.groups.join("workers", process, { meta: number });
-    this.#programs.promises.watch(host.member, worker.id, host.node.names.register(worker.id, process));
+    this.#programs.promiseTracker.trackPromise(
+      host.member,
+      worker.id,
+      host.node.names.register(worker.id, process),
+    );
     for (const task of work.tasks)
       client.member.clock.after(task.afterMs, () => this.#sendTask(number, task));
     client.member.clock.after(1, () => {
@@ -100,36 +104,40 @@ export class OverloadedWorkerChecker {
     if (worker === undefined || from === undefined || worker.client.member.state !== "running") return;
     const { client, process } = worker;
     const { pid } = process;
-    const task: Task = { ...planned, atMs: this.#record.world.nowMs };
+    const task: WorkerTask = { ...planned, atMs: this.#record.world.nowMs };
     for (let count = 0; count < task.times; count += 1) {
       const number = worker.tasks.push(task);
       const taskMessage: TaskMessage = { worker: index, number };
-      this.#record.observe(client.member.name, `gives ${worker.id} ${number}: ${task.does}`, "input");
+      this.#record.recordObservation(
+        client.member.name,
+        `gives ${worker.id} ${number}: ${task.does}`,
+        "input",
+      );
       if (task.how === "send") client.node.send(pid, taskMessage, { from });
       else
-        this.#programs.promises.watch(
+        this.#programs.promiseTracker.trackPromise(
           client.member,
           `work ${number}`,
           client.node.call(pid, taskMessage, { from }),
           {
             result: (answer) => {
               if (answer !== number || task.does === "throw" || task.does === "exit")
-                this.#failOutcome(worker, number, `answered with ${answer}`);
+                this.#reportWrongTaskOutcome(worker, number, `answered with ${answer}`);
             },
-            error: (error) => this.#checkError(worker, number, error),
+            error: (error) => this.#checkTaskError(worker, number, error),
           },
         );
     }
   }
 
-  async #handle(host: NodeProgram, taskMessage: TaskMessage, context: HandlerContext): Promise<number> {
-    const { handlers } = this.#programs;
+  async #handleTask(host: NodeProgram, taskMessage: TaskMessage, context: HandlerContext): Promise<number> {
+    const { concurrencyChecker: handlers } = this.#programs;
     const { pid } = context.self;
-    handlers.begin(pid);
+    handlers.recordHandlerStart(pid);
     try {
       return await this.#runTask(host, taskMessage, context);
     } finally {
-      handlers.end(pid);
+      handlers.recordHandlerEnd(pid);
     }
   }
 
@@ -143,18 +151,18 @@ export class OverloadedWorkerChecker {
     if (worker === undefined || task === undefined) throw new Error("nobody has said so");
     const { id, lastStarted, process } = worker;
     const { isCall, missed, self, signal } = context;
-    this.#record.observe(id, `begins ${number}, having missed ${missed}`);
+    this.#record.recordObservation(id, `begins ${number}, having missed ${missed}`);
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
-    if (signal.aborted || (worker.isExiting && this.#programs.handlers.limitOf(process.pid) === 1))
+    if (signal.aborted || (worker.isExiting && this.#programs.concurrencyChecker.limitOf(process.pid) === 1))
       this.#record.fail("an exited process starts no handler", `${id}: ${number}`);
-    if (missed > 0) this.#record.cover("a process gets a missed count");
+    if (missed > 0) this.#record.recordCoverage("a process gets a missed count");
     if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
       this.#record.fail(
         "dropped messages are reported at the position of the gap",
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
-    this.#programs.handlers.checkNotDelayed(
+    this.#programs.concurrencyChecker.checkNotDelayed(
       process.pid,
       `${number} of ${id}`,
       worker.client.member,
@@ -164,7 +172,7 @@ export class OverloadedWorkerChecker {
       isCall !== (task.how === "call") ||
       (context.isAwaited() !== isCall && !this.#mayHaveBeenLost(worker))
     )
-      this.#failOutcome(
+      this.#reportWrongTaskOutcome(
         worker,
         number,
         `is ${isCall ? "a call" : "none"}, and awaited: ${context.isAwaited()}`,
@@ -175,7 +183,9 @@ export class OverloadedWorkerChecker {
       self.exit({ kind: "killed" });
     }
     const durationMs =
-      this.#programs.handlers.limitOf(process.pid) === 1 ? SLOW_TASK_MS : SLOW_CONCURRENT_TASK_MS;
+      this.#programs.concurrencyChecker.limitOf(process.pid) === 1
+        ? SLOW_TASK_DURATION_MS
+        : SLOW_CONCURRENT_TASK_DURATION_MS;
     if (task.does === "slow")
       await new Promise<void>((resolve) => host.member.clock.after(durationMs, resolve));
     if (task.does !== "throw") return number;
@@ -188,7 +198,7 @@ export class OverloadedWorkerChecker {
   }
 
   /** Checks that the error of a failed call matches its cause. */
-  #checkError(worker: Worker, number: number, error: RollcallError): void {
+  #checkTaskError(worker: OverloadedWorker, number: number, error: RollcallError): void {
     const { tasks, id, isExiting, work } = worker;
     const does = tasks[number - 1]?.does;
     if (error instanceof CallFailedError) {
@@ -196,27 +206,28 @@ export class OverloadedWorkerChecker {
       const hasExpectedCause =
         cause?.["code"] === "E_WORK" && cause["message"] === `${id} fails at ${number}`;
       if (does !== "throw" || !hasExpectedCause || cause["name"] !== "RangeError")
-        this.#failOutcome(worker, number, `failed with ${String(cause)}`);
+        this.#reportWrongTaskOutcome(worker, number, `failed with ${String(cause)}`);
     } else if (error instanceof LimitExceededError) {
-      this.#record.cover("a mailbox is full");
+      this.#record.recordCoverage("a mailbox is full");
       if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
-        this.#failOutcome(worker, number, error.message);
+        this.#reportWrongTaskOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {
-      if (!isExiting && !this.#mayHaveBeenLost(worker)) this.#failOutcome(worker, number, error.message);
+      if (!isExiting && !this.#mayHaveBeenLost(worker))
+        this.#reportWrongTaskOutcome(worker, number, error.message);
     } else {
       const sinceMs = tasks[number - 1]?.atMs;
       const isLate = error instanceof TimeoutError && this.#wasClientDisturbed(worker, sinceMs);
       if (!isLate && !this.#mayHaveBeenLost(worker, sinceMs))
-        this.#failOutcome(worker, number, error.message);
+        this.#reportWrongTaskOutcome(worker, number, error.message);
     }
   }
 
   /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
-  #wasClientDisturbed({ client, atMs }: Worker, sinceMs = atMs): boolean {
+  #wasClientDisturbed({ client, atMs }: OverloadedWorker, sinceMs = atMs): boolean {
     return this.#record.wasDisturbed(sinceMs, this.#record.world.nowMs, [client.member.name]);
   }
 
-  #failOutcome({ tasks, id }: Worker, number: number, what: string): void {
+  #reportWrongTaskOutcome({ tasks, id }: OverloadedWorker, number: number, what: string): void {
     this.#record.fail(
       "a call's outcome matches its handler's result",
       `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
@@ -224,9 +235,9 @@ export class OverloadedWorkerChecker {
   }
 
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
-  #mayHaveBeenLost({ client, atMs, process }: Worker, sinceMs = atMs): boolean {
+  #mayHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
     const [here, there] = [client.node.id, nodeOfPid(process.pid)];
-    if (here !== there) return this.#programs.delivery.mayHaveBeenLost(here, there, sinceMs);
+    if (here !== there) return this.#programs.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
     const { world } = this.#record;
     return (
       client.member.state !== "running" ||

@@ -7,7 +7,7 @@ import { UNWATCHED_TOPIC } from "./generate-rare-options.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
-import { presenceEntries, presencesFromGroupMembers } from "./watch-views.ts";
+import { presencesFromGroupMembers, toPresenceEntries } from "./watch-views.ts";
 
 type PresenceOperation = Extract<Operation, { kind: "present" }>;
 
@@ -22,7 +22,7 @@ export class PresenceChecker {
   readonly #record: RunRecord;
   readonly #programs: NodePrograms;
   /** The expected presences, by process, topic and key. */
-  readonly #tracked = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
+  readonly #trackedPresences = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
 
   constructor(record: RunRecord, programs: NodePrograms) {
     this.#record = record;
@@ -32,16 +32,17 @@ export class PresenceChecker {
   run(program: NodeProgram, operation: PresenceOperation): void {
     const process = program.processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
-    const tracked = this.#tracked.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
-    this.#tracked.set(process.pid, tracked);
-    this.#apply(program, process, operation, tracked);
-    this.#record.cover(`presence: ${operation.how}`);
+    const tracked =
+      this.#trackedPresences.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
+    this.#trackedPresences.set(process.pid, tracked);
+    this.#applyOperation(program, process, operation, tracked);
+    this.#record.recordCoverage(`presence: ${operation.how}`);
     for (const topic of new Set([operation.topic, ...tracked.keys()]))
-      this.#compare(program, process, topic, tracked.get(topic) ?? new Map());
-    for (const each of this.#programs.all) this.#checkUnwatchedList(each);
+      this.#comparePresences(program, process, topic, tracked.get(topic) ?? new Map());
+    for (const each of this.#programs.allPrograms) this.#checkUnwatchedList(each);
   }
 
-  #apply(
+  #applyOperation(
     { presence }: NodeProgram,
     process: Process,
     operation: PresenceOperation,
@@ -67,7 +68,7 @@ export class PresenceChecker {
     tracked.set(topic, keys);
     const change = (old: object): object => {
       if ((old as Partial<TrackedPresence>).meta !== before?.meta)
-        this.#failPresence(operation, process, "another one is changed");
+        this.#reportPresenceViolation(operation, process, "another one is changed");
       return { meta };
     };
     try {
@@ -75,9 +76,10 @@ export class PresenceChecker {
         how === "track"
           ? presence.track(process, topic, key, { meta })
           : presence.update(process, topic, key, meta % 2 === 0 ? { meta } : change);
-      if ((how === "track") !== (before === undefined)) this.#failPresence(operation, process, "is done");
+      if ((how === "track") !== (before === undefined))
+        this.#reportPresenceViolation(operation, process, "is done");
       if (result.phx_ref === before?.ref || result.phx_ref_prev !== before?.ref)
-        this.#failPresence(
+        this.#reportPresenceViolation(
           operation,
           process,
           `${result.phx_ref} after ${result.phx_ref_prev}, expected ${before?.ref}`,
@@ -87,19 +89,19 @@ export class PresenceChecker {
       const isExpectedError =
         before === undefined ? error instanceof NotTrackedError : error instanceof AlreadyTrackedError;
       if (!isExpectedError || (how === "track") === (before === undefined))
-        this.#failPresence(operation, process, String(error));
+        this.#reportPresenceViolation(operation, process, String(error));
     }
   }
 
   /** Compares a process's expected presences with its entry in the group that backs the topic. */
-  #compare(
+  #comparePresences(
     { node }: NodeProgram,
     { pid }: Process,
     topic: string,
     tracked: ReadonlyMap<string, TrackedPresence>,
   ): void {
     const group = `presence:default:${topic}`;
-    if (!node.groups.groupsOf(pid).includes(group)) this.#programs.delivery.left(group, pid);
+    if (!node.groups.groupsOf(pid).includes(group)) this.#programs.deliveryChecker.recordLeave(group, pid);
     const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");
@@ -121,9 +123,9 @@ export class PresenceChecker {
   #checkUnwatchedList({ member, node, presence }: NodeProgram): void {
     if (member.state !== "running") return;
     const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
-    const listed = new Map(presenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
+    const listed = new Map(toPresenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
-    if (truth.size > 1) this.#record.cover("an unwatched topic is listed");
+    if (truth.size > 1) this.#record.recordCoverage("an unwatched topic is listed");
     if (differing !== undefined)
       this.#record.fail(
         "the presence list matches the group's members",
@@ -131,7 +133,7 @@ export class PresenceChecker {
       );
   }
 
-  #failPresence({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
+  #reportPresenceViolation({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
     this.#record.fail("a presence shows its latest update", `${how} ${topic} ${key} of ${pid}: ${what}`);
   }
 }

@@ -3,7 +3,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { RunRecord } from "./run-record.ts";
 
 interface TrackedPromise {
-  readonly what: string;
+  readonly description: string;
   readonly member: NodeInstance;
   isSettled: boolean;
 }
@@ -23,20 +23,20 @@ export class PromiseTracker {
   }
 
   /** @param check callbacks that run as soon as the promise settles */
-  watch<T>(
+  trackPromise<T>(
     member: NodeInstance,
     what: string,
     promise: Promise<T>,
     check: { readonly result?: (value: T) => void; readonly error?: (error: RollcallError) => void } = {},
   ): void {
-    const tracked: TrackedPromise = { what, member, isSettled: false };
+    const tracked: TrackedPromise = { description: what, member, isSettled: false };
     this.#promises.push(tracked);
     const record = this.#record;
-    record.observe(member.name, what, "input");
+    record.recordObservation(member.name, what, "input");
     promise.then(
       (value) => {
         tracked.isSettled = true;
-        record.observe(member.name, `${what}: done`);
+        record.recordObservation(member.name, `${what}: done`);
         check.result?.(value);
       },
       (error: unknown) => {
@@ -45,8 +45,8 @@ export class PromiseTracker {
           record.fail("every error is a RollcallError", `${what} on ${member.name}: ${String(error)}`);
           return;
         }
-        record.observe(member.name, `${what}: ${error.code}`);
-        record.cover(`${what.split(" ")[0]} fails: ${error.code}`);
+        record.recordObservation(member.name, `${what}: ${error.code}`);
+        record.recordCoverage(`${what.split(" ")[0]} fails: ${error.code}`);
         if (error.code === "INVARIANT")
           record.fail("no internal invariant is violated", `${what} on ${member.name}: ${error.message}`);
         if (error.code === "TIMEOUT" && record.isLossless)
@@ -59,7 +59,7 @@ export class PromiseTracker {
   /** True if a request is pending on the given node, or on any node. Plain calls do not count. */
   hasPendingRequest(on?: NodeInstance): boolean {
     return this.#promises.some(
-      ({ what, member, isSettled }) =>
+      ({ description: what, member, isSettled }) =>
         !isSettled &&
         !what.startsWith("call ") &&
         (member.state === "running" || member.state === "leaving") &&
@@ -68,19 +68,19 @@ export class PromiseTracker {
   }
 
   /** The pending name requests of a node. Excludes updates, because they may be retried. */
-  pendingNameRequests(on: NodeInstance): readonly Pick<TrackedPromise, "what" | "isSettled">[] {
+  pendingNameRequests(on: NodeInstance): readonly Pick<TrackedPromise, "description" | "isSettled">[] {
     return this.#promises.filter(
-      ({ what, member, isSettled }) =>
+      ({ description: what, member, isSettled }) =>
         !isSettled && member === on && /^(register|takeover|transfer|unregister|bulk|aside) /.test(what),
     );
   }
 
-  stopped(member: NodeInstance): void {
+  recordStop(member: NodeInstance): void {
     this.#hasStopped.add(member);
   }
 
   atQuiescence(): void {
-    for (const { what, member, isSettled } of this.#promises) {
+    for (const { description: what, member, isSettled } of this.#promises) {
       // Promises of a crashed node never settle.
       const isKilled = member.state === "gone" && member.node !== undefined && !this.#hasStopped.has(member);
       if (!isSettled && !isKilled) this.#record.fail("every promise is settled", `${what} on ${member.name}`);

@@ -2,18 +2,18 @@ import type { Subscription } from "../../../src/features/pubsub/types.ts";
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
-import { TOPICS } from "./generate.ts";
+import { PUBSUB_TOPICS } from "./generate.ts";
 import type { DeliveryChecker } from "./message-delivery.ts";
 import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
 import type { RunRecord } from "./run-record.ts";
 
-type OperationOf<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
+type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** A test message that is broadcast to a topic. */
 interface TopicMessage extends NumberedMessage {
   readonly topic: string;
-  readonly how: OperationOf<"broadcast">["how"];
+  readonly how: OperationOfKind<"broadcast">["how"];
   /** The only node that should receive the message, if any. */
   readonly only: NodeId | undefined;
   /** The ID of the listener that is excluded from the broadcast. Such a message has no sender pid. */
@@ -42,7 +42,7 @@ interface Subscriber {
 }
 
 interface OpenSubscription {
-  readonly operation: OperationOf<"subscribe">;
+  readonly operation: OperationOfKind<"subscribe">;
   readonly subscriber: Subscriber;
   readonly period: SubscriptionPeriod;
   readonly subscription: Subscription;
@@ -50,11 +50,11 @@ interface OpenSubscription {
 }
 
 /** The mailbox size of a slow listener. */
-const SLOW_MAILBOX = 2;
-const SLOW_LISTENER_MS = 7;
+const SLOW_LISTENER_MAILBOX_SIZE = 2;
+const SLOW_LISTENER_DELAY_MS = 7;
 
 /** Without faults, all nodes learn of a subscription within this time. */
-const SUBSCRIPTION_SPREAD_MS = 2_000;
+const MAX_SUBSCRIPTION_PROPAGATION_MS = 2_000;
 
 /**
  * Checks pub/sub delivery: only subscribers get a broadcast, once per subscription and in order per sender. Without
@@ -62,11 +62,11 @@ const SUBSCRIPTION_SPREAD_MS = 2_000;
  */
 export class PubSubChecker {
   readonly #record: RunRecord;
-  readonly #delivery: DeliveryChecker;
+  readonly #deliveryChecker: DeliveryChecker;
   readonly #isRunning: (pid: Pid) => boolean;
   readonly #subscribers: Subscriber[] = [];
   readonly #processes = new Map<Pid, Subscriber>();
-  readonly #open: OpenSubscription[] = [];
+  readonly #openSubscriptions: OpenSubscription[] = [];
   /** All broadcasts with their send times, oldest first. */
   readonly #broadcasts = new Map<string, { readonly sent: TopicMessage; readonly atMs: number }>();
   /** The nodes on which a slow receiver may have ended before its missed messages were reported. */
@@ -74,11 +74,11 @@ export class PubSubChecker {
 
   constructor(record: RunRecord, delivery: DeliveryChecker, isRunning: (pid: Pid) => boolean) {
     this.#record = record;
-    this.#delivery = delivery;
+    this.#deliveryChecker = delivery;
     this.#isRunning = isRunning;
   }
 
-  subscribe(program: NodeProgram, operation: OperationOf<"subscribe">): void {
+  subscribe(program: NodeProgram, operation: OperationOfKind<"subscribe">): void {
     const { node, member, topics, processes } = program;
     const { as, topic } = operation;
     const process = processes[operation.process];
@@ -103,30 +103,30 @@ export class PubSubChecker {
                 this.#record.fail("an unsubscribed listener is not called", subscriber.id);
               return this.#runListener(subscriber, as === "slow", message, context);
             },
-            { signal, mailbox: as === "slow" ? SLOW_MAILBOX : undefined },
+            { signal, mailbox: as === "slow" ? SLOW_LISTENER_MAILBOX_SIZE : undefined },
           );
-    this.#open.push({ operation, subscriber, period, subscription, abort });
-    this.#record.observe(subscriber.id, `subscribes to ${topic}`, "input");
-    this.#record.cover(`subscribes: ${as}`);
+    this.#openSubscriptions.push({ operation, subscriber, period, subscription, abort });
+    this.#record.recordObservation(subscriber.id, `subscribes to ${topic}`, "input");
+    this.#record.recordCoverage(`subscribes: ${as}`);
   }
 
   /** Cancels the oldest subscription that matches the operation. */
-  unsubscribe({ member }: NodeProgram, { as, by, process, topic }: OperationOf<"unsubscribe">): void {
-    const index = this.#open.findIndex(
+  unsubscribe({ member }: NodeProgram, { as, by, process, topic }: OperationOfKind<"unsubscribe">): void {
+    const index = this.#openSubscriptions.findIndex(
       ({ subscriber, operation }) =>
         subscriber.member === member &&
         operation.as === as &&
         operation.process === process &&
         operation.topic === topic,
     );
-    const [open] = index < 0 ? [] : this.#open.splice(index, 1);
+    const [open] = index < 0 ? [] : this.#openSubscriptions.splice(index, 1);
     if (open === undefined) return;
     if (by === "hand") open.subscription.unsubscribe();
     else open.abort.abort();
     open.period.untilMs = this.#record.world.nowMs;
     if (as === "slow") this.#mayHaveUnreportedMisses.add(member);
-    this.#record.observe(open.subscriber.id, `unsubscribes from ${topic}`, "input");
-    this.#record.cover(`unsubscribes: ${by}`);
+    this.#record.recordObservation(open.subscriber.id, `unsubscribes from ${topic}`, "input");
+    this.#record.recordCoverage(`unsubscribes: ${by}`);
   }
 
   /** Records that a process on this node may miss messages that are never reported to a subscriber. */
@@ -134,7 +134,7 @@ export class PubSubChecker {
     this.#mayHaveUnreportedMisses.add(member);
   }
 
-  broadcast(program: NodeProgram, operation: OperationOf<"broadcast">, to: NodeId | undefined): void {
+  broadcast(program: NodeProgram, operation: OperationOfKind<"broadcast">, to: NodeId | undefined): void {
     const { how, process, spares, topic } = operation;
     const { node, topics } = program;
     const from = program.processes[process];
@@ -142,7 +142,7 @@ export class PubSubChecker {
     const only = how === "local" ? node.id : how === "direct" ? to : undefined;
     const spared =
       how === "others" && spares === "listener"
-        ? this.#open.find(
+        ? this.#openSubscriptions.find(
             (open) =>
               open.subscriber.member === program.member &&
               open.subscriber.pid === undefined &&
@@ -150,16 +150,16 @@ export class PubSubChecker {
           )
         : undefined;
     const sent: TopicMessage = {
-      ...this.#delivery.next(from.pid),
+      ...this.#deliveryChecker.nextMessage(from.pid),
       topic,
       how,
       only,
       spared: spared?.subscriber.id,
     };
-    if (spared !== undefined) this.#record.cover("a broadcast excludes a listener");
+    if (spared !== undefined) this.#record.recordCoverage("a broadcast excludes a listener");
     this.#broadcasts.set(keyOf(sent), { sent, atMs: this.#record.world.nowMs });
-    this.#record.observe(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
-    this.#expect(program, sent);
+    this.#record.recordObservation(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
+    this.#expectDelivery(program, sent);
     try {
       if (how === "all") topics.broadcast(topic, sent);
       else if (how === "others") topics.broadcastFrom(spared?.subscription ?? from, topic, sent);
@@ -168,12 +168,12 @@ export class PubSubChecker {
     } catch (error) {
       this.#record.fail("a broadcast does not throw", String(error));
     }
-    this.#record.cover(`broadcasts: ${how}`);
+    this.#record.recordCoverage(`broadcasts: ${how}`);
   }
 
   /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
   flushMissedCounts(program: NodeProgram): void {
-    for (const topic of TOPICS) {
+    for (const topic of PUBSUB_TOPICS) {
       const closing = {
         kind: "broadcast",
         atMs: 0,
@@ -188,14 +188,14 @@ export class PubSubChecker {
   }
 
   /** Checks a broadcast that arrived in a process's mailbox. */
-  delivered(
+  recordDelivery(
     pid: Pid,
     message: TopicMessage,
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): void {
     const subscriber = this.#processes.get(pid);
     if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
-    else this.#record.fail(ONLY_SUBSCRIBERS_RULE, `${pid}: ${keyOf(message)} of ${message.topic}`);
+    else this.#record.fail(ONLY_SUBSCRIBERS_RECEIVE, `${pid}: ${keyOf(message)} of ${message.topic}`);
   }
 
   atQuiescence(programs: readonly NodeProgram[]): void {
@@ -210,7 +210,7 @@ export class PubSubChecker {
           "missed counts match dropped messages",
           `${reported} reported on ${node.id}, of ${mailboxFull}`,
         );
-      if (reported > 0) this.#record.cover("a slow listener gets a missed count");
+      if (reported > 0) this.#record.recordCoverage("a slow listener gets a missed count");
     }
     this.#checkSubscriptionCounts(programs);
   }
@@ -227,7 +227,7 @@ export class PubSubChecker {
     }
     this.#checkReceived(subscriber, message, context);
     if (isSlow)
-      await new Promise<void>((resolve) => subscriber.member.clock.after(SLOW_LISTENER_MS, resolve));
+      await new Promise<void>((resolve) => subscriber.member.clock.after(SLOW_LISTENER_DELAY_MS, resolve));
     if (handlerThrowsOn(message.number)) throw new Error("a listener that throws");
   }
 
@@ -240,7 +240,7 @@ export class PubSubChecker {
     const { nowMs } = record.world;
     const key = keyOf(sent);
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
-    record.observe(subscriber.id, `hears ${key} in ${sent.topic}`);
+    record.recordObservation(subscriber.id, `hears ${key} in ${sent.topic}`);
     subscriber.missed += missed;
     if (missed > 0) this.#checkMissedReportedFirst(subscriber, sent);
     const times = (subscriber.received.get(key) ?? 0) + 1;
@@ -249,10 +249,10 @@ export class PubSubChecker {
     const allowed = subscriber.periods.filter(
       ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
     ).length;
-    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS_RULE, what);
+    if (allowed === 0) record.fail(ONLY_SUBSCRIBERS_RECEIVE, what);
     else if (times > allowed) record.fail("a broadcast arrives once per subscription", what);
-    if (times > 1) record.cover("two subscriptions each get a message");
-    this.#delivery.checkOrder(sent, subscriber.id, times > 1);
+    if (times > 1) record.recordCoverage("two subscriptions each get a message");
+    this.#deliveryChecker.checkOrder(sent, subscriber.id, times > 1);
     if (from !== (sent.how === "others" && sent.spared === undefined ? sent.from : undefined))
       record.fail("messages carry the right sender", `${what}, as of ${from}`);
     if (isExcluded(subscriber, sent)) record.fail("a broadcast skips its excluded sender", what);
@@ -280,13 +280,13 @@ export class PubSubChecker {
   }
 
   /** Records which subscribers must get a broadcast. Skips new subscriptions and nodes that the sender does not know. */
-  #expect({ member, node }: NodeProgram, sent: TopicMessage): void {
+  #expectDelivery({ member, node }: NodeProgram, sent: TopicMessage): void {
     const atMs = this.#record.world.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
     for (const subscriber of this.#subscribers) {
       if (!known.has(subscriber.node) || (sent.only !== undefined && sent.only !== subscriber.node)) continue;
       if (isExcluded(subscriber, sent) || !this.#isAlive(subscriber)) continue;
-      const sinceMs = subscriber.node === node.id ? atMs : atMs - SUBSCRIPTION_SPREAD_MS;
+      const sinceMs = subscriber.node === node.id ? atMs : atMs - MAX_SUBSCRIPTION_PROPAGATION_MS;
       const names = [subscriber.member.name, member.name];
       const times = subscriber.periods.filter(
         ({ topic, fromMs, untilMs }) =>
@@ -309,9 +309,9 @@ export class PubSubChecker {
       if (
         hasLeft ||
         !this.#isAlive(subscriber) ||
-        this.#delivery.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
+        this.#deliveryChecker.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
       )
-        record.cover("a fault loses a broadcast");
+        record.recordCoverage("a fault loses a broadcast");
       else lost.push(`${keyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
     if (lost.length > subscriber.missed)
@@ -337,7 +337,7 @@ export class PubSubChecker {
       const allowed = this.#record.plan.processes + others + listeners + (isLive(live) ? 1 : 0);
       if (processes !== allowed)
         this.#record.fail("subscriptions leak no process", `${processes} on ${node.id}, of ${allowed}`);
-      for (const topic of TOPICS) {
+      for (const topic of PUBSUB_TOPICS) {
         const expected = live.some((each) => each.topic === topic) ? 1 : 0;
         for (const other of programs) {
           const members = other.node.groups.members(`pubsub:default:${topic}`);
@@ -372,7 +372,7 @@ export class PubSubChecker {
   }
 }
 
-const ONLY_SUBSCRIBERS_RULE = "only a topic's subscribers receive its messages";
+const ONLY_SUBSCRIBERS_RECEIVE = "only a topic's subscribers receive its messages";
 
 function isExcluded({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
   return spared === undefined ? how === "others" && pid === from : id === spared;

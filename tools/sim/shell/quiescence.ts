@@ -2,11 +2,11 @@ import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Scope } from "../../../src/node/types.ts";
 import { firstDifference } from "../map-difference.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
-import { TOPICS } from "./generate.ts";
+import { PUBSUB_TOPICS } from "./generate.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
-import { groupEntry, presenceEntries } from "./watch-views.ts";
+import { toGroupEntry, toPresenceEntries } from "./watch-views.ts";
 
 /** Node counters, each with the coverage point that a nonzero value proves. */
 const COVERAGE_BY_COUNTER = [
@@ -26,21 +26,21 @@ export function checkQuiescentState(record: RunRecord, programs: NodePrograms): 
   for (const { name, state } of present) {
     if (state !== "running") record.fail("every node joins", `${name} is ${state}`);
   }
-  const all = programs.all;
+  const all = programs.allPrograms;
   for (const program of all) {
     checkMembership(record, program, all);
-    program.views.compare(program);
+    program.views.compareWithTables(program);
     checkNoPendingWork(record, program);
   }
   const [first, ...others] = all;
   if (first === undefined) return;
-  const [names, groups] = [namesOf(first), groupsOf(first)];
+  const [names, groups] = [snapshotNames(first), snapshotGroups(first)];
   for (const other of others) {
-    checkEqual(record, "all nodes agree on the names", first, names, other, namesOf(other));
-    checkEqual(record, "all nodes agree on the groups", first, groups, other, groupsOf(other));
+    checkEqual(record, "all nodes agree on the names", first, names, other, snapshotNames(other));
+    checkEqual(record, "all nodes agree on the groups", first, groups, other, snapshotGroups(other));
   }
   for (const other of others) {
-    const [here, there] = [presencesOf(first), presencesOf(other)];
+    const [here, there] = [snapshotPresences(first), snapshotPresences(other)];
     checkEqual(record, "all nodes list the same presences", first, here, other, there);
   }
   for (const { name, pid } of first.node.names.list()) {
@@ -53,12 +53,12 @@ export function checkQuiescentState(record: RunRecord, programs: NodePrograms): 
 
 /** Checks that all nodes that opened the second scope agree on it, and that no dead process holds a name there. */
 function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
-  const open = programs.all.flatMap((program) =>
+  const open = programs.allPrograms.flatMap((program) =>
     program.secondScope === undefined ? [] : [{ program, scope: program.secondScope }],
   );
   const [first, ...others] = open;
   if (first === undefined) return;
-  const expected = tablesOf(first.scope);
+  const expected = snapshotTables(first.scope);
   for (const { program, scope } of others)
     checkEqual(
       record,
@@ -66,12 +66,12 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
       first.program,
       expected,
       program,
-      tablesOf(scope),
+      snapshotTables(scope),
     );
   for (const { name, pid } of first.scope.names.list())
     if (!programs.isRunning(pid))
       record.fail("no dead process holds a name", `${name} by ${pid}, in a scope`);
-  if (expected.size > 0 && others.length > 0) record.cover("a scope is shared");
+  if (expected.size > 0 && others.length > 0) record.recordCoverage("a scope is shared");
 }
 
 /** Checks that no node, timer or subscription remains after all nodes have been stopped. */
@@ -113,13 +113,13 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
   for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
     record.fail("no work is left unfinished", `${what} on ${node.id}`);
   for (const [counter, point] of COVERAGE_BY_COUNTER)
-    if ((stats.cluster[counter] ?? 0) > 0) record.cover(point);
-  if (stats.frames.dropped.replayed > 0) record.cover("a duplicate frame was dropped");
+    if ((stats.cluster[counter] ?? 0) > 0) record.recordCoverage(point);
+  if (stats.frames.dropped.replayed > 0) record.recordCoverage("a duplicate frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
-  if (stats.frames.dropped.stale > 0) record.cover("a frame of an earlier connection was dropped");
-  if (stats.resolverErrors > 0) record.cover("a resolver failed");
+  if (stats.frames.dropped.stale > 0) record.recordCoverage("a frame of an earlier connection was dropped");
+  if (stats.resolverErrors > 0) record.recordCoverage("a resolver failed");
   // This coverage point is too rare to require in 1,000 runs.
-  if (stats.messages.tooEarly > 0) record.cover("a message came too early");
+  if (stats.messages.tooEarly > 0) record.recordCoverage("a message came too early");
 }
 
 function checkEqual(
@@ -142,12 +142,12 @@ function checkGroupsMatchLocalMembers(
   seen: ReadonlyMap<string, string>,
 ): void {
   const localEntries = new Map<string, string>();
-  for (const { node } of programs.all) {
+  for (const { node } of programs.allPrograms) {
     for (const group of node.groups.list()) {
       // The members of a pub/sub group represent each node's subscribers, and are not application processes.
       const isTopic = group.startsWith("pubsub:");
       for (const member of node.groups.localMembers(group)) {
-        localEntries.set(...groupEntry(group, member));
+        localEntries.set(...toGroupEntry(group, member));
         if (!isTopic && !programs.isRunning(member.pid as Pid))
           record.fail("no group contains a dead process", `${member.pid} in ${group}`);
       }
@@ -159,25 +159,25 @@ function checkGroupsMatchLocalMembers(
   record.fail("groups are the union of each node's local members", `${key}: ${left}, expected ${right}`);
 }
 
-function namesOf({ node }: NodeProgram): ReadonlyMap<string, string> {
+function snapshotNames({ node }: NodeProgram): ReadonlyMap<string, string> {
   return new Map(
     [...node.names.list()].map(({ name, pid, meta }) => [name, `${pid} ${JSON.stringify(meta)}`]),
   );
 }
 
-function tablesOf({ names, groups }: Scope): ReadonlyMap<string, string> {
+function snapshotTables({ names, groups }: Scope): ReadonlyMap<string, string> {
   return new Map([
     ...[...names.list()].map(({ name, pid }): [string, string] => [`name ${name}`, pid]),
-    ...groups.list().flatMap((group) => groups.members(group).map((one) => groupEntry(group, one))),
+    ...groups.list().flatMap((group) => groups.members(group).map((one) => toGroupEntry(group, one))),
   ]);
 }
 
-function presencesOf({ presence }: NodeProgram): ReadonlyMap<string, string> {
-  return new Map(TOPICS.flatMap((topic) => presenceEntries(topic, presence.list(topic))));
+function snapshotPresences({ presence }: NodeProgram): ReadonlyMap<string, string> {
+  return new Map(PUBSUB_TOPICS.flatMap((topic) => toPresenceEntries(topic, presence.list(topic))));
 }
 
-function groupsOf({ node }: NodeProgram): ReadonlyMap<string, string> {
+function snapshotGroups({ node }: NodeProgram): ReadonlyMap<string, string> {
   return new Map(
-    node.groups.list().flatMap((group) => node.groups.members(group).map((one) => groupEntry(group, one))),
+    node.groups.list().flatMap((group) => node.groups.members(group).map((one) => toGroupEntry(group, one))),
   );
 }

@@ -3,11 +3,16 @@ import type { NodeProgram } from "./node-program.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** The resource limits on odd-numbered nodes: more than the programs need, but low enough to exhaust. */
-export const LOW_LIMITS = { monitors: 250, processes: 250, subscriptions: 250, watches: 250 } as const;
+export const LOW_RESOURCE_LIMITS = {
+  monitors: 250,
+  processes: 250,
+  subscriptions: 250,
+  watches: 250,
+} as const;
 
 /** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
 export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeProgram): void {
-  const allocate: Readonly<Record<keyof typeof LOW_LIMITS, () => () => void>> = {
+  const allocate: Readonly<Record<keyof typeof LOW_RESOURCE_LIMITS, () => () => void>> = {
     monitors: () => {
       const { cancel } = node.monitor({ node: node.id });
       return cancel;
@@ -26,11 +31,11 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
     },
   };
   const filler = node.spawn();
-  for (const kind of Object.keys(LOW_LIMITS) as (keyof typeof LOW_LIMITS)[]) {
+  for (const kind of Object.keys(LOW_RESOURCE_LIMITS) as (keyof typeof LOW_RESOURCE_LIMITS)[]) {
     const before = node.stats()[kind];
     const undo: (() => void)[] = [];
     let refusal: unknown;
-    while (refusal === undefined && undo.length <= LOW_LIMITS[kind]) {
+    while (refusal === undefined && undo.length <= LOW_RESOURCE_LIMITS[kind]) {
       try {
         undo.push(allocate[kind]());
       } catch (error) {
@@ -38,8 +43,10 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
       }
     }
     const isExpectedError =
-      refusal instanceof LimitExceededError && refusal.limit === kind && refusal.allowed === LOW_LIMITS[kind];
-    if (!isExpectedError || before + undo.length !== LOW_LIMITS[kind])
+      refusal instanceof LimitExceededError &&
+      refusal.limit === kind &&
+      refusal.allowed === LOW_RESOURCE_LIMITS[kind];
+    if (!isExpectedError || before + undo.length !== LOW_RESOURCE_LIMITS[kind])
       record.fail(
         "a limit applies at its configured value",
         `${kind} on ${member.name}: ${undo.length} more than ${before}, then ${String(refusal)}`,
@@ -53,7 +60,7 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
       );
   }
   filler.exit();
-  record.cover("limits are exhausted");
+  record.recordCoverage("limits are exhausted");
 }
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */

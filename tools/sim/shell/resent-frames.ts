@@ -3,7 +3,7 @@ import { readFrame } from "../../../src/wire/frame.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** On a healthy connection, the bus confirms a frame within this time. */
-const BUS_CONFIRM_MS = 1_500;
+const BUS_CONFIRM_DEADLINE_MS = 1_500;
 
 interface FirstTransmission {
   readonly epoch: number;
@@ -14,26 +14,30 @@ interface FirstTransmission {
 export class ResentFrameChecker {
   readonly #record: RunRecord;
   /** When each frame was first seen, by sender and sequence number. */
-  readonly #first = new Map<string, FirstTransmission>();
+  readonly #firstTransmissions = new Map<string, FirstTransmission>();
 
   constructor(record: RunRecord) {
     this.#record = record;
   }
 
-  frame({ from, data }: ObservedFrame): void {
+  checkFrame({ from, data }: ObservedFrame): void {
     const frame = readFrame(data);
     if (typeof frame === "string") return;
     const { epoch, sender, sequence } = frame;
     const key = `${sender} ${sequence}`;
-    const first = this.#first.get(key);
+    const first = this.#firstTransmissions.get(key);
     if (first === undefined) {
-      this.#first.set(key, { epoch, atMs: this.#record.world.nowMs });
+      this.#firstTransmissions.set(key, { epoch, atMs: this.#record.world.nowMs });
       return;
     }
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
-    this.#record.cover("a frame is sent again");
-    if (!this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_MS, first.atMs + BUS_CONFIRM_MS, [from]))
+    this.#record.recordCoverage("a frame is sent again");
+    if (
+      !this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_DEADLINE_MS, first.atMs + BUS_CONFIRM_DEADLINE_MS, [
+        from,
+      ])
+    )
       this.#record.fail(
         "a frame that the bus accepted is not resent",
         `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,

@@ -6,21 +6,21 @@ import { networkDelayMs, serverOfNode } from "../network-bounds.ts";
 import type { Fault, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";
-import { Violation } from "../violation.ts";
+import { InvariantViolation } from "../violation.ts";
 import { ResentFrameChecker } from "./resent-frames.ts";
 import { ShellTracer } from "./trace-lines.ts";
-import { TrafficChecker } from "./traffic.ts";
+import { TrafficChecker } from "./traffic-checker.ts";
 
 /** A run with more events than this is in a livelock. Correct runs stay far below it. */
-const LIVELOCK_EVENTS = 400_000;
+const LIVELOCK_EVENT_LIMIT = 400_000;
 
 /** The longest time that a message can be in flight, including injected delays. */
-const MAX_IN_FLIGHT_MS = 1_500;
+const MAX_MESSAGE_DELAY_MS = 1_500;
 
 /** The start of a node at an unused node index, a link fault that is too short to take a node down, or any other fault. */
-type Severity = "start" | "survivable" | "fault";
+type FaultSeverity = "start" | "survivable" | "fault";
 
-interface Disturbance {
+interface FaultPeriod {
   readonly fromMs: number;
   readonly untilMs: number;
   /** The names of the affected nodes. Undefined means all nodes. */
@@ -28,7 +28,7 @@ interface Disturbance {
   /** The fault was only a lost bus connection, of one node or of all nodes. */
   readonly isOutage: boolean;
   /** The default severity is `fault`. */
-  readonly severity?: Severity;
+  readonly severity?: FaultSeverity;
 }
 
 /**
@@ -40,7 +40,7 @@ export class RunRecord {
   readonly world: SimulatedCluster;
   readonly isLossless: boolean;
   /** The longest delay that the plan's network adds to a frame. */
-  readonly networkMs: number;
+  readonly networkDelayMs: number;
   readonly links: readonly ServerLink[];
   /** The traffic checks. They run only for plans that define a network. */
   readonly traffic: TrafficChecker | undefined;
@@ -51,8 +51,8 @@ export class RunRecord {
   readonly members = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
   readonly duplicateStoppedAtMs = new Map<NodeId, number>();
-  violation: Violation | undefined;
-  readonly #disturbances: Disturbance[] = [];
+  violation: InvariantViolation | undefined;
+  readonly #disturbances: FaultPeriod[] = [];
   readonly #tracer: ShellTracer | undefined;
 
   /** @param onTraceLine receives a readable line for each event */
@@ -61,7 +61,7 @@ export class RunRecord {
     const tracer = onTraceLine && new ShellTracer(plan, onTraceLine, () => this.world.nowMs);
     this.#tracer = tracer;
     this.isLossless = isLosslessPlan(plan);
-    this.networkMs = networkDelayMs(plan);
+    this.networkDelayMs = networkDelayMs(plan);
     const { network } = plan;
     this.traffic = network && new TrafficChecker(this);
     const resentFrames = new ResentFrameChecker(this);
@@ -72,11 +72,11 @@ export class RunRecord {
       frameBytes: plan.frameBytes,
       bytesPerSecond: network?.nodeBytesPerSecond,
       serverOf: network && ((name) => nameOfServer(serverOfNode(plan, nodeIndexOf(name)))),
-      onLog: tracer && ((source, what, kind) => tracer.line(source, what, kind)),
+      onLog: tracer && ((source, what, kind) => tracer.traceLine(source, what, kind)),
       onFrame: (frame) => {
-        tracer?.frame(frame);
-        resentFrames.frame(frame);
-        this.traffic?.frame(frame);
+        tracer?.traceFrame(frame);
+        resentFrames.checkFrame(frame);
+        this.traffic?.recordFrame(frame);
       },
       afterEvent: () => this.throwIfFailed(),
     });
@@ -90,11 +90,11 @@ export class RunRecord {
    *
    * @param kind the `kind` of the `TraceLine`
    */
-  observe(source: string, what: string, kind = "seen"): void {
+  recordObservation(source: string, what: string, kind = "seen"): void {
     this.trace.add(Math.round(this.world.nowMs * 1_000));
     this.trace.addText(source);
     this.trace.addText(what);
-    this.#tracer?.line(source, what, kind);
+    this.#tracer?.traceLine(source, what, kind);
   }
 
   /** The longest delivery time of a message that is not lost. */
@@ -102,10 +102,10 @@ export class RunRecord {
     const { delayMs, turnMs, faults } = this.plan;
     const clogged = faults.reduce((sum, fault) => sum + (fault.kind === "clog" ? fault.byMs : 0), 0);
     const stalled = faults.reduce((sum, fault) => sum + (fault.kind === "stall" ? fault.forMs : 0), 0);
-    return delayMs[1] + 2 * turnMs[1] + clogged + stalled + this.networkMs + 5;
+    return delayMs[1] + 2 * turnMs[1] + clogged + stalled + this.networkDelayMs + 5;
   }
 
-  cover(name: string): void {
+  recordCoverage(name: string): void {
     this.coveragePoints.add(name);
   }
 
@@ -114,7 +114,7 @@ export class RunRecord {
    * calling code might catch the error.
    */
   fail(invariant: string, details: string): void {
-    this.violation ??= new Violation(invariant, details, this.world.nowMs);
+    this.violation ??= new InvariantViolation(invariant, details, this.world.nowMs);
   }
 
   recordFault(names: readonly string[] | undefined, forMs: number, isOutage = false): void {
@@ -125,7 +125,7 @@ export class RunRecord {
   /** Records a fault of a link between servers. It can affect any node, through the nodes that it depends on. */
   recordLinkFault(forMs: number, isSurvivable: boolean): void {
     const { nowMs } = this.world;
-    const untilMs = nowMs + forMs + this.networkMs;
+    const untilMs = nowMs + forMs + this.networkDelayMs;
     const severity = isSurvivable ? "survivable" : "fault";
     this.#disturbances.push({ names: undefined, fromMs: nowMs, untilMs, isOutage: false, severity });
   }
@@ -158,7 +158,7 @@ export class RunRecord {
   ): boolean {
     return this.#disturbances.some(
       (each) =>
-        each.fromMs <= untilMs + this.networkMs &&
+        each.fromMs <= untilMs + this.networkDelayMs &&
         each.untilMs >= fromMs &&
         !(
           ignoreOutagesOf !== undefined &&
@@ -177,7 +177,7 @@ export class RunRecord {
     const outages = this.#disturbances.filter(
       (each) =>
         each.isOutage &&
-        each.fromMs <= atMs + MAX_IN_FLIGHT_MS + this.networkMs &&
+        each.fromMs <= atMs + MAX_MESSAGE_DELAY_MS + this.networkDelayMs &&
         each.untilMs >= atMs &&
         (each.names === undefined || each.names.some((name) => names.includes(name))),
     );
@@ -194,15 +194,15 @@ export class RunRecord {
         isOutage &&
         names === undefined &&
         fromMs >= atMs &&
-        fromMs <= atMs + MAX_IN_FLIGHT_MS + this.networkMs,
+        fromMs <= atMs + MAX_MESSAGE_DELAY_MS + this.networkDelayMs,
     );
   }
 
   /** Throws if an invariant was violated or the run is in a livelock. */
   throwIfFailed(): void {
     if (this.violation !== undefined) throw this.violation;
-    if (this.world.events > LIVELOCK_EVENTS)
-      throw new Violation("no livelock", `${this.world.events} events`, this.world.nowMs);
+    if (this.world.events > LIVELOCK_EVENT_LIMIT)
+      throw new InvariantViolation("no livelock", `${this.world.events} events`, this.world.nowMs);
   }
 }
 

@@ -1,7 +1,7 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import type { Fault, Plan } from "../plan.ts";
-import { Violation } from "../violation.ts";
+import { InvariantViolation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";
 import { NodePrograms } from "./node-programs.ts";
 import { OperationRunner } from "./operations.ts";
@@ -12,24 +12,24 @@ import { RunRecord } from "./run-record.ts";
  * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and
  * repairs.
  */
-export const SHELL_QUIESCENCE_MS = 25_000;
+export const SHELL_QUIESCENCE_WAIT_MS = 25_000;
 /** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
-const REPAIR_HOPS = 8;
+const NETWORK_HOPS_PER_REPAIR = 8;
 /** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
-const FINAL_DELIVERY_MS = 500;
-const OUTBOUND_POLLS = 20;
+const FINAL_DELIVERY_WAIT_MS = 500;
+const OUTBOUND_QUEUE_POLL_COUNT = 20;
 /** Time for `stop()` to finish and for the frames in flight to arrive. */
 const STOP_DEADLINE_MS = 5_000;
 
-export interface ShellResult {
+export interface ShellRunResult {
   readonly events: number;
   /** A fingerprint of everything that the programs observed, and of the final random state. */
   readonly hash: string;
   readonly coveragePoints: ReadonlySet<string>;
   readonly injected: ReadonlyMap<Fault["kind"], number>;
   /** How often each kind of fault had an effect. */
-  readonly effects: Readonly<Record<string, number>>;
-  readonly violation?: Violation;
+  readonly faultEffectCounts: Readonly<Record<string, number>>;
+  readonly violation?: InvariantViolation;
 }
 
 /**
@@ -39,17 +39,18 @@ export interface ShellResult {
 export async function runShellSeed(
   plan: Plan,
   options: { readonly tracer?: Tracer | undefined } = {},
-): Promise<ShellResult> {
+): Promise<ShellRunResult> {
   const record = new RunRecord(plan, options.tracer);
   const programs = new NodePrograms(record);
-  const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackOf(cause)));
-  const restoreStacks = useFixedStacks();
+  const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackTraceOf(cause)));
+  const restoreStacks = useFixedStackTraces();
   guard.install();
   try {
     await runPlan(record, programs);
   } catch (error) {
     // Expected API errors are caught where the call is made, so any other error here is a bug.
-    if (!(error instanceof Violation)) record.fail("no method throws unexpectedly", stackOf(error));
+    if (!(error instanceof InvariantViolation))
+      record.fail("no method throws unexpectedly", stackTraceOf(error));
     else record.violation ??= error;
   } finally {
     guard.remove();
@@ -62,7 +63,7 @@ export async function runShellSeed(
     hash: record.trace.value,
     coveragePoints: record.coveragePoints,
     injected: record.injected,
-    effects: { ...network.effects },
+    faultEffectCounts: { ...network.effects },
     ...(record.violation === undefined ? {} : { violation: record.violation }),
   };
 }
@@ -76,29 +77,29 @@ async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void>
   for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.inject(fault));
   await world.runFor(plan.restAtMs);
   faults.endAll();
-  await world.runFor(SHELL_QUIESCENCE_MS + REPAIR_HOPS * record.networkMs);
+  await world.runFor(SHELL_QUIESCENCE_WAIT_MS + NETWORK_HOPS_PER_REPAIR * record.networkDelayMs);
   await record.traffic?.checkIdle();
-  for (const program of programs.all) programs.topics.flushMissedCounts(program);
-  await checkOutbound(record, programs);
+  for (const program of programs.allPrograms) programs.pubSubChecker.flushMissedCounts(program);
+  await checkOutboundQueues(record, programs);
   checkQuiescentState(record, programs);
-  programs.promises.atQuiescence();
-  programs.delivery.atQuiescence();
+  programs.promiseTracker.atQuiescence();
+  programs.deliveryChecker.atQuiescence();
   programs.timedCalls.atQuiescence();
-  programs.topics.atQuiescence(programs.all);
+  programs.pubSubChecker.atQuiescence(programs.allPrograms);
   operations.atQuiescence();
   record.throwIfFailed();
   for (const member of world.present) void programs.stop(member);
-  await world.runFor(STOP_DEADLINE_MS + record.networkMs);
+  await world.runFor(STOP_DEADLINE_MS + record.networkDelayMs);
   checkNoLeaksAfterStop(record);
-  programs.promises.atQuiescence();
+  programs.promiseTracker.atQuiescence();
   record.throwIfFailed();
 }
 
 /** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
-async function checkOutbound(record: RunRecord, programs: NodePrograms): Promise<void> {
-  const waiting = new Set(programs.all);
-  for (let poll = 0; poll < OUTBOUND_POLLS; poll += 1) {
-    await record.world.runFor(FINAL_DELIVERY_MS / OUTBOUND_POLLS);
+async function checkOutboundQueues(record: RunRecord, programs: NodePrograms): Promise<void> {
+  const waiting = new Set(programs.allPrograms);
+  for (let poll = 0; poll < OUTBOUND_QUEUE_POLL_COUNT; poll += 1) {
+    await record.world.runFor(FINAL_DELIVERY_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);
     for (const program of waiting)
       if (program.node.stats().outbound.queuedBytes === 0) waiting.delete(program);
   }
@@ -115,7 +116,7 @@ const realStacks = new WeakMap<Error, string>();
  * Removes file paths from error stacks, and returns a function that undoes this. A failed call carries its stack, so a
  * real one would make frame sizes, and with them the run, depend on the path of the checkout.
  */
-function useFixedStacks(): () => void {
+function useFixedStackTraces(): () => void {
   const original = Error.prepareStackTrace;
   Error.prepareStackTrace = (error, sites) => {
     const real = [String(error), ...sites].join("\n    at ");
@@ -129,7 +130,7 @@ function useFixedStacks(): () => void {
   };
 }
 
-function stackOf(error: unknown): string {
+function stackTraceOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   // Read first, because V8 formats a stack only when it is used.
   const { stack = error.message } = error;

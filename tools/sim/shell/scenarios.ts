@@ -1,24 +1,24 @@
 import type { Fault, Operation, Plan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
-import { PROPAGATION_MS } from "./generate-rare-options.ts";
+import { MAX_NODE_DISCOVERY_TIME_MS } from "./generate-rare-options.ts";
 
 /** A scripted sequence of operations and faults that random generation would produce too rarely. */
-interface Scenario {
+interface ScenarioActions {
   readonly operations: readonly Operation[];
   readonly faults: readonly Fault[];
 }
 
-const EMPTY_SCENARIO: Scenario = { operations: [], faults: [] };
+const EMPTY_SCENARIO: ScenarioActions = { operations: [], faults: [] };
 
 /** The longest extra link delay that still counts as fault-free, even while nodes join. */
-const HARMLESS_DELAY_MS = 90;
+const MAX_HARMLESS_LINK_DELAY_MS = 90;
 
 /** The index of the process that handles messages concurrently, on nodes with enough processes. */
-const CONCURRENT_PROCESS = 2;
+const CONCURRENT_PROCESS_INDEX = 2;
 
 /** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
-export function generateScenario(picker: RandomPicker, plan: Plan): Scenario {
+export function generateScenario(picker: RandomPicker, plan: Plan): ScenarioActions {
   if (!isLosslessPlan(plan)) return generateExitOnLossyLink(picker, plan);
   return picker.pick([
     generateConcurrentCallsWithoutCycle,
@@ -35,10 +35,10 @@ export function generateScenario(picker: RandomPicker, plan: Plan): Scenario {
 function generateConcurrentCallsWithoutCycle(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
-): Scenario {
-  if (processes <= CONCURRENT_PROCESS) return EMPTY_SCENARIO;
+): ScenarioActions {
+  if (processes <= CONCURRENT_PROCESS_INDEX) return EMPTY_SCENARIO;
   const waiting = { owner: picker.between(0, nodes - 1), process: 0 };
-  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_PROCESS };
+  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_PROCESS_INDEX };
   const other = { owner: busy.owner, process: 1 };
   const atMs = picker.between(400, restAtMs - 400);
   const ask = (from: typeof busy, to: typeof busy, afterMs: number, holdMs: number): Operation => ({
@@ -57,7 +57,7 @@ function generateConcurrentCallsWithoutCycle(
 }
 
 /** A node unregisters another node's name and calls `settled()`, while a third node receives the removal late. */
-function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): Scenario {
+function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): ScenarioActions {
   if (nodes < 3) return EMPTY_SCENARIO;
   const node = picker.between(0, nodes - 1);
   const [owner, third] = [(node + 1) % nodes, (node + 2) % nodes];
@@ -69,7 +69,16 @@ function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): S
       { kind: "unregister", atMs: atMs + 700, node, name },
       { kind: "await", atMs: atMs + 700, what: "settled", node },
     ],
-    faults: [{ kind: "clog", atMs: atMs + 600, forMs: 300, from: owner, to: third, byMs: HARMLESS_DELAY_MS }],
+    faults: [
+      {
+        kind: "clog",
+        atMs: atMs + 600,
+        forMs: 300,
+        from: owner,
+        to: third,
+        byMs: MAX_HARMLESS_LINK_DELAY_MS,
+      },
+    ],
   };
 }
 
@@ -80,11 +89,11 @@ function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): S
 function generateFlushThenCrash(
   picker: RandomPicker,
   { delayMs, nodes, processes, restAtMs }: Plan,
-): Scenario {
+): ScenarioActions {
   const node = picker.between(0, nodes - 1);
   const forMs = picker.between(50, 300);
   const latestMs = restAtMs - forMs - 200;
-  const atMs = picker.between(Math.min(PROPAGATION_MS, latestMs), latestMs);
+  const atMs = picker.between(Math.min(MAX_NODE_DISCOVERY_TIME_MS, latestMs), latestMs);
   const sends = Array.from({ length: picker.between(2, 6) }, (): Operation => {
     const to = {
       owner: (node + picker.between(1, nodes - 1)) % nodes,
@@ -113,7 +122,7 @@ function generateFlushThenCrash(
  * A group member of the second scope exits while some of its node's frames are lost. A monitor may then learn of the
  * exit before the member's removal arrives.
  */
-function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: Plan): Scenario {
+function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: Plan): ScenarioActions {
   const [node, watcher] = picker.withProbability(0.5) ? [0, 1] : [1, 0];
   if (picker.withProbability(0.5)) return EMPTY_SCENARIO;
   const atMs = picker.between(900, restAtMs - 1_000);

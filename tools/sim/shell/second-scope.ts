@@ -4,7 +4,7 @@ import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
 
-const SCOPE = "aside";
+const SECOND_SCOPE_NAME = "aside";
 
 /** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
 export class SecondScopeOperations {
@@ -23,24 +23,24 @@ export class SecondScopeOperations {
     const self = processes[process];
     if (secondScope === undefined || self === undefined || self.signal.aborted) return;
     const holder = secondScope.names.whereis(of)?.pid;
-    const { delivery, promises } = this.#programs;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
     switch (as) {
       case "member":
         secondScope.groups.join(of, self);
         break;
       case "name":
-        promises.watch(member, `aside ${of}`, secondScope.names.register(of, self));
+        promises.trackPromise(member, `aside ${of}`, secondScope.names.register(of, self));
         break;
       case "speaker": {
-        const numbered = delivery.next(self.pid);
+        const numbered = delivery.nextMessage(self.pid);
         if (holder === undefined || holder === self.pid) return;
-        const to = { name: of, scope: SCOPE };
+        const to = { name: of, scope: SECOND_SCOPE_NAME };
         if (numbered.number % 2 === 0) {
           node.send(to, numbered, { from: self });
-          delivery.expect(numbered, holder);
+          delivery.expectDelivery(numbered, holder);
           break;
         }
-        promises.watch(
+        promises.trackPromise(
           member,
           `callAside ${numbered.number} of ${self.pid}`,
           node.call(to, numbered, { from: self }),
@@ -56,9 +56,9 @@ export class SecondScopeOperations {
       case "caller": {
         const members = secondScope.groups.members(of).map(({ pid }) => pid);
         if (members.length === 0 || members.includes(self.pid)) return;
-        const numbered = delivery.next(self.pid);
-        const answers = node.multicall({ group: of, scope: SCOPE }, numbered, { from: self });
-        promises.watch(member, `askAside ${numbered.number} of ${self.pid}`, answers, {
+        const numbered = delivery.nextMessage(self.pid);
+        const answers = node.multicall({ group: of, scope: SECOND_SCOPE_NAME }, numbered, { from: self });
+        promises.trackPromise(member, `askAside ${numbered.number} of ${self.pid}`, answers, {
           result: ({ replies, failures }) => {
             const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
             if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
@@ -74,9 +74,9 @@ export class SecondScopeOperations {
       }
       case "watcher":
         if (holder === undefined) return;
-        this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SCOPE }));
+        this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SECOND_SCOPE_NAME }));
         break;
     }
-    this.#record.cover(`second scope: ${as}`);
+    this.#record.recordCoverage(`second scope: ${as}`);
   }
 }

@@ -2,7 +2,7 @@ import { CallCircleError, CallFailedError, TimeoutError } from "../../../src/ker
 import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Fault, Operation } from "../plan.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { ConcurrencyChecker } from "./handler-concurrency.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { PromiseTracker } from "./promise-tracker.ts";
@@ -12,11 +12,11 @@ type CallOperation = Extract<Operation, { kind: "ask" }>;
 
 /** The part of `NodePrograms` that the call checks need. */
 interface CallCheckerPrograms {
-  readonly promises: PromiseTracker;
-  at(nodeIndex: number): NodeProgram | undefined;
+  readonly promiseTracker: PromiseTracker;
+  programAt(nodeIndex: number): NodeProgram | undefined;
   isRunning(pid: Pid): boolean;
   endedAtMs(pid: Pid): number | undefined;
-  readonly handlers: ConcurrencyChecker;
+  readonly concurrencyChecker: ConcurrencyChecker;
   drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined;
 }
 
@@ -42,13 +42,13 @@ interface TimedCallRequest {
 }
 
 /** Without faults, a handler starts within this time, even behind queued messages. */
-const HANDLER_START_MS = 2_000;
+const HANDLER_START_DEADLINE_MS = 2_000;
 
 /** A handler that runs at least this long counts as blocking other calls. */
-const LONG_HANDLER_MS = 1_000;
+const LONG_HANDLER_THRESHOLD_MS = 1_000;
 
 /** Time after a fault for two nodes to reconnect and send all their queued messages. */
-const RECOVERY_MS = 8_000;
+const FAULT_RECOVERY_PERIOD_MS = 8_000;
 
 /** The fault kinds that can lose messages. */
 const LOSSY_FAULTS: ReadonlySet<Fault["kind"]> = new Set([
@@ -59,9 +59,9 @@ const LOSSY_FAULTS: ReadonlySet<Fault["kind"]> = new Set([
   "busRestart",
   "slowConsumer",
 ]);
-const CANCEL_DELIVERY_MS = 3_000;
+const CANCEL_DELIVERY_DEADLINE_MS = 3_000;
 /** The longest heartbeat interval of any simulated node. */
-const HEARTBEAT_MS = 1_500;
+const MAX_HEARTBEAT_INTERVAL_MS = 1_500;
 
 /**
  * Makes calls with a timeout or an abort signal, and checks that a cancelled call never starts its handler. Also covers
@@ -81,10 +81,10 @@ export class TimedCallChecker {
 
   call({ node, member, processes }: NodeProgram, operation: CallOperation): void {
     const from = processes[operation.process];
-    const callee = this.#programs.at(operation.to.owner)?.processes[operation.to.process]?.pid;
+    const callee = this.#programs.programAt(operation.to.owner)?.processes[operation.to.process]?.pid;
     if (from === undefined || from.signal.aborted || callee === undefined) return;
     // A process with a concurrency of 1 would deadlock by calling itself.
-    if (callee === from.pid && this.#programs.handlers.limitOf(callee) === 1) return;
+    if (callee === from.pid && this.#programs.concurrencyChecker.limitOf(callee) === 1) return;
     const { nowMs } = this.#record.world;
     const call: TimedCall = {
       ...{
@@ -92,7 +92,7 @@ export class TimedCallChecker {
         caller: member,
         callee,
         atMs: nowMs,
-        callerRanConcurrently: this.#programs.handlers.activeCount(from.pid) > 1,
+        callerRanConcurrently: this.#programs.concurrencyChecker.activeCount(from.pid) > 1,
       },
       ...{ settledAtMs: undefined, isCancelled: false, failure: undefined, hasStarted: false },
     };
@@ -106,9 +106,9 @@ export class TimedCallChecker {
     const outcome = reply.catch((error: unknown) => {
       if (!(error instanceof TimeoutError)) throw error;
       call.isCancelled = true;
-      this.#record.cover(`a call is abandoned, by ${by}`);
+      this.#record.recordCoverage(`a call is abandoned, by ${by}`);
     });
-    this.#programs.promises.watch(
+    this.#programs.promiseTracker.trackPromise(
       member,
       `ask ${index}`,
       outcome.finally(() => {
@@ -122,21 +122,21 @@ export class TimedCallChecker {
         },
         error: (error) => {
           call.failure = error.code;
-          this.#checkError(index, call, error);
+          this.#checkCallError(index, call, error);
         },
       },
     );
   }
 
   /** Handles a call on the callee's side. */
-  async handle(callee: Pid, { index }: TimedCallRequest): Promise<string> {
+  async handleCall(callee: Pid, { index }: TimedCallRequest): Promise<string> {
     const record = this.#record;
     const call = this.#calls[index];
     if (call === undefined || call.callee !== callee) {
       record.fail("messages arrive unchanged", `ask ${index} to ${callee}`);
       return "";
     }
-    record.observe(callee, `begins ask ${index}`);
+    record.recordObservation(callee, `begins ask ${index}`);
     if (call.hasStarted) record.fail("messages from one sender arrive in order, once", `ask ${index} again`);
     call.hasStarted = true;
     const { nowMs } = record.world;
@@ -150,7 +150,7 @@ export class TimedCallChecker {
         "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
-    this.#programs.handlers.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
+    this.#programs.concurrencyChecker.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
     const { holdMs, answerBytes } = call.operation;
     const owner = record.members.get(nodeOfPid(callee));
     if (holdMs > 0) await new Promise<void>((resolve) => owner?.clock.after(holdMs, resolve));
@@ -158,11 +158,11 @@ export class TimedCallChecker {
   }
 
   /** Checks that pending calls to a node fail as soon as it is declared down, whatever their timeouts. */
-  nodeDown(caller: NodeInstance, node: NodeId): void {
+  recordNodeDown(caller: NodeInstance, node: NodeId): void {
     const waiting = this.#calls.filter(
       (call) => call.caller === caller && nodeOfPid(call.callee) === node && call.settledAtMs === undefined,
     );
-    if (waiting.length > 1) this.#record.cover("several calls fail when a node goes down");
+    if (waiting.length > 1) this.#record.recordCoverage("several calls fail when a node goes down");
     caller.clock.after(1, () => {
       const stillPending = waiting.find(({ settledAtMs }) => settledAtMs === undefined);
       if (stillPending !== undefined)
@@ -179,11 +179,11 @@ export class TimedCallChecker {
       this.#checkFailsWithCallee(index, call);
       this.#checkAnsweredBeforeDrain(index, call);
       const { operation, atMs, callee, caller, hasStarted, isCancelled } = call;
-      if (!isCancelled || operation.withinMs < HANDLER_START_MS || !this.#programs.isRunning(callee))
+      if (!isCancelled || operation.withinMs < HANDLER_START_DEADLINE_MS || !this.#programs.isRunning(callee))
         continue;
       if (this.wasKeptBusy(callee, atMs, operation.withinMs, call)) continue;
       const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
-      if (record.wasDisturbed(atMs - FAULT_EFFECT_MS, atMs + operation.withinMs, names)) continue;
+      if (record.wasDisturbed(atMs - MAX_FAULT_DETECTION_TIME_MS, atMs + operation.withinMs, names)) continue;
       const rule = hasStarted
         ? "an unanswered call fails with its cause"
         : "a call starts before its timeout";
@@ -197,10 +197,10 @@ export class TimedCallChecker {
       (other) =>
         other !== except &&
         other.callee === callee &&
-        other.operation.holdMs >= LONG_HANDLER_MS &&
-        Math.abs(other.atMs - atMs) <= HANDLER_START_MS + withinMs,
+        other.operation.holdMs >= LONG_HANDLER_THRESHOLD_MS &&
+        Math.abs(other.atMs - atMs) <= HANDLER_START_DEADLINE_MS + withinMs,
     );
-    return others.length >= this.#programs.handlers.limitOf(callee);
+    return others.length >= this.#programs.concurrencyChecker.limitOf(callee);
   }
 
   /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
@@ -224,11 +224,11 @@ export class TimedCallChecker {
     if (
       endedAtMs === undefined ||
       endedAtMs < atMs ||
-      endedAtMs + HANDLER_START_MS > atMs + operation.withinMs
+      endedAtMs + HANDLER_START_DEADLINE_MS > atMs + operation.withinMs
     )
       return;
-    if (this.#mayHaveBeenSeparated(caller, callee, atMs, endedAtMs + HANDLER_START_MS)) return;
-    record.cover("a callee exits during a call");
+    if (this.#mayHaveBeenSeparated(caller, callee, atMs, endedAtMs + HANDLER_START_DEADLINE_MS)) return;
+    record.recordCoverage("a callee exits during a call");
     if (isCancelled) record.fail("calls fail when the callee exits", `ask ${index} to ${callee}`);
   }
 
@@ -242,7 +242,7 @@ export class TimedCallChecker {
     if (atMs + (caller === member ? 0 : this.#record.maxDeliveryMs) >= drain.endedMs) return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, drain.endedMs)) return;
     // This coverage point is too rare to require in 1,000 runs.
-    record.cover("a node drains with a call pending");
+    record.recordCoverage("a node drains with a call pending");
     if (failure === "NO_SUCH_PROCESS" || failure === "NODE_DOWN")
       record.fail("a draining node answers pending calls", `ask ${index} to ${callee}: ${failure}`);
   }
@@ -252,24 +252,24 @@ export class TimedCallChecker {
     const record = this.#record;
     const other = record.members.get(nodeOfPid(callee));
     if (other === undefined) return true;
-    const sinceMs = other === caller ? fromMs : fromMs - RECOVERY_MS;
+    const sinceMs = other === caller ? fromMs : fromMs - FAULT_RECOVERY_PERIOD_MS;
     return record.wasDisturbed(sinceMs, untilMs, [caller.name, other.name]);
   }
 
-  #checkError(index: number, call: TimedCall, error: Error): void {
+  #checkCallError(index: number, call: TimedCall, error: Error): void {
     if (error instanceof CallCircleError) this.#checkCallCycle(index, call);
     if (!(error instanceof CallFailedError)) return;
     const { operation, hasStarted } = call;
     const { network } = this.#record.world;
     if (hasStarted && operation.answerBytes >= network.maxPayload / 2)
-      this.#record.cover("an answer is too large for the bus");
+      this.#record.recordCoverage("an answer is too large for the bus");
     else this.#record.fail("a call fails only if its handler throws", `ask ${index}: ${error.message}`);
   }
 
   /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
   #checkCallCycle(index: number, { atMs, callee, caller, callerRanConcurrently }: TimedCall): void {
     const record = this.#record;
-    record.cover("a call is rejected as a cycle");
+    record.recordCoverage("a call is rejected as a cycle");
     if (callerRanConcurrently)
       record.fail("concurrent calls are not mistaken for a cycle", `ask ${index} to ${callee}`);
     // A bus outage may have delayed the error.
@@ -287,7 +287,7 @@ export class TimedCallChecker {
 
   /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
   #mayHaveLostCancellation({ operation, atMs }: TimedCall, settledAtMs: number): boolean {
-    const { plan, networkMs } = this.#record;
+    const { plan, networkDelayMs: networkMs } = this.#record;
     const isLostBetween = (fromMs: number, untilMs: number): boolean =>
       plan.faults.some(
         (fault) =>
@@ -297,8 +297,11 @@ export class TimedCallChecker {
       );
     // Nodes that have just reconnected cannot compare their clocks until the next heartbeat.
     if (operation.by === "time" && settledAtMs >= atMs + operation.withinMs)
-      return isLostBetween(atMs - HEARTBEAT_MS, settledAtMs);
-    return isLostBetween(settledAtMs - CANCEL_DELIVERY_MS, settledAtMs + CANCEL_DELIVERY_MS);
+      return isLostBetween(atMs - MAX_HEARTBEAT_INTERVAL_MS, settledAtMs);
+    return isLostBetween(
+      settledAtMs - CANCEL_DELIVERY_DEADLINE_MS,
+      settledAtMs + CANCEL_DELIVERY_DEADLINE_MS,
+    );
   }
 
   /** The longest time that the callee may need to notice that a call was cancelled. */

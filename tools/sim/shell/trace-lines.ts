@@ -16,7 +16,7 @@ import { type Tracer, traceMessages } from "../machine/trace-lines.ts";
 import type { Plan } from "../plan.ts";
 import { isNumberedMessage } from "./numbered-message.ts";
 
-const PID = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
+const PID_PATTERN = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
 
 /** Turns node events and network frames into readable trace lines. */
 export class ShellTracer {
@@ -41,11 +41,11 @@ export class ShellTracer {
    * @param source a node's name, a pid, or `world`
    * @param kind the `kind` of the `TraceLine`
    */
-  line(source: string, what: string, kind: string): void {
-    const isProcess = PID.test(source);
+  traceLine(source: string, what: string, kind: string): void {
+    const isProcess = PID_PATTERN.test(source);
     const about = what
       .split(/[\s:,;"'{}[\]()]+/)
-      .filter((word) => this.#knownSubjects.has(word) || PID.test(word));
+      .filter((word) => this.#knownSubjects.has(word) || PID_PATTERN.test(word));
     this.#onTraceLine({
       atMs: this.#nowMs(),
       laneIndex: nodeIndexOf(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),
@@ -55,7 +55,7 @@ export class ShellTracer {
     });
   }
 
-  frame({ from, to, isLost, data }: ObservedFrame): void {
+  traceFrame({ from, to, isLost, data }: ObservedFrame): void {
     const common = {
       atMs: this.#nowMs(),
       laneIndex: nodeIndexOf(to),

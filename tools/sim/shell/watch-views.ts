@@ -11,7 +11,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeUnregisterReason, describeVerdict } from "../coverage-recorder.ts";
 import { firstDifference } from "../map-difference.ts";
 import type { ExitReasonChecker } from "./exit-reasons.ts";
-import { TOPICS } from "./generate.ts";
+import { PUBSUB_TOPICS } from "./generate.ts";
 import { nodeIndexOf, type RunRecord } from "./run-record.ts";
 
 /** The node and the presence tracker to watch. */
@@ -26,7 +26,7 @@ export interface WatchViewsOptions {
   /** Watch only one name and one group. By default, the plan decides this for each node. */
   readonly watchesOne?: boolean | undefined;
   /** How long the reader takes for each event. */
-  readonly paceMs?: number | undefined;
+  readonly readDelayMs?: number | undefined;
   /** Aborting this signal closes the watches. */
   readonly signal?: AbortSignal | undefined;
 }
@@ -48,7 +48,7 @@ export class WatchViews {
   readonly #member: NodeInstance;
   readonly #exitReasons: ExitReasonChecker;
   readonly #filter: typeof WATCH_FILTER | undefined;
-  readonly #paceMs: number;
+  readonly #readDelayMs: number;
   readonly #watches: WatchIterator<unknown>[] = [];
   #readAtMs = 0;
 
@@ -58,12 +58,12 @@ export class WatchViews {
     { node, presence }: WatchTargets,
     options: WatchViewsOptions,
   ) {
-    const { exitReasons, onNode, paceMs = 0, signal } = options;
+    const { exitReasons, onNode, readDelayMs: paceMs = 0, signal } = options;
     const isFiltered = options.watchesOne ?? record.plan.watchingOne?.includes(nodeIndexOf(member.name));
     this.#record = record;
     this.#member = member;
     this.#exitReasons = exitReasons;
-    this.#paceMs = paceMs;
+    this.#readDelayMs = paceMs;
     this.#filter = isFiltered === true ? WATCH_FILTER : undefined;
     this.#readEvents("names", node.names.watch(this.#filter?.name, { signal }), (event) =>
       this.#applyNameEvent(event),
@@ -75,7 +75,7 @@ export class WatchViews {
       this.#applyNodeEvent(event);
       onNode?.(event);
     });
-    for (const topic of TOPICS)
+    for (const topic of PUBSUB_TOPICS)
       this.#readEvents("presences", presence.watch(topic, { signal }), (event) =>
         this.#applyPresenceEvent(topic, event),
       );
@@ -88,7 +88,7 @@ export class WatchViews {
 
   /** True if a slow reader may still have unread events. */
   get isReading(): boolean {
-    return this.#paceMs > 0 && this.#record.world.nowMs <= this.#readAtMs + this.#paceMs;
+    return this.#readDelayMs > 0 && this.#record.world.nowMs <= this.#readAtMs + this.#readDelayMs;
   }
 
   /** Closes the first `count` watches. */
@@ -97,34 +97,34 @@ export class WatchViews {
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
-  compare({ node, presence }: WatchTargets): void {
+  compareWithTables({ node, presence }: WatchTargets): void {
     const only = this.#filter;
     const names = new Map(
-      [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(nameEntry),
+      [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(toNameEntry),
     );
     const groups = new Map(
       node.groups
         .list()
         .filter((group) => only === undefined || group === only.group)
-        .flatMap((group) => node.groups.members(group).map((member) => groupEntry(group, member))),
+        .flatMap((group) => node.groups.members(group).map((member) => toGroupEntry(group, member))),
     );
-    const nodes = new Map(node.nodes().map(nodeEntry));
+    const nodes = new Map(node.nodes().map(toNodeEntry));
     this.#checkEqual("names", names, this.names);
     this.#checkEqual("groups", groups, this.groups);
-    const presences = new Map(TOPICS.flatMap((topic) => presencesFromGroupMembers(node, topic)));
+    const presences = new Map(PUBSUB_TOPICS.flatMap((topic) => presencesFromGroupMembers(node, topic)));
     this.#checkEqual("presences", presences, this.presences);
     // `list()` and `watch()` share one table, so compare each with the underlying group members.
-    for (const topic of TOPICS) {
+    for (const topic of PUBSUB_TOPICS) {
       const listed = presence.list(topic);
       const byKey = Object.keys(listed).map(
         (key) => [key, { metas: presence.getByKey(topic, key) }] as const,
       );
       const actual = new Map(presencesFromGroupMembers(node, topic));
-      this.#checkEqual("presences, listed", actual, new Map(presenceEntries(topic, listed)));
+      this.#checkEqual("presences, listed", actual, new Map(toPresenceEntries(topic, listed)));
       this.#checkEqual(
         "presences by key",
         actual,
-        new Map(presenceEntries(topic, Object.fromEntries(byKey))),
+        new Map(toPresenceEntries(topic, Object.fromEntries(byKey))),
       );
     }
     this.#checkEqual("nodes", nodes, this.nodes);
@@ -155,7 +155,7 @@ export class WatchViews {
           record.fail("a watch starts with a snapshot", `${what} on ${this.#member.name}: ${event.kind}`);
         isFirst = false;
         if (event.kind === "resync") {
-          record.cover("a watcher falls behind");
+          record.recordCoverage("a watcher falls behind");
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
           // Stop reading, because an endless series of resyncs would block the simulation.
@@ -164,19 +164,19 @@ export class WatchViews {
             return;
           }
         }
-        record.observe(
+        record.recordObservation(
           this.#member.name,
           `sees ${formatEvent(event)}`,
           what === "nodes" ? "nodeEvent" : "seen",
         );
         apply(event);
         this.#readAtMs = record.world.nowMs;
-        if (this.#paceMs > 0)
-          await new Promise<void>((resolve) => this.#member.clock.after(this.#paceMs, resolve));
+        if (this.#readDelayMs > 0)
+          await new Promise<void>((resolve) => this.#member.clock.after(this.#readDelayMs, resolve));
       }
     };
     read().catch((error: unknown) => {
-      record.observe(this.#member.name, `${what}: the watch ends with ${String(error)}`);
+      record.recordObservation(this.#member.name, `${what}: the watch ends with ${String(error)}`);
     });
   }
 
@@ -185,11 +185,11 @@ export class WatchViews {
       case "state":
       case "resync":
         this.names.clear();
-        for (const registration of event.registrations) this.names.set(...nameEntry(registration));
+        for (const registration of event.registrations) this.names.set(...toNameEntry(registration));
         return;
       case "registered":
       case "updated": {
-        const [name, entry] = nameEntry(event.registration);
+        const [name, entry] = toNameEntry(event.registration);
         const before = this.names.get(name);
         const isHeld = before?.startsWith(`${event.registration.pid} `) === true;
         if (event.kind === "updated" ? !isHeld : before !== undefined)
@@ -201,9 +201,9 @@ export class WatchViews {
         return;
       }
       case "unregistered": {
-        this.#record.cover(`a name ends: ${describeUnregisterReason(event.reason)}`);
+        this.#record.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
         this.#exitReasons.checkReported(this.#member.name, event.registration.pid, event.reason);
-        const [name, entry] = nameEntry(event.registration);
+        const [name, entry] = toNameEntry(event.registration);
         const before = this.names.get(name);
         if (before !== entry)
           this.#record.fail(
@@ -214,7 +214,7 @@ export class WatchViews {
         return;
       }
       case "clash":
-        this.#record.cover(`a verdict is reported: ${describeVerdict(event.verdict)}`);
+        this.#record.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
         return;
     }
   }
@@ -225,15 +225,15 @@ export class WatchViews {
       case "resync":
         this.groups.clear();
         for (const [group, members] of event.groups)
-          for (const member of members) this.groups.set(...groupEntry(group, member));
+          for (const member of members) this.groups.set(...toGroupEntry(group, member));
         return;
       case "joined":
       case "updated":
-        this.groups.set(...groupEntry(event.group, event.member));
+        this.groups.set(...toGroupEntry(event.group, event.member));
         return;
       case "left":
         this.#exitReasons.checkReported(this.#member.name, event.member.pid, event.reason);
-        if (!this.groups.delete(groupEntry(event.group, event.member)[0]))
+        if (!this.groups.delete(toGroupEntry(event.group, event.member)[0]))
           this.#record.fail("only a member leaves a group", `${event.group} on ${this.#member.name}`);
         return;
     }
@@ -243,13 +243,13 @@ export class WatchViews {
     if (event.kind !== "diff") {
       for (const key of [...this.presences.keys()])
         if (key.startsWith(`${topic} `)) this.presences.delete(key);
-      for (const entry of presenceEntries(topic, event.presences)) this.presences.set(...entry);
+      for (const entry of toPresenceEntries(topic, event.presences)) this.presences.set(...entry);
       return;
     }
-    const joins = presenceEntries(topic, event.joins);
-    const leaves = presenceEntries(topic, event.leaves);
-    if (joins.length > 0 && leaves.length > 0) this.#record.cover("a diff of joins and leaves");
-    if (leaves.length > 1) this.#record.cover("a diff of several leaves");
+    const joins = toPresenceEntries(topic, event.joins);
+    const leaves = toPresenceEntries(topic, event.leaves);
+    if (joins.length > 0 && leaves.length > 0) this.#record.recordCoverage("a diff of joins and leaves");
+    if (leaves.length > 1) this.#record.recordCoverage("a diff of several leaves");
     for (const [key, entry] of joins) {
       if (this.presences.has(key))
         this.#record.fail("an existing presence does not join again", `${entry} on ${this.#member.name}`);
@@ -266,32 +266,32 @@ export class WatchViews {
       case "state":
       case "resync":
         this.nodes.clear();
-        for (const node of event.nodes) this.nodes.set(...nodeEntry(node));
+        for (const node of event.nodes) this.nodes.set(...toNodeEntry(node));
         return;
       case "down":
         this.nodes.delete(event.node.id);
         return;
       case "up":
       case "suspect":
-        this.nodes.set(...nodeEntry(event.node));
+        this.nodes.set(...toNodeEntry(event.node));
         return;
     }
   }
 }
 
-function nameEntry({ name, pid, meta }: Registration): [string, string] {
+function toNameEntry({ name, pid, meta }: Registration): [string, string] {
   return [name, `${pid} ${JSON.stringify(meta)}`];
 }
 
-function nodeEntry({ id, state }: NodeView): [string, string] {
+function toNodeEntry({ id, state }: NodeView): [string, string] {
   return [id, state];
 }
 
-export function groupEntry(group: string, { pid, joins, meta }: GroupMember): [string, string] {
+export function toGroupEntry(group: string, { pid, joins, meta }: GroupMember): [string, string] {
   return [`${group} ${pid}`, `${joins} ${JSON.stringify(meta)}`];
 }
 
-export function presenceEntries(topic: string, presences: Presences): readonly [string, string][] {
+export function toPresenceEntries(topic: string, presences: Presences): readonly [string, string][] {
   return Object.entries(presences).flatMap(([key, { metas }]) =>
     metas.map((meta): [string, string] => [
       `${topic} ${meta.phx_ref}`,
@@ -310,7 +310,7 @@ export function presencesFromGroupMembers(
     .members(`presence:default:${topic}`)
     .filter(({ pid }) => of === undefined || pid === of)
     .flatMap(({ meta }) => fromMemberMeta(meta))
-    .flatMap(({ key, meta }) => presenceEntries(topic, Object.fromEntries([[key, { metas: [meta] }]])));
+    .flatMap(({ key, meta }) => toPresenceEntries(topic, Object.fromEntries([[key, { metas: [meta] }]])));
 }
 
 /** Formats an event as one line, for the fingerprint and the trace. */

@@ -3,15 +3,15 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** A process whose name is taken over is notified in the same step in which it loses the name. */
 export class FormerHoldersAreNotified implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isLossless: boolean;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
@@ -34,7 +34,10 @@ export class FormerHoldersAreNotified implements Invariant {
           other.notice.name === name,
       );
       if (mustBeNotified && !isNotified)
-        this.#world.fail("a former holder is notified of a takeover", `${name} of ${pid}: ${reason.kind}`);
+        this.#world.failInvariant(
+          "a former holder is notified of a takeover",
+          `${name} of ${pid}: ${reason.kind}`,
+        );
     }
   }
 
@@ -43,7 +46,7 @@ export class FormerHoldersAreNotified implements Invariant {
    * takeover.
    */
   #isHeldBy(node: SimNode, name: string, pid: Pid): boolean {
-    return node.machine.names(DEFAULT_SCOPE)?.whereis(name)?.pid === pid;
+    return node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid === pid;
   }
 
   /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */

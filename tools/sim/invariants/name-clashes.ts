@@ -3,7 +3,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { ResolverCall, World } from "../machine/world.ts";
+import type { ResolverCall, SimulatedCluster } from "../machine/world.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 
 /**
@@ -11,13 +11,13 @@ import { isPartitionFreePlan } from "../plan-predicates.ts";
  * occur only after a partition or a crash.
  */
 export class ClashesAreResolvedOnce implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isPartitionFree: boolean;
   readonly #contenders = new Set<Pid>();
-  readonly #resolved = new Map<string, ResolverCall>();
+  readonly #resolvedClashes = new Map<string, ResolverCall>();
   #checkedCalls = 0;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isPartitionFree = isPartitionFreePlan(world.plan);
   }
@@ -31,41 +31,42 @@ export class ClashesAreResolvedOnce implements Invariant {
   afterEffects(): void {
     const { resolverCalls } = this.#world;
     for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1)
-      this.#resolverCall(resolverCalls[this.#checkedCalls] as ResolverCall);
+      this.#checkResolverCall(resolverCalls[this.#checkedCalls] as ResolverCall);
   }
 
   #onExit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
     if (reason.kind !== "nameClash")
-      this.#world.fail("only a clash terminates a process", `${pid} on ${node.id}: ${reason.kind}`);
+      this.#world.failInvariant("only a clash terminates a process", `${pid} on ${node.id}: ${reason.kind}`);
     if (!this.#contenders.has(pid))
-      this.#world.fail("only contenders shown to a resolver are terminated", `${pid} on ${node.id}`);
+      this.#world.failInvariant("only contenders shown to a resolver are terminated", `${pid} on ${node.id}`);
     const { name, winner } = reason;
-    if (winner === undefined || node.machine.names(DEFAULT_SCOPE)?.whereis(name) !== undefined) return;
+    if (winner === undefined || node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name) !== undefined) return;
     // The verdict still applies if the winner unregisters the name before the loser is notified.
     const { clock, plan } = this.#world;
     const nowMs = clock.now().monotonicMs;
     if (plan.operations.some((one) => one.kind === "unregister" && one.name === name && one.atMs <= nowMs))
       return;
     if (this.#world.allNodes.some((one) => one.isRunning(winner)))
-      this.#world.fail(
+      this.#world.failInvariant(
         "no contender loses to one that has lost",
         `${name} of ${pid}, to ${winner}, on ${node.id}`,
       );
   }
 
-  #resolverCall(resolverCall: ResolverCall): void {
+  #checkResolverCall(resolverCall: ResolverCall): void {
     const { clash, node, atMs } = resolverCall;
-    const world: World = this.#world;
+    const world: SimulatedCluster = this.#world;
     if (this.#isPartitionFree)
-      world.fail("no clash without partition or crash", `${clash.name}, decided by ${node.id}`);
-    if (clash.contenders.length < 2) world.fail("a clash has two contenders", `${clash.name}`);
+      world.failInvariant("no clash without partition or crash", `${clash.name}, decided by ${node.id}`);
+    if (clash.contenders.length < 2) world.failInvariant("a clash has two contenders", `${clash.name}`);
     for (const { pid } of clash.contenders) this.#contenders.add(pid);
-    world.cover(`a clash of ${Math.min(clash.contenders.length, 3)}`);
+    world.recordCoverage(`a clash of ${Math.min(clash.contenders.length, 3)}`);
     const [oldest, second] = clash.contenders;
-    if (oldest?.registeredAt === second?.registeredAt) world.cover("contenders have equal timestamps");
+    if (oldest?.registeredAt === second?.registeredAt)
+      world.recordCoverage("contenders have equal timestamps");
     const key = `${clash.name}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
-    const former = this.#resolved.get(key);
-    this.#resolved.set(key, resolverCall);
+    const former = this.#resolvedClashes.get(key);
+    this.#resolvedClashes.set(key, resolverCall);
     if (former === undefined) return;
     // A clash may be resolved again only if the resolving node was cut off before its verdict was applied, or the
     // winner died.
@@ -75,9 +76,9 @@ export class ClashesAreResolvedOnce implements Invariant {
       former.winner === undefined ||
       former.winner === "none" ||
       !world.allNodes.some((one) => one.isRunning(former.winner as Pid));
-    if (isJustified) world.cover("a clash is resolved again for a valid reason");
+    if (isJustified) world.recordCoverage("a clash is resolved again for a valid reason");
     else
-      world.fail(
+      world.failInvariant(
         "a clash is resolved once",
         `${key}: at ${former.atMs.toFixed(1)} and ${atMs.toFixed(1)} ms`,
       );

@@ -4,7 +4,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /**
@@ -12,13 +12,13 @@ import { isLosslessPlan } from "../plan-predicates.ts";
  * request.
  */
 export class NameGuaranteesHold implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
   readonly #isNeverHandedOver: (name: string) => boolean;
   readonly #releaseRequests = new Map<string, Set<string>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
     const handedOver = new Set(
@@ -47,23 +47,23 @@ export class NameGuaranteesHold implements Invariant {
     }
     // During a handover, readers never see the name without a holder, unless the new holder has already exited.
     if (this.#isLossless && before?.kind === "unregistered" && this.#isHandover(before))
-      this.#world.fail(
+      this.#world.failInvariant(
         "a name always has a holder during a handover",
         `${before.registration.name} on ${node.id}`,
       );
   }
 
   #onEvent(node: SimNode, event: NameEvent): void {
-    const world: World = this.#world;
+    const world: SimulatedCluster = this.#world;
     if (event.kind !== "unregistered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
     switch (event.reason.kind) {
       case "released":
         // A takeover looks like a release if the new holder exits before the former holder learns of it.
         if (this.#releaseRequests.get(name) === undefined && !this.#hasFailedRegistration(name))
-          world.fail("no name is released without a request", `${name} of ${pid}`);
+          world.failInvariant("no name is released without a request", `${name} of ${pid}`);
         if (this.#releaseRequests.get(name) === undefined && this.#wasAcknowledged(name, pid))
-          world.fail(
+          world.failInvariant(
             "no name is released without a request",
             `${name} of ${pid}, whose registration was acknowledged`,
           );
@@ -72,24 +72,30 @@ export class NameGuaranteesHold implements Invariant {
         return;
       default:
         if (event.reason.kind !== "nameClash" && node.isRunning(pid) && node.processes.get(pid) === undefined)
-          world.fail("a name ends with its process", `${name} of ${pid}: ${event.reason.kind}`);
+          world.failInvariant("a name ends with its process", `${name} of ${pid}: ${event.reason.kind}`);
     }
   }
 
   #onRegistered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
-    const world: World = this.#world;
-    world.cover("a registration");
+    const world: SimulatedCluster = this.#world;
+    world.recordCoverage("a registration");
     if (!this.#isLossless || !this.#isNeverHandedOver(name)) return;
     // The process may have exited before its registration was answered.
     if (!world.allNodes.some((one) => one.isRunning(pid))) return;
-    const shown = node.machine.names(DEFAULT_SCOPE)?.whereis(name);
+    const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (shown !== undefined && shown.pid !== pid)
-      world.fail("a caller reads its own writes", `${name} is ${shown.pid} on ${node.id}, registered ${pid}`);
-    const holders = world.present.filter(
-      (one) => one.machine.names(DEFAULT_SCOPE)?.whereis(name)?.node === one.id,
+      world.failInvariant(
+        "a caller reads its own writes",
+        `${name} is ${shown.pid} on ${node.id}, registered ${pid}`,
+      );
+    const holders = world.presentNodes.filter(
+      (one) => one.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node === one.id,
     );
     if (holders.length > 1)
-      world.fail("one of several racers wins", `${name} is held by ${holders.map(({ id }) => id).join()}`);
+      world.failInvariant(
+        "one of several racers wins",
+        `${name} is held by ${holders.map(({ id }) => id).join()}`,
+      );
   }
 
   /**

@@ -4,9 +4,9 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
-interface Membership {
+interface GroupMembership {
   joins: number;
   meta: unknown;
 }
@@ -16,11 +16,11 @@ interface Membership {
  * is in no group.
  */
 export class MembershipsMatchJoins implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   /** The expected memberships of each process, keyed by group. */
-  readonly #memberships = new Map<Pid, Map<string, Membership>>();
+  readonly #memberships = new Map<Pid, Map<string, GroupMembership>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -29,21 +29,24 @@ export class MembershipsMatchJoins implements Invariant {
     switch (input.kind) {
       case "join":
         for (const pid of input.pids) this.#onJoined(input.group, pid, input.meta);
-        this.#compare(node, input.group, input.pids);
+        this.#compareMemberships(node, input.group, input.pids);
         return;
       case "leave":
         for (const pid of input.pids) this.#onLeft(input.group, pid);
-        this.#compare(node, input.group, input.pids);
+        this.#compareMemberships(node, input.group, input.pids);
         return;
       case "updateMember": {
         const membership = this.#memberships.get(input.pid)?.get(input.group);
         if (membership !== undefined) membership.meta = input.meta.get();
-        this.#compare(node, input.group, [input.pid]);
+        this.#compareMemberships(node, input.group, [input.pid]);
         return;
       }
       case "exited":
-        for (const group of node.machine.groups(DEFAULT_SCOPE)?.groupsOf(input.pid) ?? [])
-          this.#world.fail("no group contains a dead process", `${input.pid} in ${group}, on ${node.id}`);
+        for (const group of node.stateMachine.groups(DEFAULT_SCOPE)?.groupsOf(input.pid) ?? [])
+          this.#world.failInvariant(
+            "no group contains a dead process",
+            `${input.pid} in ${group}, on ${node.id}`,
+          );
         this.#memberships.delete(input.pid);
         return;
     }
@@ -62,7 +65,7 @@ export class MembershipsMatchJoins implements Invariant {
     }
     membership.joins += 1;
     if (meta !== undefined) membership.meta = meta.get();
-    this.#world.cover("a process joined a group more than once");
+    this.#world.recordCoverage("a process joined a group more than once");
   }
 
   #onLeft(group: string, pid: Pid): void {
@@ -73,17 +76,20 @@ export class MembershipsMatchJoins implements Invariant {
     if (membership.joins === 0) groups?.delete(group);
   }
 
-  #compare(node: SimNode, group: string, pids: readonly Pid[]): void {
-    const reader = node.machine.groups(DEFAULT_SCOPE);
+  #compareMemberships(node: SimNode, group: string, pids: readonly Pid[]): void {
+    const reader = node.stateMachine.groups(DEFAULT_SCOPE);
     const members = reader?.localMembers(group) ?? [];
     for (const pid of pids) {
       const expected = this.#memberships.get(pid)?.get(group);
       const member = members.find((each) => each.pid === pid);
       const seen = `${group} ${pid}`;
       if (member?.joins !== expected?.joins)
-        this.#world.fail("joins are counted", `${seen}: ${member?.joins}, expected ${expected?.joins}`);
+        this.#world.failInvariant(
+          "joins are counted",
+          `${seen}: ${member?.joins}, expected ${expected?.joins}`,
+        );
       if (member?.meta !== expected?.meta)
-        this.#world.fail(
+        this.#world.failInvariant(
           "a member has its latest metadata",
           `${seen}: ${member?.meta}, expected ${expected?.meta}`,
         );

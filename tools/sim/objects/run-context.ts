@@ -2,7 +2,7 @@ import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts
 import type { ObjectPlan } from "./plan.ts";
 
 /** The state that the checkers of one object simulation share. */
-export interface RunContext {
+export interface ObjectRunContext {
   readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly coverage: Set<string>;
@@ -14,6 +14,6 @@ export interface RunContext {
   recordEvent(source: string, what: string): void;
 }
 
-export function stackOf(error: unknown): string {
+export function stackTraceOf(error: unknown): string {
   return error instanceof Error ? (error.stack ?? error.message) : String(error);
 }

@@ -4,9 +4,9 @@
  */
 
 /** A registration, release or lookup of a name. All operations are timed with the same clock. */
-export type NameOperation = Span & NameAction;
+export type NameOperation = TimeSpan & NameAction;
 
-interface Span {
+interface TimeSpan {
   readonly beganMs: number;
   /** Infinity if the operation never completed. It may then have taken effect at any later time, or never. */
   readonly endedMs: number;
@@ -39,7 +39,7 @@ export interface NonLinearizableHistory {
 }
 
 /** The search aborts after visiting this many states. */
-const MAX_STATES = 200_000;
+const MAX_SEARCH_STATES = 200_000;
 
 /** The history has too many concurrent operations to check within the search limit. */
 export class SearchLimitError extends Error {}
@@ -55,59 +55,59 @@ export function findLinearizabilityViolation(
 ): NonLinearizableHistory | undefined {
   const operations = [...history].sort((left, right) => left.beganMs - right.beganMs);
   const search = new LinearizationSearch(operations);
-  return search.run() ? undefined : search.best;
+  return search.run() ? undefined : search.longestPrefix;
 }
 
 /** The token of the current holder, or 0 if the name is free. */
-type State = number;
+type NameModelState = number;
 
 class LinearizationSearch {
   readonly #operations: readonly NameOperation[];
   readonly #isOrdered: boolean[];
-  readonly #seen = new Set<string>();
-  readonly #order: NameOperation[] = [];
+  readonly #visitedStates = new Set<string>();
+  readonly #currentOrder: NameOperation[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
-  #remaining: number;
-  best: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
+  #remainingCount: number;
+  longestPrefix: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
 
   constructor(operations: readonly NameOperation[]) {
     this.#operations = operations;
     this.#isOrdered = operations.map(() => false);
-    this.#remaining = operations.filter(({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY).length;
+    this.#remainingCount = operations.filter(({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY).length;
   }
 
   run(): boolean {
-    return this.#extend(0, 0);
+    return this.#extendOrder(0, 0);
   }
 
   /** @param first all operations before this index are already ordered */
-  #extend(state: State, first: number): boolean {
-    if (this.#remaining === 0) return true;
+  #extendOrder(state: NameModelState, first: number): boolean {
+    if (this.#remainingCount === 0) return true;
     const start = this.#firstUnordered(first);
-    if (!this.#isNew(state, start)) return false;
-    const next = this.#candidates(start);
+    if (!this.#isNewState(state, start)) return false;
+    const next = this.#candidateOperations(start);
     for (const index of next) {
       const operation = this.#operations[index];
-      const after = operation === undefined ? undefined : apply(state, operation);
+      const after = operation === undefined ? undefined : applyOperation(state, operation);
       if (operation === undefined || after === undefined) continue;
       const isCertain = operation.endedMs !== Number.POSITIVE_INFINITY;
       this.#isOrdered[index] = true;
-      this.#order.push(operation);
-      if (isCertain) this.#remaining -= 1;
-      if (this.#extend(after, start)) return true;
-      if (isCertain) this.#remaining += 1;
-      this.#order.pop();
+      this.#currentOrder.push(operation);
+      if (isCertain) this.#remainingCount -= 1;
+      if (this.#extendOrder(after, start)) return true;
+      if (isCertain) this.#remainingCount += 1;
+      this.#currentOrder.pop();
       this.#isOrdered[index] = false;
     }
-    if (this.#order.length >= this.best.linearizedPrefix.length) {
+    if (this.#currentOrder.length >= this.longestPrefix.linearizedPrefix.length) {
       const stuckAt = next.flatMap((index) => this.#operations[index] ?? []);
-      this.best = { linearizedPrefix: [...this.#order], stuckAt };
+      this.longestPrefix = { linearizedPrefix: [...this.#currentOrder], stuckAt };
     }
     return false;
   }
 
   /** Returns the operations that may come next: those that began before any unordered operation ended. */
-  #candidates(start: number): readonly number[] {
+  #candidateOperations(start: number): readonly number[] {
     let endsMs = Number.POSITIVE_INFINITY;
     const candidates: number[] = [];
     for (let index = start; index < this.#operations.length; index += 1) {
@@ -131,21 +131,22 @@ class LinearizationSearch {
   }
 
   /** Memoises visited states: the same ordered operations with the same holder would fail again. */
-  #isNew(state: State, start: number): boolean {
+  #isNewState(state: NameModelState, start: number): boolean {
     const done: number[] = [];
     for (let index = start; index < this.#isOrdered.length; index += 1) {
       if (this.#isOrdered[index] === true) done.push(index);
     }
     const key = `${state} ${start} ${done.join()}`;
-    if (this.#seen.has(key)) return false;
-    if (this.#seen.size >= MAX_STATES) throw new SearchLimitError(`more than ${MAX_STATES} states`);
-    this.#seen.add(key);
+    if (this.#visitedStates.has(key)) return false;
+    if (this.#visitedStates.size >= MAX_SEARCH_STATES)
+      throw new SearchLimitError(`more than ${MAX_SEARCH_STATES} states`);
+    this.#visitedStates.add(key);
     return true;
   }
 }
 
 /** Returns the state after the operation, or undefined if its result is impossible in this state. */
-function apply(state: State, operation: NameOperation): State | undefined {
+function applyOperation(state: NameModelState, operation: NameOperation): NameModelState | undefined {
   switch (operation.kind) {
     case "registered":
       return state === 0 ? operation.token : undefined;

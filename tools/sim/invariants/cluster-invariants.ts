@@ -1,38 +1,38 @@
 import type { Invariant } from "../invariant.ts";
-import type { World } from "../machine/world.ts";
-import { ArbitersGetFullTimeout } from "./arbiters.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
+import { ArbitersReleaseGrants } from "./arbiter-grants.ts";
+import { ArbitersGetFullTimeout } from "./arbiter-timeouts.ts";
 import { BuiltInResolversMatchDocs } from "./built-in-resolvers.ts";
 import { WatchersSeeEachClashOnce } from "./clash-events.ts";
 import { ClashLosersAreNotified } from "./clash-losers.ts";
-import { ClashesAreResolvedOnce } from "./clashes.ts";
 import { OneResolverPerClash } from "./concurrent-resolvers.ts";
 import { NodesConverge } from "./convergence.ts";
-import { CrashesAreDetected } from "./crashes.ts";
+import { CrashesAreDetected } from "./crash-detection.ts";
 import { NodeNamesAreUnique } from "./duplicate-node-names.ts";
 import { ExitReasonsAreAccurate } from "./exit-reasons.ts";
 import { FailedRegistrationsAreUndone } from "./failed-registrations.ts";
-import { ArbitersReleaseGrants } from "./grants.ts";
-import { MembershipsMatchJoins } from "./groups.ts";
+import { MembershipsMatchJoins } from "./group-memberships.ts";
 import { NoFalseLeaveEvents } from "./leave-events.ts";
 import { NameMetadataMatchesWrites } from "./metadata.ts";
 import { MonitorsDoNotLeak } from "./monitor-leaks.ts";
 import { MonitorsFire } from "./monitors.ts";
+import { ClashesAreResolvedOnce } from "./name-clashes.ts";
 import { NameEventsAreConsistent } from "./name-events.ts";
-import { NameGuaranteesHold } from "./names.ts";
+import { NameGuaranteesHold } from "./name-guarantees.ts";
+import { ReleasesWereRequested } from "./name-releases.ts";
+import { FormerHoldersAreNotified } from "./name-takeovers.ts";
 import { NodeDownWaitsForTimeout } from "./node-down-timeouts.ts";
-import { NodeEventsAreValid } from "./nodes.ts";
+import { NodeEventsAreValid } from "./node-events.ts";
 import { OpenClashesShowSameHolder } from "./open-clashes.ts";
 import { NoWorkLeftAtQuiescence } from "./quiescence.ts";
-import { ReadMethodsAgree } from "./reads.ts";
-import { ReleasesWereRequested } from "./releases.ts";
+import { ReadMethodsAgree } from "./read-consistency.ts";
 import { ResolversDoNotLeak } from "./resolver-leaks.ts";
-import { FormerHoldersAreNotified } from "./takeovers.ts";
+import { VerdictsAreApplied } from "./resolver-verdicts.ts";
 import { TimestampsAreCausal } from "./timestamps.ts";
-import { VerdictsAreApplied } from "./verdicts.ts";
 import { WatchEventsMatchTables } from "./watch-events.ts";
 
 /** All invariants that are checked on the machine tier. */
-export const INVARIANTS: readonly ((world: World) => Invariant)[] = [
+export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => Invariant)[] = [
   (world) => new NodeEventsAreValid(world),
   (world) => new NodeNamesAreUnique(world),
   (world) => new MonitorsFire(world),

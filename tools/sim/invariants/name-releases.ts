@@ -3,7 +3,7 @@ import { nodeOfPid } from "../../../src/kernel/ids.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
@@ -13,10 +13,10 @@ type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
  * another.
  */
 export class ReleasesWereRequested implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   readonly #isLossless: boolean;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
@@ -49,7 +49,8 @@ export class ReleasesWereRequested implements Invariant {
       if (command.kind === "transfer") return nodeOfPid(command.to) !== node.id;
       return command.kind === "register" && command.takeover && nodeOfPid(command.pid) !== node.id;
     });
-    if (wasRequested) this.#world.cover("a release has a pending request");
-    else if (!movedToOtherNode) this.#world.fail("a release matches a pending request", `${name} of ${pid}`);
+    if (wasRequested) this.#world.recordCoverage("a release has a pending request");
+    else if (!movedToOtherNode)
+      this.#world.failInvariant("a release matches a pending request", `${name} of ${pid}`);
   }
 }

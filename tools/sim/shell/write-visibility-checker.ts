@@ -5,32 +5,32 @@ import type { Registration } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
-import { FAULT_EFFECT_MS } from "../time-bounds.ts";
+import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 import type { NodeProgram } from "./node-program.ts";
 import type { NodePrograms } from "./node-programs.ts";
 import type { RunRecord } from "./run-record.ts";
 
 /** Without faults, a name moves from one node to another within this time. */
-const NAME_MOVE_MS = 1_000;
+const NAME_MOVE_DEADLINE_MS = 1_000;
 
-/** The timeout of the `settled()` and `prepareFlushedCheck()` calls that are meant to expire early. */
+/** The timeout of the `settled()` and `flushed()` calls that are meant to expire early. */
 const SHORT_TIMEOUT_MS = 40;
 
-type Tables = Pick<Scope, "names" | "groups">;
+type NameAndGroupTables = Pick<Scope, "names" | "groups">;
 
 /** The registration that a node saw when it asked to unregister the name. */
-interface Release {
+interface NameRelease {
   readonly seen: Registration;
   isDone: boolean;
 }
 
-/** Checks that `settled()` waits until other nodes have a node's writes, and `prepareFlushedCheck()` until the bus has its messages. */
-export class SettledAndFlushedChecker {
+/** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
+export class WriteVisibilityChecker {
   readonly #record: RunRecord;
   readonly #programs: NodePrograms;
   /** The registrations that each node made for processes on other nodes. */
   readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
-  readonly #releases = new Map<NodeInstance, Release[]>();
+  readonly #releases = new Map<NodeInstance, NameRelease[]>();
   #waitCount = 0;
 
   constructor(record: RunRecord, programs: NodePrograms) {
@@ -52,14 +52,14 @@ export class SettledAndFlushedChecker {
    */
   recordRelease(member: NodeInstance, seen: Registration | undefined): (isReleased: boolean) => void {
     if (seen === undefined) return () => {};
-    const release: Release = { seen, isDone: false };
+    const release: NameRelease = { seen, isDone: false };
     this.#releases.set(member, [...(this.#releases.get(member) ?? []), release]);
     return (isReleased) => {
       release.isDone = isReleased;
     };
   }
 
-  begin(program: NodeProgram, { what, thenDies }: Extract<Operation, { kind: "await" }>): void {
+  startWait(program: NodeProgram, { what, thenDies }: Extract<Operation, { kind: "await" }>): void {
     const { node, member } = program;
     const result =
       what === "settled"
@@ -67,11 +67,11 @@ export class SettledAndFlushedChecker {
         : this.#prepareFlushedCheck(program, thenDies === true);
     this.#waitCount += 1;
     if (thenDies === true || this.#waitCount % 4 !== 3)
-      this.#programs.promises.watch(member, `await ${what}`, node[what](), { result });
+      this.#programs.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
     else this.#waitWithShortTimeout(program, what, result);
   }
 
-  /** Calls `settled()` or `prepareFlushedCheck()` with a short timeout, and checks that it returns on time. */
+  /** Calls `settled()` or `flushed()` with a short timeout, and checks that it returns on time. */
   #waitWithShortTimeout(
     { member, node }: NodeProgram,
     what: "settled" | "flushed",
@@ -83,11 +83,11 @@ export class SettledAndFlushedChecker {
       () => true,
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
-        record.cover("settled() or flushed() times out");
+        record.recordCoverage("settled() or flushed() times out");
         return false;
       },
     );
-    this.#programs.promises.watch(member, `await ${what}`, outcome, {
+    this.#programs.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
       result: (isDone) => {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
@@ -101,14 +101,14 @@ export class SettledAndFlushedChecker {
     });
   }
 
-  /** Returns the callback for `prepareFlushedCheck()`. It may crash the node, whose flushed messages must still be delivered. */
+  /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
   #prepareFlushedCheck({ node, member }: NodeProgram, thenDies: boolean): () => void {
     const record = this.#record;
-    const expectDeliveryAfterCrash = this.#programs.delivery.expectDeliveryAfterCrash(node.id);
+    const expectDeliveryAfterCrash = this.#programs.deliveryChecker.expectDeliveryAfterCrash(node.id);
     return () => {
-      record.cover("flushed() resolves");
+      record.recordCoverage("flushed() resolves");
       if (!thenDies || member.state !== "running") return;
-      record.cover("a node crashes after flushed()");
+      record.recordCoverage("a node crashes after flushed()");
       expectDeliveryAfterCrash();
       record.recordFault([member.name], 0);
       // Drop the connection too, so that frames which have not reached the bus are lost.
@@ -130,19 +130,19 @@ export class SettledAndFlushedChecker {
       this.#captureEntries(node, node.id),
       secondScope && this.#captureEntries(secondScope, node.id),
     ];
-    const before = this.#programs.promises.pendingNameRequests(member);
+    const before = this.#programs.promiseTracker.pendingNameRequests(member);
     const record = this.#record;
     return () => {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
-      record.cover("settled() resolves");
+      record.recordCoverage("settled() resolves");
       // Wait one tick, so that requests that were answered together with `settled()` have resolved too.
       record.world.clock.after(0, () => {
         const open = before.find(({ isSettled }) => !isSettled);
         if (open !== undefined && member.state === "running")
-          record.fail("settled() waits for earlier requests", `${open.what} on ${member.name}`);
+          record.fail("settled() waits for earlier requests", `${open.description} on ${member.name}`);
       });
-      for (const other of this.#programs.all) {
+      for (const other of this.#programs.allPrograms) {
         if (
           other.node === node ||
           other.member.state !== "running" ||
@@ -150,7 +150,7 @@ export class SettledAndFlushedChecker {
         )
           continue;
         // In plans without partitions, a brief frame loss does not justify missing entries.
-        const mayBeSeparated = record.wasDisturbed(nowMs - FAULT_EFFECT_MS, nowMs, [
+        const mayBeSeparated = record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, [
           member.name,
           other.member.name,
         ]);
@@ -162,13 +162,13 @@ export class SettledAndFlushedChecker {
             .filter(
               (each) =>
                 this.#isValidOnOwner(each) &&
-                isCurrent(node, each) &&
+                isCurrentRegistration(node, each) &&
                 !this.#mayHaveMoved(each.name, begunMs),
             )
             .filter(({ name }) => other.node.names.whereis(name) === undefined)
             .map(({ name, pid }) => `${name}, for ${pid}`),
         ];
-        const left = releases.find(({ seen, isDone }) => isDone && isCurrent(other.node, seen));
+        const left = releases.find(({ seen, isDone }) => isDone && isCurrentRegistration(other.node, seen));
         if (left !== undefined)
           record.fail(
             "after settled(), released names are gone on all nodes",
@@ -201,15 +201,15 @@ export class SettledAndFlushedChecker {
       (each) =>
         (each.kind === "transfer" || each.kind === "takeover" || each.kind === "unregister") &&
         each.name === name &&
-        each.atMs >= sinceMs - NAME_MOVE_MS &&
+        each.atMs >= sinceMs - NAME_MOVE_DEADLINE_MS &&
         each.atMs <= world.nowMs,
     );
   }
 
   /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
   #isValidOnOwner(registration: Registration): boolean {
-    const owner = this.#programs.all.find(({ node }) => node.id === registration.node);
-    return owner?.member.state === "running" && isCurrent(owner.node, registration);
+    const owner = this.#programs.allPrograms.find(({ node }) => node.id === registration.node);
+    return owner?.member.state === "running" && isCurrentRegistration(owner.node, registration);
   }
 
   /**
@@ -217,7 +217,7 @@ export class SettledAndFlushedChecker {
    *
    * @returns a function that lists which of them still exist but are missing on another node
    */
-  #captureEntries(here: Tables, self: NodeId): (there: Tables) => readonly string[] {
+  #captureEntries(here: NameAndGroupTables, self: NodeId): (there: NameAndGroupTables) => readonly string[] {
     const begunMs = this.#record.world.nowMs;
     const names = [...here.names.list()].filter((each) => each.node === self);
     const groups = here.groups
@@ -225,7 +225,7 @@ export class SettledAndFlushedChecker {
       .flatMap((group) => here.groups.localMembers(group).map(({ pid }) => ({ group, pid })));
     return (there) => [
       ...names
-        .filter((each) => isCurrent(here, each) && !this.#mayHaveMoved(each.name, begunMs))
+        .filter((each) => isCurrentRegistration(here, each) && !this.#mayHaveMoved(each.name, begunMs))
         .filter(({ name }) => there.names.whereis(name) === undefined)
         .map(({ name }) => name),
       ...groups
@@ -237,6 +237,9 @@ export class SettledAndFlushedChecker {
   }
 }
 
-function isCurrent({ names }: Pick<Tables, "names">, { name, revision }: Registration): boolean {
+function isCurrentRegistration(
+  { names }: Pick<NameAndGroupTables, "names">,
+  { name, revision }: Registration,
+): boolean {
   return names.whereis(name)?.revision === revision;
 }

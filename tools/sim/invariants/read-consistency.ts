@@ -4,23 +4,23 @@ import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/ty
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import { EXTRA_SCOPES } from "../machine/operations.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** Above this size, a group stores its members in a different data structure. */
 const LARGE_GROUP_SIZE = 8;
 
 /** A partition causes many `down` events. Checking after each would cost more than all other invariants together. */
-const DOWNS_PER_CHECK = 4;
+const DOWN_EVENTS_PER_CHECK = 4;
 
 /**
  * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
  * each process exit, after some `down` events, and at the end.
  */
 export class ReadMethodsAgree implements Invariant {
-  readonly #world: World;
-  #downs = 0;
+  readonly #world: SimulatedCluster;
+  #downEventCount = 0;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -28,41 +28,41 @@ export class ReadMethodsAgree implements Invariant {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
-      this.#downs += 1;
-      isDue ||= this.#downs % DOWNS_PER_CHECK === 1;
+      this.#downEventCount += 1;
+      isDue ||= this.#downEventCount % DOWN_EVENTS_PER_CHECK === 1;
       this.#checkEntriesRemoved(effect.event.node.id, node);
     }
     if (isDue) this.#checkReads(node);
   }
 
   atQuiescence(): void {
-    for (const node of this.#world.present) {
+    for (const node of this.#world.presentNodes) {
       let members = this.#checkReads(node);
       const { counters } = node;
-      let groups = node.machine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
+      let groups = node.stateMachine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
       for (const scope of EXTRA_SCOPES.values()) {
-        const extra = node.machine.groups(scope);
+        const extra = node.stateMachine.groups(scope);
         for (const group of extra?.list() ?? []) {
           groups += 1;
           members += extra?.count(group) ?? 0;
         }
       }
       if (counters["tables.groups"] !== groups)
-        this.#failMismatch(node, "the count of groups", counters["tables.groups"], groups);
+        this.#reportMismatch(node, "the count of groups", counters["tables.groups"], groups);
       if (counters["tables.members"] !== members)
-        this.#failMismatch(node, "the count of members", counters["tables.members"], members);
+        this.#reportMismatch(node, "the count of members", counters["tables.members"], members);
     }
   }
 
   /** Cross-checks the node's read methods, and returns the number of group memberships. */
   #checkReads(node: SimNode): number {
-    this.#names(node);
-    const reader = node.machine.groups(DEFAULT_SCOPE);
-    return reader === undefined ? 0 : this.#groups(node, reader);
+    this.#checkNameReads(node);
+    const reader = node.stateMachine.groups(DEFAULT_SCOPE);
+    return reader === undefined ? 0 : this.#checkGroupReads(node, reader);
   }
 
-  #names(node: SimNode): void {
-    const reader = node.machine.names(DEFAULT_SCOPE);
+  #checkNameReads(node: SimNode): void {
+    const reader = node.stateMachine.names(DEFAULT_SCOPE);
     if (reader === undefined) return;
     const perNode = new Map<NodeId, number>();
     const perProcess = new Map<Pid, string[]>();
@@ -74,19 +74,19 @@ export class ReadMethodsAgree implements Invariant {
       if (names === undefined) perProcess.set(pid, [name]);
       else names.push(name);
     }
-    if (reader.count() !== total) this.#failMismatch(node, "names.count()", reader.count(), total);
+    if (reader.count() !== total) this.#reportMismatch(node, "names.count()", reader.count(), total);
     for (const [owner, count] of perNode) {
       const counted = reader.count(owner);
-      if (counted !== count) this.#failMismatch(node, `names.count(${owner})`, counted, count);
+      if (counted !== count) this.#reportMismatch(node, `names.count(${owner})`, counted, count);
     }
     for (const [pid, names] of perProcess) {
       const found = reader.namesOf(pid);
       if (found.length !== names.length || !names.every((name) => found.includes(name)))
-        this.#failMismatch(node, `namesOf(${pid})`, found, names);
+        this.#reportMismatch(node, `namesOf(${pid})`, found, names);
     }
   }
 
-  #groups(node: SimNode, reader: GroupReader): number {
+  #checkGroupReads(node: SimNode, reader: GroupReader): number {
     const perProcess = new Map<Pid, number>();
     let total = 0;
     for (const group of reader.list()) {
@@ -96,21 +96,21 @@ export class ReadMethodsAgree implements Invariant {
       for (const { pid, node: owner, joins } of members) {
         perNode.set(owner, (perNode.get(owner) ?? 0) + 1);
         perProcess.set(pid, (perProcess.get(pid) ?? 0) + 1);
-        if (joins < 1) this.#failMismatch(node, `joins of ${pid} in ${group}`, joins, "1 or more");
-        if (!reader.has(group, pid)) this.#failMismatch(node, `has(${group}, ${pid})`, false, true);
+        if (joins < 1) this.#reportMismatch(node, `joins of ${pid} in ${group}`, joins, "1 or more");
+        if (!reader.has(group, pid)) this.#reportMismatch(node, `has(${group}, ${pid})`, false, true);
       }
-      if (members.length > LARGE_GROUP_SIZE) this.#world.cover("a large group");
-      if (members.length === 0) this.#failMismatch(node, "list()", group, "no group without members");
-      this.#counts(node, reader, group, members.length, perNode);
+      if (members.length > LARGE_GROUP_SIZE) this.#world.recordCoverage("a large group");
+      if (members.length === 0) this.#reportMismatch(node, "list()", group, "no group without members");
+      this.#checkCounts(node, reader, group, members.length, perNode);
     }
     for (const [pid, count] of perProcess) {
       const found = reader.groupsOf(pid);
-      if (found.length !== count) this.#failMismatch(node, `groupsOf(${pid})`, found, `${count} groups`);
+      if (found.length !== count) this.#reportMismatch(node, `groupsOf(${pid})`, found, `${count} groups`);
     }
     return total;
   }
 
-  #counts(
+  #checkCounts(
     node: SimNode,
     reader: GroupReader,
     group: string,
@@ -118,39 +118,41 @@ export class ReadMethodsAgree implements Invariant {
     perNode: ReadonlyMap<NodeId, number>,
   ): void {
     if (reader.count(group) !== total)
-      this.#failMismatch(node, `count(${group})`, reader.count(group), total);
+      this.#reportMismatch(node, `count(${group})`, reader.count(group), total);
     const nodes = reader.nodesOf(group);
-    if (nodes.size !== perNode.size) this.#failMismatch(node, `nodesOf(${group})`, nodes.size, perNode.size);
+    if (nodes.size !== perNode.size)
+      this.#reportMismatch(node, `nodesOf(${group})`, nodes.size, perNode.size);
     for (const [owner, count] of perNode) {
       const counted = reader.count(group, owner);
-      if (nodes.get(owner) !== count) this.#failMismatch(node, `nodesOf(${group})`, nodes.get(owner), count);
-      if (counted !== count) this.#failMismatch(node, `count(${group}, ${owner})`, counted, count);
+      if (nodes.get(owner) !== count)
+        this.#reportMismatch(node, `nodesOf(${group})`, nodes.get(owner), count);
+      if (counted !== count) this.#reportMismatch(node, `count(${group}, ${owner})`, counted, count);
       let pids = 0;
       for (const pid of reader.pidsOn(group, owner)) pids += reader.has(group, pid) ? 1 : 0;
-      if (pids !== count) this.#failMismatch(node, `pidsOn(${group}, ${owner})`, pids, count);
+      if (pids !== count) this.#reportMismatch(node, `pidsOn(${group}, ${owner})`, pids, count);
     }
     const here = reader.localMembers(group).length;
     const expected = perNode.get(node.id) ?? 0;
-    if (here !== expected) this.#failMismatch(node, `localMembers(${group})`, here, expected);
+    if (here !== expected) this.#reportMismatch(node, `localMembers(${group})`, here, expected);
   }
 
   #checkEntriesRemoved(gone: NodeId, node: SimNode): void {
-    if (node.machine.isUp(gone)) return;
-    const groups = node.machine.groups(DEFAULT_SCOPE);
-    const names = node.machine.names(DEFAULT_SCOPE)?.count(gone) ?? 0;
+    if (node.stateMachine.isUp(gone)) return;
+    const groups = node.stateMachine.groups(DEFAULT_SCOPE);
+    const names = node.stateMachine.names(DEFAULT_SCOPE)?.count(gone) ?? 0;
     const group = groups?.list().find((each) => groups.count(each, gone) > 0);
     const left = [
       ...(names === 0 ? [] : [`${names} names`]),
       ...(group === undefined ? [] : [`members of group ${group}`]),
     ];
     if (left.length > 0)
-      this.#world.fail(
+      this.#world.failInvariant(
         "a node that is down has no names or members",
         `${node.id} has declared ${gone} down, but still shows ${left.join(" and ")} there`,
       );
   }
 
-  #failMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
-    this.#world.fail("all read methods agree", `${read} is ${seen} on ${node.id}, not ${expected}`);
+  #reportMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
+    this.#world.failInvariant("all read methods agree", `${read} is ${seen} on ${node.id}, not ${expected}`);
   }
 }

@@ -3,12 +3,12 @@ import type { ClusterMessage } from "../../../src/machine/protocol.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import { ARBITER_TIMEOUT_MS, type World } from "../machine/world.ts";
+import { ARBITER_TIMEOUT_MS, type SimulatedCluster } from "../machine/world.ts";
 
 /** With clock drift, a timeout on the fastest clock expires after this fraction of its nominal time. */
 const FASTEST_CLOCK_FACTOR = 0.9;
 
-type Claim = Extract<ClusterMessage, { kind: "claim" }>;
+type ClaimMessage = Extract<ClusterMessage, { kind: "claim" }>;
 
 /** A claim for a name that was withdrawn from its arbiters. */
 interface WithdrawnClaim {
@@ -20,11 +20,11 @@ interface WithdrawnClaim {
 
 /** A node sends claims only to arbiters that are up, and does not skip an arbiter before its timeout. */
 export class ArbitersGetFullTimeout implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
   /** When each claim was first sent to each arbiter, keyed by claim number and arbiter. */
   readonly #askedAtMs = new Map<SimNode, Map<string, number>>();
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -37,7 +37,8 @@ export class ArbitersGetFullTimeout implements Invariant {
       if (message.kind === "claim") {
         this.#recordClaim(node, to, message.claim);
         // When an arbiter goes down, the claims sent to it restart without waiting for a timeout.
-        if (!effects.some(isDown)) this.#check(node, to, message, withdrawn?.get(message.name));
+        if (!effects.some(isNodeDownEvent))
+          this.#checkArbiterTimeout(node, to, message, withdrawn?.get(message.name));
       } else if (message.kind === "claimReleased" && input.kind === "tick") {
         withdrawn ??= new Map();
         const known = withdrawn.get(message.name);
@@ -56,21 +57,26 @@ export class ArbitersGetFullTimeout implements Invariant {
     if (!sentAt.has(key)) sentAt.set(key, this.#world.nowMs);
   }
 
-  #check(node: SimNode, to: NodeId, { name }: Claim, withdrawn: WithdrawnClaim | undefined): void {
-    if (!node.machine.isUp(to))
-      this.#world.fail("claims go only to arbiters that are up", `${name}: ${to}, by ${node.id}`);
+  #checkArbiterTimeout(
+    node: SimNode,
+    to: NodeId,
+    { name }: ClaimMessage,
+    withdrawn: WithdrawnClaim | undefined,
+  ): void {
+    if (!node.stateMachine.isUp(to))
+      this.#world.failInvariant("claims go only to arbiters that are up", `${name}: ${to}, by ${node.id}`);
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
     if (withdrawn === undefined || withdrawn.arbiters > 1 || withdrawn.from === to) return;
     const waitedMs = this.#world.nowMs - withdrawn.askedAtMs;
     if (waitedMs < ARBITER_TIMEOUT_MS * FASTEST_CLOCK_FACTOR)
-      this.#world.fail(
+      this.#world.failInvariant(
         "no arbiter is skipped before its timeout",
         `${name}: ${withdrawn.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,
       );
   }
 }
 
-function isDown(effect: NodeEffect): boolean {
+function isNodeDownEvent(effect: NodeEffect): boolean {
   return effect.kind === "nodeEvent" && effect.event.kind === "down";
 }
 

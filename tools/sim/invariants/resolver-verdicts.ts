@@ -4,16 +4,16 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Contender } from "../../../src/resolve/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { World } from "../machine/world.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A resolver that can take longer than this may time out. */
 const MIN_RESOLVER_TIMEOUT_MS = 4_000;
 
 /** Clash events report the resolver's verdict. If the resolver failed, the oldest contender keeps the name. */
 export class VerdictsAreApplied implements Invariant {
-  readonly #world: World;
+  readonly #world: SimulatedCluster;
 
-  constructor(world: World) {
+  constructor(world: SimulatedCluster) {
     this.#world = world;
   }
 
@@ -32,10 +32,10 @@ export class VerdictsAreApplied implements Invariant {
       if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
       if (winner !== undefined) allowed.add(winner);
       if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);
-      if (winner === undefined) world.cover("the oldest contender wins after a resolver fails");
+      if (winner === undefined) world.recordCoverage("the oldest contender wins after a resolver fails");
     }
     if (!allowed.has(verdict.keep))
-      world.fail(
+      world.failInvariant(
         "a verdict is applied",
         `${name} on ${node.id}: ${verdict.keep}, not ${[...allowed].join(" or ")}`,
       );

@@ -1,0 +1,49 @@
+import type { Invariant } from "../invariant.ts";
+import type { SimulatedCluster } from "../machine/world.ts";
+
+/**
+ * The time allowed to detect a crash: two probes at the longest interval, the disconnect grace period, and the
+ * announcement.
+ */
+const CRASH_DETECTION_DEADLINE_MS = 3_000;
+
+/** A crash counts as isolated if no other fault occurred for this long before it. */
+const FAULT_FREE_PERIOD_MS = 3_000;
+
+/** The other nodes quickly detect an isolated crash, however many nodes crashed earlier. */
+export class CrashesAreDetected implements Invariant {
+  readonly #world: SimulatedCluster;
+  #failure: string | undefined;
+
+  constructor(world: SimulatedCluster) {
+    this.#world = world;
+    for (const { atMs, kind, ...fault } of world.plan.faults)
+      if (kind === "crash" && "node" in fault)
+        world.clock.after(atMs + CRASH_DETECTION_DEADLINE_MS, () =>
+          this.#checkCrashDetected(fault.node, atMs),
+        );
+  }
+
+  atQuiescence(): void {
+    if (this.#failure !== undefined)
+      this.#world.failInvariant("an isolated crash is detected quickly", this.#failure);
+  }
+
+  #checkCrashDetected(nodeIndex: number, atMs: number): void {
+    const world: SimulatedCluster = this.#world;
+    const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.endedAtMs === atMs);
+    if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_PERIOD_MS) return;
+    const recentFaults = world.disturbances.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_PERIOD_MS);
+    if (recentFaults.length > 1) return;
+    world.recordCoverage("a node crashes with no other fault active");
+    for (const node of world.presentNodes) {
+      if (node.startedAtMs > atMs - FAULT_FREE_PERIOD_MS || !node.stateMachine.isUp(crashed.id)) continue;
+      // Without another node on the same bus server, a crash looks the same as a broken link between servers.
+      const hasWitness = [...world.presentNodes].some(
+        (other) => other.serverId === crashed.serverId && other.startedAtMs <= atMs - FAULT_FREE_PERIOD_MS,
+      );
+      if (!hasWitness) continue;
+      this.#failure ??= `${crashed.id} is up on ${node.id}`;
+    }
+  }
+}

@@ -45,12 +45,13 @@ function writeLine(level: LogLevel, details: object, message: string): void {
 /** Users' code can throw anything, such as a cycle. A value that JSON cannot hold must not cost the line its other fields. */
 function toPrintable(value: unknown): unknown {
   let chars = 0;
-  const replace = (key: string, part: unknown): unknown => {
+  function replace(this: Record<string, unknown>, key: string, part: unknown): unknown {
     if (chars > MAX_FIELD_CHARS) throw new RangeError("too large to print");
-    const json = toJson(part);
+    // Ignore an error's `toJSON`: that of an HTTP client returns the request, with its credentials.
+    const json = toJson(isError(this[key]) ? this[key] : part);
     chars += key.length + (typeof json === "string" ? json.length : 1);
     return json;
-  };
+  }
   try {
     return JSON.parse(JSON.stringify({ value }, replace)).value;
   } catch {

@@ -41,6 +41,7 @@ test.each([
   ["a field of a circular object", { headers: { authorization: "hunter2" }, cycle }],
   ["a field that toJSON leaves out", { password: "hunter2", toJSON: () => cycle }],
   ["a member of a set", { tokens: new Set(["hunter2"]) }],
+  ["the result of an error's toJSON", Object.assign(new Error(), { toJSON: () => ({ token: "hunter2" }) })],
   [
     "a field of an error with an unreadable cause",
     Object.defineProperty(Object.assign(new Error(), { password: "hunter2" }), "cause", { get: fail }),

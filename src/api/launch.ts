@@ -163,7 +163,7 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
     host: hostname(),
     bus: embedded?.bus ?? bus,
   };
-  return new Failures(realClock, logger).follow(() => launch({ ...settings, leases }, environment));
+  return new Failures(realClock, logger).follow(options, () => launch({ ...settings, leases }, environment));
 }
 
 function secretWarning(environment: EnvVariables, { secrets }: NodeSettings): string | undefined {

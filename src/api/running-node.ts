@@ -278,7 +278,7 @@ export class RunningNode implements ClusterNode {
       // The reply type is a contract between caller and callee, and is not checked.
       return (await answer) as T;
     } catch (error) {
-      if (!isOwn) failures.explain(error, site, nameOfCallee(to, message), span ?? spanOf(answer));
+      if (!isOwn) failures.explain(error, site, checked, nameOfCallee(to, message), span ?? spanOf(answer));
       counts?.failed(error);
       span?.fail(error, callerCodeOf(error));
       throw error;

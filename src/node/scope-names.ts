@@ -92,7 +92,7 @@ export class ScopeNames implements Names {
         if (answer.kind !== "conflict") return expectRegistration(answer);
         current = answer.registration;
       } catch (error) {
-        throw failures.explain(error, site);
+        throw failures.explain(error, site, wait);
       }
     }
     throw failures.explain(new NoSuchNameError(name, noPeersHint(this.#core)), site);

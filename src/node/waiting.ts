@@ -20,8 +20,9 @@ export function runWaiting<A, T = A>(
   begin: (wait: WaitOptions) => A | Promise<A>,
   finish?: (answer: A, site?: CallSite) => T,
 ): Promise<T> {
-  return core.failures.follow(() => {
+  const checkAndBegin = () => {
     core.checkOpen();
     return begin(toWaitOptions(method, checkOptions(options, method), defaultMs, subject));
-  }, finish);
+  };
+  return core.failures.follow(options, checkAndBegin, finish);
 }

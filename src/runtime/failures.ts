@@ -16,6 +16,8 @@ export interface CallSite {
   readonly stack?: string;
 }
 
+type Abortable = { readonly signal?: AbortSignal | undefined } | undefined;
+
 /**
  * Makes the error of a failed request lead to its caller. The error is created when a reply or a timer arrives, so its own stack has
  * only Rollcall's frames.
@@ -50,9 +52,10 @@ export class Failures {
    *
    * @param call what was called, such as `"billing"` or `list("home").add()`. The message then names it, and the failure is logged
    */
-  explain(error: unknown, site: CallSite | undefined, call?: string, trace?: TracePosition): unknown {
-    // Anything else is the reason of the caller's own signal, as a lost lease is.
-    if (!(error instanceof RollcallError) || error.code === "LEASE_LOST") return error;
+  explain(error: unknown, site?: CallSite, wait?: Abortable, call?: string, trace?: TracePosition): unknown {
+    // An abort reason, such as a lost lease, belongs to the signal's owner. It may be shared or frozen.
+    const reason: unknown = wait?.signal?.reason;
+    if (!(error instanceof RollcallError) || error === reason || error.code === "LEASE_LOST") return error;
     if (!this.#explained.has(error)) {
       this.#explained.add(error);
       if (call !== undefined && !UNNAMED_CODES.has(error.code)) error.message = withName(error, call);
@@ -70,6 +73,7 @@ export class Failures {
    * @param finish turns the answer into the method's result, which saves a promise on a hot path
    */
   async follow<A, T = A>(
+    wait: Abortable,
     begin: () => A | Promise<A>,
     finish?: (answer: A, site?: CallSite) => T,
   ): Promise<T> {
@@ -79,17 +83,19 @@ export class Failures {
       const answer = (isThenable(begun) ? await begun : begun) as A;
       return finish === undefined ? (answer as unknown as T) : finish(answer, site);
     } catch (error) {
-      throw this.explain(error, site);
+      throw this.explain(error, site, wait);
     }
   }
 }
 
 export function setStack(error: Error, site: CallSite): void {
-  error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^.*/, "")}`;
+  // Drop the site's heading. A custom `Error.prepareStackTrace` may put the frames on the same line.
+  error.stack = `${error.name}: ${error.message}${String(site.stack).replace(/^(.*(?=\n)|Error)/, "")}`;
 }
 
 function captureAbove(top: () => unknown): CallSite {
-  const site = {};
+  // A custom `Error.prepareStackTrace` expects an error, with a name and a message.
+  const site: CallSite = Object.create(Error.prototype);
   Error.captureStackTrace(site, top);
   return site;
 }

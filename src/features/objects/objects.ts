@@ -150,7 +150,7 @@ export class Objects {
         answer = this.call(settings, encodedArgs, shard, waits?.chain);
         return await answer;
       } catch (error) {
-        throw this.#cluster.failures.explain(error, site, nameOfCall(settings), spanOf(answer));
+        throw this.#cluster.failures.explain(error, site, settings, nameOfCall(settings), spanOf(answer));
       } finally {
         waits?.end();
       }

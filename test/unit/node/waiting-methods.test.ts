@@ -1,11 +1,12 @@
 import { getEventListeners } from "node:events";
-import { describe, expect, test } from "vitest";
+import { describe, expect, onTestFinished, test } from "vitest";
 import {
   type ClusterNode,
   createPresence,
   createPubSub,
   defineObject,
   type NodeOptions,
+  TimeoutError,
   type WaitingOptions,
 } from "../../../src/index.ts";
 import { SeededRandom } from "../../../src/kernel/random.ts";
@@ -179,4 +180,38 @@ test("drain on a stopped node rejects with its caller's stack", async () => {
   await shells.until(node.stop());
   const usersFunction = () => node.drain();
   await expect(usersFunction()).rejects.toMatchObject({ stack: expect.stringContaining("usersFunction") });
+});
+
+test.each(Object.entries(METHODS))(
+  "%s rejects with an abort reason that is a frozen Rollcall error",
+  async (_method, begin) => {
+    const { node, resume, shells } = await startStalled();
+    const controller = new AbortController();
+    const reason = Object.freeze(new TimeoutError("The request", 5));
+    const outcomeOf = () => begin(node, { signal: controller.signal }).catch((thrown) => thrown);
+    const pending = outcomeOf();
+    await shells.run(20);
+    controller.abort(reason);
+    const outcomes = await shells.until(Promise.all([pending, outcomeOf()]), 1_000);
+    resume();
+    for (const outcome of outcomes) expect(outcome).toBe(reason);
+  },
+);
+
+test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
+  ["reads the message", (error, frames) => [error.message.trim(), ...frames].join("\n")],
+  ["writes one line", (error, frames) => [error, ...frames].join(" < ")],
+  ["returns the frames", (_error, frames) => frames],
+])("a timeout has its caller's stack if Error.prepareStackTrace %s", async (_what, prepare) => {
+  const shells = new Shells("formatter");
+  const node = await shells.start("a");
+  const original = Error.prepareStackTrace;
+  onTestFinished(() => {
+    Error.prepareStackTrace = original;
+  });
+  Error.prepareStackTrace = prepare;
+  const usersFunction = () => node.names.waitFor("free", { timeoutMs: 50 });
+  const error = await shells.until(usersFunction().catch((thrown) => thrown));
+  expect(error.code).toBe("TIMEOUT");
+  expect(String(error.stack)).toContain("usersFunction");
 });

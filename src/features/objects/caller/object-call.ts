@@ -219,7 +219,7 @@ export class ObjectCall implements RoutedCall {
       this.#wait();
       return true;
     }
-    this.fail(this.#withCallName(error), outcomeOf(error));
+    this.fail(error === this.signal?.reason ? error : this.#withCallName(error), outcomeOf(error));
     return false;
   }
 
@@ -254,7 +254,7 @@ export class ObjectCall implements RoutedCall {
     // A host that refuses the call does not know about earlier attempts, which may have run.
     const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
     const value = isUnknown ? "unknown" : outcome;
-    if (error instanceof RollcallError) Object.defineProperty(error, "outcome", { value, enumerable: true });
+    if (error instanceof RollcallError) Reflect.defineProperty(error, "outcome", { value, enumerable: true });
     this.#cluster.outgoing.failed(error);
     this.#reject(error);
   }

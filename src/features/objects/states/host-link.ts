@@ -94,7 +94,7 @@ export class HostLink {
       try {
         if (pid !== undefined) reply = await this.#exchange(bytes, (message) => call(pid, message));
       } catch (error) {
-        if (error instanceof TimeoutError) {
+        if (error instanceof TimeoutError && error !== signal?.reason) {
           blockedBy = error.blockedBy;
           break;
         }

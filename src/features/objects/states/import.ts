@@ -105,7 +105,7 @@ async function saveAll(spool: Spool, total: number, job: ImportJob): Promise<Sta
   }
   if (failure === undefined) return counts;
   const { error, line } = failure;
-  if (error instanceof RollcallError)
+  if (error instanceof RollcallError && error !== job.signal?.reason)
     error.message += ` The import stopped at line ${line}, after ${done} of ${total} states. It is safe to repeat.`;
   throw error;
 }

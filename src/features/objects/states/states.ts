@@ -62,7 +62,7 @@ export class TypeStates implements States {
   }
 
   list(options?: StateListOptions): Promise<KeyPage> {
-    return this.#cluster.failures.follow(() => {
+    return this.#cluster.failures.follow(options, () => {
       const limits = limitsOf("list", options);
       const { after, limit = PAGE_KEYS.byDefault, prefix } = options ?? {};
       checkWholeNumber("limit", limit, PAGE_KEYS.max);
@@ -76,7 +76,7 @@ export class TypeStates implements States {
       const limits = limitsOf("get", options);
       return this.#read(checkKey(key), this.#link.describe(false).isStored, limits);
     };
-    return this.#cluster.failures.follow(begin, (record) => record && savedStateOf(key, record));
+    return this.#cluster.failures.follow(options, begin, (record) => record && savedStateOf(key, record));
   }
 
   delete(key: Key, options?: WaitingOptions): Promise<boolean> {
@@ -86,7 +86,7 @@ export class TypeStates implements States {
       this.#link.describe(false);
       return this.#change(key, undefined, true, limits);
     };
-    return this.#cluster.failures.follow(begin, (result) => result === "changed");
+    return this.#cluster.failures.follow(options, begin, (result) => result === "changed");
   }
 
   async *export(options?: StateExportOptions): AsyncGenerator<string, void, undefined> {
@@ -108,12 +108,12 @@ export class TypeStates implements States {
       const record = await this.#read(checkKey(options.key), isStored, limits);
       if (record !== undefined) yield await format(options.key, record);
     } catch (error) {
-      throw this.#cluster.failures.explain(error, site);
+      throw this.#cluster.failures.explain(error, site, limits);
     }
   }
 
   import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {
-    return this.#cluster.failures.follow(() => this.#import(lines, options));
+    return this.#cluster.failures.follow(options, () => this.#import(lines, options));
   }
 
   async #import(lines: StateLines, options?: StateImportOptions): Promise<StateImportResult> {

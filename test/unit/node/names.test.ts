@@ -85,6 +85,18 @@ describe("names", () => {
     expect(b.stats().pendingRequests).toBe(0);
   });
 
+  test("retries do not extend the timeout of a register call that waits for a taken name", async () => {
+    const shells = new Shells("one timeout for all retries");
+    const a = await shells.start("a");
+    await shells.until(a.names.register("svc", a.spawn()));
+    // Not a multiple of the retry interval, so the timeout ends between two retries.
+    const timeoutMs = 12_345;
+    const startMs = shells.clock.now().monotonicMs;
+    const waiting = a.names.register("svc", a.spawn(), { wait: true, timeoutMs });
+    await expect(shells.until(waiting)).rejects.toMatchObject({ code: "TIMEOUT" });
+    expect(shells.clock.now().monotonicMs - startMs).toBeCloseTo(timeoutMs, -1);
+  });
+
   test("the error for a missing name mentions when the node has no peers", async () => {
     const shells = new Shells("alone");
     const a = await shells.start("a");

@@ -36,3 +36,16 @@ test("a call without the newer optional fields is encoded as in earlier versions
   const encoded = userMessages.encode({ ...call, span: undefined, isImpatient: false });
   expect(Buffer.from(encoded).toString("hex")).toBe("995b010203c401c0c0c0c0c0");
 });
+
+// Nodes of different versions share a cluster during an upgrade, so these codes must never change.
+test.each([
+  [0, "noSuchProcess"],
+  [1, "mailboxFull"],
+  [2, "threw"],
+  [3, "notHolder"],
+  [4, "circle"],
+])("the wire code %i of a failed call is decoded as the cause %s", (code, cause) => {
+  // A MessagePack array of the message type, the call number, the cause and three unset fields.
+  const encoded = Uint8Array.of(0x96, 93, 2, code, 0xc0, 0xc0, 0xc0);
+  expect(userMessages.decodeAll(encoded)).toMatchObject([{ kind: "failure", call: 2, cause }]);
+});

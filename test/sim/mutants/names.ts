@@ -128,7 +128,7 @@ export const NAMES: readonly Mutant[] = [
       },
     ],
     detectedBy: ["no work is left unfinished", "every request is answered"],
-    seeds: 820,
+    seeds: 12_000,
   },
   {
     name: "a joining node counts as an active arbiter too early",

@@ -87,6 +87,8 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
   },
   {
     name: "the reply rate limit never resets",
+    // A peer rarely needs as many replies in one run as the real limit allows.
+    setupEdits: [{ file: "src/replication/limits.ts", find: "REPLIES_PER_RETRY = 8;", replace: "REPLIES_PER_RETRY = 1;" }],
     edits: [
       {
         file: "src/replication/reply-rate-limiter.ts",
@@ -101,7 +103,7 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
       "every node joins",
       "every request is answered",
     ],
-    seeds: 16000,
+    seeds: 60,
   },
   {
     name: "exit notifications sent before the last full watch list stay counted forever",

@@ -68,7 +68,7 @@ export type {
   Subscription,
   TypedPubSubOptions,
 } from "./features/pubsub/types.ts";
-export type { Role, Running, Singleton, SingletonOptions } from "./features/singleton/types.ts";
+export type { Role, Running, Singleton, SingletonOptions, Started } from "./features/singleton/types.ts";
 export type { NameEvent, Notice, UnregisterReason } from "./global/types.ts";
 export type { GroupEvent, Member } from "./groups/types.ts";
 export type { Outcome } from "./kernel/errors.ts";
@@ -159,8 +159,10 @@ export {
   randomNotify,
 } from "./resolve/resolvers.ts";
 export type { Clash, Contender, Registration, Resolver, Verdict } from "./resolve/types.ts";
+export type { MessageCounts } from "./runtime/counts.ts";
 export type { CallStats, Histogram } from "./runtime/metrics.ts";
 export type {
+  AnyHandler,
   Handler,
   HandlerContext,
   PidLike,

@@ -279,6 +279,18 @@ export const whole = (node: Parameters<typeof createPubSub>[0]): ClusterNode => 
     expect(stdout).toBe("");
   });
 
+  test("a library can emit declarations for values whose types come from a node", async () => {
+    const source = `import type { ClusterNode } from "rollcall";
+export const parts = (node: ClusterNode) => ({ ...node.stats(), spawn: node.spawn, singleton: node.singleton });
+`;
+    await writeFile(join(program, "emits.mts"), source);
+    const words = "--noEmit --declaration --strict --skipLibCheck --types node --module nodenext emits.mts";
+    const { stdout } = await run(join(BIN, "tsc"), words.split(" "), { cwd: program }).catch(
+      (error) => error,
+    );
+    expect(stdout).toBe("");
+  });
+
   test("the package manifest passes publint and Are the Types Wrong", async () => {
     const own = join(program, "node_modules", "rollcall");
     const { stdout } = await run(join(BIN, "publint"), ["run", own, "--pack", "false", "--strict"]);

@@ -88,7 +88,13 @@ export const SMALL_MISTAKES: readonly Mutant[] = [
   {
     name: "the reply rate limit never resets",
     // A peer rarely needs as many replies in one run as the real limit allows.
-    setupEdits: [{ file: "src/replication/limits.ts", find: "REPLIES_PER_RETRY = 8;", replace: "REPLIES_PER_RETRY = 1;" }],
+    setupEdits: [
+      {
+        file: "src/replication/limits.ts",
+        find: "REPLIES_PER_RETRY = 8;",
+        replace: "REPLIES_PER_RETRY = 1;",
+      },
+    ],
     edits: [
       {
         file: "src/replication/reply-rate-limiter.ts",

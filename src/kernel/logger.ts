@@ -15,6 +15,7 @@ type LogLevel = keyof Logger;
 
 const ignore = (): void => undefined;
 const MAX_CAUSES = 4;
+const STACK_FRAME = /\n {4}at .*(:\d+:\d+|<anonymous>)\)?$/gm;
 /** JSON repeats the shared parts of a value, so a small value can take minutes to print. */
 const MAX_FIELD_CHARS = 100_000;
 /** Under Jest, the errors of Node.js itself belong to another realm, where `instanceof` fails. */
@@ -36,8 +37,7 @@ export const warningsToStderr: Logger = {
 
 function writeLine(level: LogLevel, details: object, message: string): void {
   const fields = Object.entries({ level, library: "rollcall", message, ...details });
-  const printable = Object.fromEntries(fields.map(([key, value]) => [key, toPrintable(value)]));
-  const line = `${JSON.stringify(printable)}\n`;
+  const line = `${JSON.stringify(Object.fromEntries(fields.map(([key, value]) => [key, toPrintable(value)])))}\n`;
   // A failed write, as to a closed pipe, also emits an `error` event, which would end the OS process if it had no listener.
   process.stderr.write(line, (error) => error && process.stderr.off("error", ignore).once("error", ignore));
 }
@@ -66,13 +66,17 @@ function toJson(value: unknown): unknown {
   return value instanceof Map ? [...value] : value;
 }
 
-/** Leaves out the messages. An error is often wrapped because its message repeats the input, as that of `JSON.parse` does. */
-function causesOf({ cause }: Error, depth: number): string {
-  if (depth === 0 || !isError(cause)) return "";
-  const title = "code" in cause ? `${cause.name} ${String(cause.code)}` : cause.name;
-  const stack = String(cause.stack).replace(cause.message, "");
-  const frames = stack.match(/\n {4}at .*/g) ?? [];
-  return `\nCaused by: ${title}${frames.join("")}${causesOf(cause, depth - 1)}`;
+/** Leaves out messages, also a replaced one that is still in the stack. An error is often wrapped because its message repeats input. */
+function causesOf(error: Error, depth: number): string {
+  try {
+    const { cause } = error;
+    if (depth === 0 || !isError(cause)) return "";
+    const code = "code" in cause && /string|number/.test(typeof cause.code) ? ` ${cause.code}` : "";
+    const frames = String(cause.stack).replace(cause.message, "").match(STACK_FRAME) ?? [];
+    return `\nCaused by: ${cause.name}${code}${frames.join("")}${causesOf(cause, depth - 1)}`;
+  } catch {
+    return "";
+  }
 }
 
 /** Wraps a user's logger so that it never throws, because it is called from places that cannot handle an error. */

@@ -10,6 +10,11 @@ cycle["self"] = cycle;
 const ownCause = new Error("the clue");
 ownCause.cause = ownCause;
 
+const redacted = new Error("invalid input\n    at line 3: password=hunter2");
+// V8 may format the stack only when it is first read.
+void redacted.stack;
+redacted.message = "(hidden)";
+
 function fail(): never {
   throw new Error("unreadable");
 }
@@ -48,6 +53,11 @@ test.each([
   ],
   ["the message of a cause", new Error("bad token", { cause: new SyntaxError("cannot parse hunter2") })],
   ["a cause's message that looks like a stack", new Error("", { cause: new Error("in:\n    at hunter2") })],
+  ["the original message of a redacted cause", new Error("", { cause: redacted })],
+  [
+    "a cause's code that is a list",
+    new Error("", { cause: Object.assign(new Error(), { code: ["hunter2"] }) }),
+  ],
 ])("the default logger does not print a secret in %s", (_what, error) => {
   const line = lineOf(error);
   expect(line).toContain("a/1");
@@ -59,6 +69,15 @@ test("the default logger prints the class and the stack frames of a cause", () =
   const { error } = JSON.parse(lineOf(new Error("bad token", { cause: parseToken() })));
   expect(error).toMatch(/\nCaused by: SyntaxError\n {4}at parseToken /);
 });
+
+test.each(["cause", "code", "message"])(
+  "the default logger prints an error's stack if reading the %s of its cause throws",
+  (field) => {
+    const cause = Object.defineProperty(new Error(), field, { get: fail });
+    const error = new Error("bad token", { cause });
+    expect(JSON.parse(lineOf(error)).error).toContain(error.stack);
+  },
+);
 
 test("the default logger stops expanding an object whose shared parts make its JSON huge", () => {
   let error = {};

@@ -5,6 +5,7 @@ import {
   createPresence,
   createPubSub,
   defineObject,
+  LimitExceededError,
   type NodeOptions,
   TimeoutError,
   type WaitingOptions,
@@ -214,4 +215,19 @@ test.each<[string, (error: Error, frames: NodeJS.CallSite[]) => unknown]>([
   const error = await shells.until(usersFunction().catch((thrown) => thrown));
   expect(error.code).toBe("TIMEOUT");
   expect(String(error.stack)).toContain("usersFunction");
+});
+
+test("an object call that is aborted while it runs has an unknown outcome, whatever the abort reason", async () => {
+  const shells = new Shells("aborted");
+  const node = await shells.start("a");
+  const controller = new AbortController();
+  const reason = new LimitExceededError("requests", 1, "The server is full");
+  const add = async () => {
+    controller.abort(reason);
+  };
+  const Aborting = defineObject("aborting", { state: () => 0, calls: { add } });
+  (await shells.start("b")).host(Aborting);
+  const call = node.object(Aborting, "ann", { signal: controller.signal }).add();
+  expect(await shells.until(call.catch((thrown) => thrown))).toBe(reason);
+  expect(reason).toHaveProperty("outcome", "unknown");
 });

@@ -219,7 +219,8 @@ export class ObjectCall implements RoutedCall {
       this.#wait();
       return true;
     }
-    this.fail(error === this.signal?.reason ? error : this.#withCallName(error), outcomeOf(error));
+    const isAborted = error === this.signal?.reason;
+    this.fail(isAborted ? error : this.#withCallName(error), isAborted ? "unknown" : outcomeOf(error));
     return false;
   }
 

@@ -30,8 +30,13 @@ export class ExtraWatcherChecker {
       this.#permanentWatchers.push({ program, views });
       return;
     }
-    const end = (): void => {
+    const end = (isRepeat = false): void => {
       if (member.state !== "running") return;
+      // Frames that a pause held back may arrive in this same turn. Their events are then queued, and not read yet.
+      if (paceMs === 0 && !isRepeat && views.differenceFromTables(program) !== undefined) {
+        member.clock.after(1, () => member.clock.endOfTurn(() => end(true)));
+        return;
+      }
       if (paceMs === 0) views.compareWithTables(program);
       // Close one watch directly first. The signal must still abort the others.
       if (by === "signal") views.end(1);
@@ -40,7 +45,7 @@ export class ExtraWatcherChecker {
       this.#record.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
-    member.clock.after(forMs, () => member.clock.endOfTurn(end));
+    member.clock.after(forMs, () => member.clock.endOfTurn(() => end()));
   }
 
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */

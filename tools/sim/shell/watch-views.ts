@@ -97,7 +97,23 @@ export class WatchViews {
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
-  compareWithTables({ node, presence }: WatchTargets): void {
+  compareWithTables(targets: WatchTargets): void {
+    const difference = this.differenceFromTables(targets);
+    if (difference !== undefined) this.#record.fail("watch events add up to the node's tables", difference);
+  }
+
+  /** Describes the first difference between the state rebuilt from watch events and the node's tables. */
+  differenceFromTables({ node, presence }: WatchTargets): string | undefined {
+    let first: string | undefined;
+    const compare = (
+      what: string,
+      actual: ReadonlyMap<string, string>,
+      seen: ReadonlyMap<string, string>,
+    ) => {
+      const found = firstDifference(actual, seen);
+      first ??=
+        found && `${what} on ${this.#member.name}: ${found.key} is ${found.left}, watched as ${found.right}`;
+    };
     const only = this.#filter;
     const names = new Map(
       [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(toNameEntry),
@@ -109,10 +125,10 @@ export class WatchViews {
         .flatMap((group) => node.groups.members(group).map((member) => toGroupEntry(group, member))),
     );
     const nodes = new Map(node.nodes().map(toNodeEntry));
-    this.#checkEqual("names", names, this.names);
-    this.#checkEqual("groups", groups, this.groups);
+    compare("names", names, this.names);
+    compare("groups", groups, this.groups);
     const presences = new Map(PUBSUB_TOPICS.flatMap((topic) => presencesFromGroupMembers(node, topic)));
-    this.#checkEqual("presences", presences, this.presences);
+    compare("presences", presences, this.presences);
     // `list()` and `watch()` share one table, so compare each with the underlying group members.
     for (const topic of PUBSUB_TOPICS) {
       const listed = presence.list(topic);
@@ -120,24 +136,11 @@ export class WatchViews {
         (key) => [key, { metas: presence.getByKey(topic, key) }] as const,
       );
       const actual = new Map(presencesFromGroupMembers(node, topic));
-      this.#checkEqual("presences, listed", actual, new Map(toPresenceEntries(topic, listed)));
-      this.#checkEqual(
-        "presences by key",
-        actual,
-        new Map(toPresenceEntries(topic, Object.fromEntries(byKey))),
-      );
+      compare("presences, listed", actual, new Map(toPresenceEntries(topic, listed)));
+      compare("presences by key", actual, new Map(toPresenceEntries(topic, Object.fromEntries(byKey))));
     }
-    this.#checkEqual("nodes", nodes, this.nodes);
-  }
-
-  #checkEqual(what: string, actual: ReadonlyMap<string, string>, seen: ReadonlyMap<string, string>): void {
-    const differing = firstDifference(actual, seen);
-    if (differing === undefined) return;
-    const { key, left, right } = differing;
-    this.#record.fail(
-      "watch events add up to the node's tables",
-      `${what} on ${this.#member.name}: ${key} is ${left}, watched as ${right}`,
-    );
+    compare("nodes", nodes, this.nodes);
+    return first;
   }
 
   #readEvents<E extends NameEvent | GroupEvent | NodeEvent | PresenceEvent>(

@@ -24,12 +24,12 @@ const CALL_RETRY_TIMEOUT_MS = 200;
 
 export async function killOneNode(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
+  printer.printSection("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
   await demo.node(OSLO_NODE).request("monitor", { name: "billing" });
-  printer.info('oslo monitors the process behind "billing"');
+  printer.printInfo('oslo monitors the process behind "billing"');
   const killedAtMs = demo.now();
   await demo.node(LIMA_NODE).kill();
-  printer.fault(`kill -9 ${demo.node(LIMA_NODE).osPid}`);
+  printer.printFault(`kill -9 ${demo.node(LIMA_NODE).osPid}`);
   await demo.verify(
     "the four other nodes noticed, and each removed lima's names and members",
     STEP_TIMEOUT_MS,
@@ -40,7 +40,7 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
-        printer.event(
+        printer.printEvent(
           atMs,
           `${nodeName}: lima is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,
         );
@@ -60,7 +60,10 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
         .eventsOfKind("registered", killedAtMs)
         .filter(({ event }) => event.name === "billing");
       for (const { nodeName, atMs } of moved)
-        printer.event(atMs, `${nodeName}: "billing" is on delhi, ${formatElapsed(killedAtMs, atMs, "kill")}`);
+        printer.printEvent(
+          atMs,
+          `${nodeName}: "billing" is on delhi, ${formatElapsed(killedAtMs, atMs, "kill")}`,
+        );
     },
   );
   await callService(demo, OSLO_NODE, "billing", DELHI_NODE);
@@ -84,16 +87,16 @@ function checkCleanupEvents(demo: DemoCluster, sinceMs: number): string[] {
 
 export async function killBusHost(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("oslo is killed too. It hosted the bus, so another node takes over.");
+  printer.printSection("oslo is killed too. It hosted the bus, so another node takes over.");
   const killedAtMs = demo.now();
   await demo.node(OSLO_NODE).kill();
-  printer.fault(`kill -9 ${demo.node(OSLO_NODE).osPid}`);
+  printer.printFault(`kill -9 ${demo.node(OSLO_NODE).osPid}`);
   await callUntilAnswered(demo, PERTH_NODE, "billing");
-  printer.info(
+  printer.printInfo(
     `perth calls "billing", over the new bus: answered ${formatElapsed(killedAtMs, demo.now(), "kill")}`,
   );
   await demo.node(DELHI_NODE).request("serve", { name: "audit" });
-  printer.info('delhi registers "audit"');
+  printer.printInfo('delhi registers "audit"');
   await demo.verify(
     "the three other nodes lost only oslo, and continue",
     FAILURE_DETECTION_TIMEOUT_MS,
@@ -109,7 +112,7 @@ export async function killBusHost(demo: DemoCluster): Promise<void> {
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
-        printer.event(
+        printer.printEvent(
           atMs,
           `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(killedAtMs, atMs, "kill")}`,
         );

@@ -74,11 +74,11 @@ export class DemoCluster {
       const unmet = findUnmet(await this.#fetchViews());
       if (unmet.length === 0) {
         printEvidence();
-        this.printer.passed(claim);
+        this.printer.printPassedCheck(claim);
         return;
       }
       if (this.#clock.now().monotonicMs > deadlineMs) {
-        this.printer.failed(claim, unmet);
+        this.printer.printFailedCheck(claim, unmet);
         throw new DemoStepError(claim);
       }
       await this.pause(POLL_INTERVAL_MS);
@@ -100,7 +100,7 @@ export class DemoCluster {
   /** Prints the nodes' latest warnings and errors, which may explain why a step failed. */
   printNodeLogs(): void {
     for (const { name, stderr } of this.#nodeProcesses.values()) {
-      for (const line of stderr) this.printer.plain(`  ${name}: ${line}`);
+      for (const line of stderr) this.printer.printPlainText(`  ${name}: ${line}`);
     }
   }
 

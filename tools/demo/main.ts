@@ -31,7 +31,7 @@ async function main(): Promise<number> {
   const bus = natsUrl === undefined ? { port: await findFreePort() } : { servers: natsUrl.split(",") };
   // A unique cluster name and port keep the demo apart from other demos and from the user's own clusters.
   const cluster = `demo-${process.pid}-${realClock.now().wallMs.toString(36)}`;
-  printer.title(
+  printer.printTitle(
     "Rollcall: names, groups and failure detection for a cluster of Node.js processes",
     `Over ${natsUrl === undefined ? "the embedded bus" : "NATS"}. Times are seconds since the start.`,
   );
@@ -41,11 +41,11 @@ async function main(): Promise<number> {
       interrupted,
     ]);
     if (ended === "interrupted") return exitCodeOfSignal("SIGINT");
-    printer.plain(`\nDone. All ${printer.passedChecks} claims were checked.`);
+    printer.printPlainText(`\nDone. All ${printer.passedChecks} claims were checked.`);
     if (mode === "stay") await keepClusterRunning(demo, interrupted);
     return 0;
   } catch (error) {
-    if (!(error instanceof DemoStepError)) printer.error(String(error));
+    if (!(error instanceof DemoStepError)) printer.printError(String(error));
     demo.printNodeLogs();
     return 1;
   } finally {
@@ -85,15 +85,15 @@ function waitForInterrupt(): Promise<"interrupted"> {
 /** Keeps the nodes running so that the user can experiment, and prints the events that they observe. */
 async function keepClusterRunning(demo: DemoCluster, interrupted: Promise<unknown>): Promise<void> {
   const { printer } = demo;
-  printer.plain(
+  printer.printPlainText(
     "\nThe nodes keep running. Try this in another terminal, and see here what the other nodes notice:",
   );
-  for (const { name, osPid } of demo.alive) printer.plain(`  kill -9 ${osPid}     # ${name}`);
-  printer.plain("Press Ctrl-C to stop.\n");
+  for (const { name, osPid } of demo.alive) printer.printPlainText(`  kill -9 ${osPid}     # ${name}`);
+  printer.printPlainText("Press Ctrl-C to stop.\n");
   for (const child of demo.alive) {
     child.onEvent = ({ atMs, event }) => {
       const { kind, ...details } = event;
-      printer.event(atMs, `${child.name} saw ${kind} ${Object.values(details).join(", ")}`);
+      printer.printEvent(atMs, `${child.name} saw ${kind} ${Object.values(details).join(", ")}`);
     };
   }
   await Promise.race([interrupted, demo.allExited()]);

@@ -80,50 +80,53 @@ function parseServiceMeta(meta: unknown): ServiceMeta {
 
 class DemoNode {
   readonly handlers: CommandHandlers = {
-    serve: ({ name }) => this.#serve(name),
+    serve: ({ name }) => this.#startService(name),
     standBy: ({ name }) => {
       void this.#standBy(name);
       return true;
     },
     join: ({ group }) => this.#joinGroup(group),
-    call: ({ name, timeoutMs }) => this.#node.call<ServiceReply>({ name }, "order", { timeoutMs }),
-    publish: ({ group, message }) => this.#node.groups.publish(group, message),
+    call: ({ name, timeoutMs }) => this.#clusterNode.call<ServiceReply>({ name }, "order", { timeoutMs }),
+    publish: ({ group, message }) => this.#clusterNode.groups.publish(group, message),
     monitor: ({ name }) => {
-      const { down } = this.#node.monitor({ name });
+      const { down } = this.#clusterNode.monitor({ name });
       void down.then(({ reason }) =>
         reportEvent({ kind: "monitorFired", name, reason: formatReason(reason) }),
       );
       return true;
     },
     blockNodes: ({ nodes }) => {
-      this.#bus.blockNodes(nodes);
+      this.#partitionableBus.blockNodes(nodes);
       return true;
     },
     getView: () => this.#currentView(),
     stop: async (): Promise<true> => {
-      await this.#node.stop();
+      await this.#clusterNode.stop();
       return true;
     },
   };
 
-  readonly #node: ClusterNode;
-  readonly #bus: PartitionableBus;
+  readonly #clusterNode: ClusterNode;
+  readonly #partitionableBus: PartitionableBus;
 
   constructor(node: ClusterNode, bus: PartitionableBus) {
-    this.#node = node;
-    this.#bus = bus;
+    this.#clusterNode = node;
+    this.#partitionableBus = bus;
     void this.#watchNodes();
     void this.#watchNames();
     void this.#watchGroups();
   }
 
-  async #serve(name: string): Promise<string> {
-    const { names } = this.#node;
-    const service = this.#node.spawn(async () => {
+  async #startService(name: string): Promise<string> {
+    const { names } = this.#clusterNode;
+    const service = this.#clusterNode.spawn(async () => {
       const { meta } = await names.update(name, (before) => ({
         orders: parseServiceMeta(before).orders + 1,
       }));
-      return { nodeName: this.#node.name, orders: parseServiceMeta(meta).orders } satisfies ServiceReply;
+      return {
+        nodeName: this.#clusterNode.name,
+        orders: parseServiceMeta(meta).orders,
+      } satisfies ServiceReply;
     });
     void service.exited.then((reason) => {
       const winner =
@@ -140,10 +143,10 @@ class DemoNode {
   }
 
   async #standBy(name: string): Promise<void> {
-    for await (const event of this.#node.names.watch(name)) {
+    for await (const event of this.#clusterNode.names.watch(name)) {
       // After a takeover or a lost name conflict, another process already holds the name.
-      if (event.kind !== "unregistered" || this.#node.names.whereis(name) !== undefined) continue;
-      await this.#serve(name).catch((error: unknown) => {
+      if (event.kind !== "unregistered" || this.#clusterNode.names.whereis(name) !== undefined) continue;
+      await this.#startService(name).catch((error: unknown) => {
         // If another node registered the name first, keep waiting, as after any other failure.
         if (!(error instanceof NameTakenError))
           reportEvent({ kind: "log", level: "warn", text: `standing by: ${error}` });
@@ -152,17 +155,17 @@ class DemoNode {
   }
 
   #joinGroup(group: string): string {
-    const member = this.#node.spawn((message) =>
+    const member = this.#clusterNode.spawn((message) =>
       reportEvent({ kind: "received", pid: member.pid, message: String(message) }),
     );
-    this.#node.groups.join(group, member);
+    this.#clusterNode.groups.join(group, member);
     return member.pid;
   }
 
   #currentView(): ClusterView {
-    const { names, groups } = this.#node;
+    const { names, groups } = this.#clusterNode;
     return {
-      nodes: Object.fromEntries(this.#node.nodes().map(({ name, state }) => [name, state])),
+      nodes: Object.fromEntries(this.#clusterNode.nodes().map(({ name, state }) => [name, state])),
       names: Object.fromEntries(
         [...names.list()].map(({ name, node, meta }) => [
           name,
@@ -182,7 +185,7 @@ class DemoNode {
   }
 
   async #watchNodes(): Promise<void> {
-    for await (const event of this.#node.watchNodes()) {
+    for await (const event of this.#clusterNode.watchNodes()) {
       if (event.kind === "up") reportEvent({ kind: "nodeUp", node: event.node.name });
       if (event.kind === "suspect") reportEvent({ kind: "nodeSuspect", node: event.node.name });
       if (event.kind === "down")
@@ -191,7 +194,7 @@ class DemoNode {
   }
 
   async #watchNames(): Promise<void> {
-    for await (const event of this.#node.names.watch()) {
+    for await (const event of this.#clusterNode.names.watch()) {
       if (event.kind === "registered") {
         const { name, node } = event.registration;
         reportEvent({ kind: "registered", name, node: nodeNameOf(node) });
@@ -215,7 +218,7 @@ class DemoNode {
   }
 
   async #watchGroups(): Promise<void> {
-    for await (const event of this.#node.groups.watch()) {
+    for await (const event of this.#clusterNode.groups.watch()) {
       if (event.kind === "joined")
         reportEvent({ kind: "joined", group: event.group, node: nodeNameOf(event.member.node) });
       if (event.kind !== "left") continue;

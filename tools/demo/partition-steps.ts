@@ -22,12 +22,12 @@ import {
 
 export async function partitionNetwork(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("The network is partitioned: oslo, cairo | delhi, perth.");
-  printer.info("All nodes share one bus, so the demo tells them to drop messages from the other side.");
-  printer.info("Each side only notices that the other one does not answer any more.");
+  printer.printSection("The network is partitioned: oslo, cairo | delhi, perth.");
+  printer.printInfo("All nodes share one bus, so the demo tells them to drop messages from the other side.");
+  printer.printInfo("Each side only notices that the other one does not answer any more.");
   const cutAtMs = demo.now();
   await setPartition(demo, NORTH_PARTITION_NODES, SOUTH_PARTITION_NODES);
-  printer.fault("cut. The other side counts as down after 8 s (deadAfterMs)");
+  printer.printFault("cut. The other side counts as down after 8 s (deadAfterMs)");
   await demo.verify(
     "each side sees only its own nodes, names and members",
     FAILURE_DETECTION_TIMEOUT_MS,
@@ -45,14 +45,14 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
-        printer.event(
+        printer.printEvent(
           atMs,
           `${nodeName}: ${event.node} is down (${event.reason}), ${formatElapsed(cutAtMs, atMs, "cut")}`,
         );
       }
     },
   );
-  printer.info('both sides continue. In the north, "billing" is free, so cairo registers it too');
+  printer.printInfo('both sides continue. In the north, "billing" is free, so cairo registers it too');
   await demo.node(CAIRO_NODE).request("serve", { name: "billing" });
   await demo.verify(
     '"billing" is held twice: by cairo in the north, by delhi in the south',
@@ -64,7 +64,7 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
   );
   for (let order = 0; order < 3; order += 1) await demo.node(OSLO_NODE).request("call", { name: "billing" });
   await demo.node(PERTH_NODE).request("call", { name: "billing" });
-  printer.info("oslo calls cairo's three times, perth calls delhi's once");
+  printer.printInfo("oslo calls cairo's three times, perth calls delhi's once");
   await demo.verify(
     "each service counts its own orders: 3 for cairo, 2 for delhi",
     STEP_TIMEOUT_MS,
@@ -77,11 +77,11 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
 
 export async function healPartition(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("The network heals, and a resolver decides the name clash.");
-  printer.info("In this demo, the service with more orders keeps the name, and gets all orders.");
+  printer.printSection("The network heals, and a resolver decides the name clash.");
+  printer.printInfo("In this demo, the service with more orders keeps the name, and gets all orders.");
   const healedAtMs = demo.now();
   await setPartition(demo, [], []);
-  printer.info("healed");
+  printer.printInfo("healed");
   await demo.verify(
     "all four see each other again, and all members of the group",
     FAILURE_DETECTION_TIMEOUT_MS,
@@ -101,7 +101,7 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("resolving", healedAtMs)) {
         const clash = `${formatContenders(event.contenders)}: it kept ${event.kept}'s`;
-        printer.event(atMs, `${nodeName} ran it, ${formatElapsed(healedAtMs, atMs, "heal")}. ${clash}`);
+        printer.printEvent(atMs, `${nodeName} ran it, ${formatElapsed(healedAtMs, atMs, "heal")}. ${clash}`);
       }
     },
   );
@@ -116,7 +116,10 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     },
     () => {
       for (const { nodeName, atMs, event } of servicesEndedByClash(demo, healedAtMs)) {
-        printer.event(atMs, `${nodeName}: its service ended, reason ${event.reason}, winner ${event.winner}`);
+        printer.printEvent(
+          atMs,
+          `${nodeName}: its service ended, reason ${event.reason}, winner ${event.winner}`,
+        );
       }
     },
   );

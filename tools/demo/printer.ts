@@ -29,7 +29,7 @@ const SYMBOL_LEGEND = [
 
 /** Prints the demo's output line by line, each line with the seconds since the start. */
 export class DemoPrinter {
-  readonly #output: TerminalOutput;
+  readonly #terminalOutput: TerminalOutput;
   readonly #clock: Clock;
   readonly #startMs: number;
   #sectionCount = 0;
@@ -39,7 +39,7 @@ export class DemoPrinter {
   #isMuted = false;
 
   constructor(output: TerminalOutput, clock: Clock) {
-    this.#output = output;
+    this.#terminalOutput = output;
     this.#clock = clock;
     this.#startMs = clock.now().wallMs;
     this.#lastLineMs = this.#startMs;
@@ -50,50 +50,50 @@ export class DemoPrinter {
     return this.#passedChecks;
   }
 
-  title(text: string, subtitle: string): void {
-    this.#write(`\n${this.#applyStyle("bold", text)}\n${this.#applyStyle("dim", subtitle)}\n`);
-    for (const line of SYMBOL_LEGEND) this.#write(`${this.#applyStyle("dim", `  ${line}`)}\n`);
+  printTitle(text: string, subtitle: string): void {
+    this.#writeToTerminal(`\n${this.#applyStyle("bold", text)}\n${this.#applyStyle("dim", subtitle)}\n`);
+    for (const line of SYMBOL_LEGEND) this.#writeToTerminal(`${this.#applyStyle("dim", `  ${line}`)}\n`);
   }
 
-  section(text: string): void {
+  printSection(text: string): void {
     this.#sectionCount += 1;
-    this.#write(`\n${this.#applyStyle("bold", `${this.#sectionCount}. ${text}`)}\n`);
+    this.#writeToTerminal(`\n${this.#applyStyle("bold", `${this.#sectionCount}. ${text}`)}\n`);
   }
 
   /** Prints an action of the demo, or an explanation. */
-  info(text: string): void {
+  printInfo(text: string): void {
     this.#printLine(this.#now(), " ", text);
   }
 
   /** Prints an event that a node observed, with the time of the event. */
-  event(atMs: number, text: string): void {
+  printEvent(atMs: number, text: string): void {
     this.#printLine(atMs, this.#applyStyle("cyan", "·"), text);
   }
 
   /** Prints a fault that the demo injects on purpose. */
-  fault(text: string): void {
+  printFault(text: string): void {
     this.#printLine(this.#now(), this.#applyStyle("yellow", "!"), this.#applyStyle("yellow", text));
   }
 
   /** Prints a check that passed on every node. */
-  passed(text: string): void {
+  printPassedCheck(text: string): void {
     this.#passedChecks += 1;
     this.#printLine(this.#now(), this.#applyStyle("green", "✓"), this.#applyStyle("green", text));
   }
 
-  failed(text: string, unmet: readonly string[]): void {
-    this.error(`FAILED: ${text}`);
+  printFailedCheck(text: string, unmet: readonly string[]): void {
+    this.printError(`FAILED: ${text}`);
     for (const each of unmet)
       this.#printLine(this.#now(), " ", `  ${this.#applyStyle("yellow", `expected ${each}`)}`);
   }
 
   /** Prints an error that ends the demo. */
-  error(text: string): void {
+  printError(text: string): void {
     this.#printLine(this.#now(), this.#applyStyle("red", "✗"), this.#applyStyle("red", text));
   }
 
-  plain(text: string): void {
-    this.#write(`${text}\n`);
+  printPlainText(text: string): void {
+    this.#writeToTerminal(`${text}\n`);
   }
 
   /** Suppresses all further output. */
@@ -101,8 +101,8 @@ export class DemoPrinter {
     this.#isMuted = true;
   }
 
-  #write(text: string): void {
-    if (!this.#isMuted) this.#output.write(text);
+  #writeToTerminal(text: string): void {
+    if (!this.#isMuted) this.#terminalOutput.write(text);
   }
 
   /**
@@ -112,7 +112,9 @@ export class DemoPrinter {
   #printLine(atMs: number, symbol: string, text: string): void {
     this.#lastLineMs = Math.max(this.#lastLineMs, atMs);
     const seconds = ((this.#lastLineMs - this.#startMs) / 1_000).toFixed(2);
-    this.#write(`${this.#applyStyle("dim", `${seconds.padStart(TIME_COLUMN_WIDTH)} s`)} ${symbol} ${text}\n`);
+    this.#writeToTerminal(
+      `${this.#applyStyle("dim", `${seconds.padStart(TIME_COLUMN_WIDTH)} s`)} ${symbol} ${text}\n`,
+    );
   }
 
   #now(): number {
@@ -121,7 +123,7 @@ export class DemoPrinter {
 
   #applyStyle(style: TextStyle, text: string): string {
     const [on, off] = ANSI_STYLE_CODES[style];
-    return this.#output.colour ? `\u001b[${on}m${text}\u001b[${off}m` : text;
+    return this.#terminalOutput.colour ? `\u001b[${on}m${text}\u001b[${off}m` : text;
   }
 }
 

@@ -28,10 +28,10 @@ export async function runScenario(demo: DemoCluster, setup: Omit<NodeSetup, "nam
 
 async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
   const { printer } = demo;
-  printer.section("Five nodes start, each in its own OS process.");
+  printer.printSection("Five nodes start, each in its own OS process.");
   const start = async (name: string): Promise<void> => {
     const { osPid } = await demo.start({ ...setup, name });
-    printer.info(
+    printer.printInfo(
       `${name} is up: OS process ${osPid}${name === OSLO_NODE && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
     );
   };
@@ -44,12 +44,12 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
 
 async function registerNames(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("They register names, and call each other by name.");
+  printer.printSection("They register names, and call each other by name.");
   await demo.node(LIMA_NODE).request("serve", { name: "billing" });
-  printer.info('lima registers "billing"');
+  printer.printInfo('lima registers "billing"');
   await demo.node(CAIRO_NODE).request("serve", { name: "search" });
-  printer.info('cairo registers "search"');
-  printer.info('delhi and perth both register "leader", at the same time');
+  printer.printInfo('cairo registers "search"');
+  printer.printInfo('delhi and perth both register "leader", at the same time');
   const leader = await registerConcurrently(demo, "leader", [DELHI_NODE, PERTH_NODE]);
   await demo.verify("all five agree who holds the three names", STEP_TIMEOUT_MS, (views) => [
     ...checkNameHolder(views, "billing", LIMA_NODE),
@@ -58,7 +58,7 @@ async function registerNames(demo: DemoCluster): Promise<void> {
   ]);
   await callService(demo, OSLO_NODE, "billing", LIMA_NODE);
   await demo.node(DELHI_NODE).request("standBy", { name: "billing" });
-  printer.info('delhi waits until "billing" is free, to register it then');
+  printer.printInfo('delhi waits until "billing" is free, to register it then');
 }
 
 /** Registers one name on several nodes at once, and checks that one succeeds and the others get NameTakenError. */
@@ -83,18 +83,18 @@ async function registerConcurrently(
 
 async function joinGroups(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
-  printer.section("Processes join a group, and one message reaches all of them.");
+  printer.printSection("Processes join a group, and one message reaches all of them.");
   const memberNodes = [LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE];
   const pids = await Promise.all(
     memberNodes.map((nodeName) => demo.node(nodeName).request("join", { group: "workers" })),
   );
-  printer.info('five processes join "workers": one each on lima, cairo and delhi, two on perth');
+  printer.printInfo('five processes join "workers": one each on lima, cairo and delhi, two on perth');
   await demo.verify("all five see the same five members", STEP_TIMEOUT_MS, (views) =>
     checkGroupMembers(views, memberNodes),
   );
   const message = "prices have changed";
   const count = await demo.node(OSLO_NODE).request("publish", { group: "workers", message });
-  printer.info(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
+  printer.printInfo(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
   await demo.verify("each of the five members got it, once", STEP_TIMEOUT_MS, () => {
     const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);
     return pids.flatMap((pid) => {

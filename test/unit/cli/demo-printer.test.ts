@@ -5,11 +5,11 @@ import { createTerminalOutput, DemoPrinter } from "../../../tools/demo/printer.t
 describe("the demo's output", () => {
   test("demo output has a timestamp on each line, and no escape codes outside a terminal", () => {
     const { printer, clock, written } = setUp(false);
-    printer.section("A beginning.");
+    printer.printSection("A beginning.");
     clock.advanceBy(1_500);
-    printer.info("something is done");
-    printer.passed("so it is");
-    printer.failed("so it is not", ["a reason"]);
+    printer.printInfo("something is done");
+    printer.printPassedCheck("so it is");
+    printer.printFailedCheck("so it is not", ["a reason"]);
     expect(written.join("")).toBe(
       [
         "",
@@ -28,7 +28,7 @@ describe("the demo's output", () => {
     const { printer, clock, written } = setUp(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_000);
-    printer.event(startMs + 120, "n1: n2 down");
+    printer.printEvent(startMs + 120, "n1: n2 down");
     expect(written.join("")).toBe("   0.12 s · n1: n2 down\n");
   });
 
@@ -36,11 +36,11 @@ describe("the demo's output", () => {
     const { printer, clock, written } = setUp(false);
     const startMs = clock.now().wallMs;
     clock.advanceBy(2_010);
-    printer.fault("kill -9 1");
-    printer.event(startMs + 2_000, "n1: n2 down");
-    printer.event(startMs + 2_500, "n3: n2 down");
+    printer.printFault("kill -9 1");
+    printer.printEvent(startMs + 2_000, "n1: n2 down");
+    printer.printEvent(startMs + 2_500, "n3: n2 down");
     clock.advanceBy(100);
-    printer.info("goes on");
+    printer.printInfo("goes on");
     expect(written.join("")).toBe(
       [
         "   2.01 s ! kill -9 1",
@@ -54,22 +54,22 @@ describe("the demo's output", () => {
 
   test("demo output has a legend for each of its symbols", () => {
     const { printer, written } = setUp(false);
-    printer.title("A story", "Over a bus.");
+    printer.printTitle("A story", "Over a bus.");
     const title = written.join("");
     for (const sign of ["!", "·", "✓", "✗"]) expect(title).toMatch(new RegExp(`^  ${sign} `, "m"));
   });
 
   test("demo output is coloured on a terminal", () => {
     const { printer, written } = setUp(true);
-    printer.passed("so it is");
+    printer.printPassedCheck("so it is");
     expect(written.join("")).toContain("\u001b[32mso it is\u001b[39m");
   });
 
   test("demo output stops when its reader closes the pipe", () => {
     const { printer, written } = setUp(false);
     printer.mute();
-    printer.info("more");
-    printer.section("Even more.");
+    printer.printInfo("more");
+    printer.printSection("Even more.");
     expect(written).toStrictEqual([]);
   });
 });

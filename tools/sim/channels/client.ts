@@ -9,7 +9,7 @@ import {
   VALID_CURSOR_CAUSES_NO_RESET,
 } from "./invariants.ts";
 import { LARGE_HISTORY_BYTES } from "./plan.ts";
-import type { ChannelWorld, SimulatedChannelServer } from "./world.ts";
+import type { ChannelSimulation, SimulatedChannelServer } from "./world.ts";
 
 /** A client stops retrying a call after this long. */
 const CALL_RETRY_DEADLINE_MS = 10_000;
@@ -44,29 +44,29 @@ export class SimulatedClient {
   entries: readonly string[] = [];
   isLive = false;
   readonly name: string;
-  readonly #world: ChannelWorld;
-  readonly #calls: ClientCall[] = [];
+  readonly #simulation: ChannelSimulation;
+  readonly #clientCalls: ClientCall[] = [];
   readonly #lastMessageByWriter = new Map<string | undefined, number>();
   #valueVersion = "";
 
-  constructor(world: ChannelWorld, name: string) {
-    this.#world = world;
+  constructor(world: ChannelSimulation, name: string) {
+    this.#simulation = world;
     this.name = name;
   }
 
   connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { board, key, coverage, nodes } = this.#world;
+    const { boardObjectType, key, coverage, nodes } = this.#simulation;
     const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
       push: (event: string, json: string) =>
-        this.#isOpen(connection) && this.#onPush(connection, event, json),
+        this.#isOpen(connection) && this.#onPushedEvent(connection, event, json),
       refuse: () => undefined,
     };
     this.connection = connection;
-    this.#world.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
-    this.#send(connection, async () => {
-      const target = { type: board, key, read: "entries", args: [], calls: ["add"] };
+    this.#simulation.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
+    this.#sendToServer(connection, async () => {
+      const target = { type: boardObjectType, key, read: "entries", args: [], calls: ["add"] };
       connection.live = server.live.subscribe(target, subscriber);
       connection.live.start();
       connection.feed = server.history.subscribe(key, this.cursor, subscriber);
@@ -75,9 +75,9 @@ export class SimulatedClient {
       connection.feed.start();
       if (this.messages.size > size) coverage.add("missed messages are replayed");
     });
-    for (const call of this.#calls)
+    for (const call of this.#clientCalls)
       if (call.outcome === undefined && nodes.nowMs - (call.sentMs ?? nodes.nowMs) < CALL_RETRY_DEADLINE_MS)
-        this.#call(call);
+        this.#sendCall(call);
   }
 
   disconnect(): void {
@@ -85,35 +85,35 @@ export class SimulatedClient {
     this.connection = undefined;
     this.isLive = false;
     if (connection === undefined) return;
-    this.#send(connection, () => {
+    this.#sendToServer(connection, () => {
       connection.feed?.leave();
       connection.live?.leave();
     });
   }
 
   call(): void {
-    const call = { text: this.#world.nextText(this.name) };
-    this.#calls.push(call);
-    this.#call(call);
+    const call = { text: this.#simulation.nextText(this.name) };
+    this.#clientCalls.push(call);
+    this.#sendCall(call);
   }
 
-  repeat(): void {
-    const call = this.#calls.find(({ outcome }) => outcome === "done");
-    if (call !== undefined) this.#call(call);
+  repeatCall(): void {
+    const call = this.#clientCalls.find(({ outcome }) => outcome === "done");
+    if (call !== undefined) this.#sendCall(call);
   }
 
   /** Checks the outcomes of this client's calls against the final state of the shared list. */
   checkCalls(): void {
     const { entries, name } = this;
     let last = -1;
-    for (const { outcome = "unknown", text } of this.#calls) {
+    for (const { outcome = "unknown", text } of this.#clientCalls) {
       const index = entries.indexOf(text);
-      const isWrong = outcome === "done" ? index === -1 && this.#world.isDurable : index !== -1;
+      const isWrong = outcome === "done" ? index === -1 && this.#simulation.isDurable : index !== -1;
       if (outcome !== "unknown" && isWrong)
-        this.#world.fail(CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
-      if (outcome !== "done" || !this.#world.isDurable) continue;
+        this.#simulation.fail(CALLS_APPLY_AT_MOST_ONCE, `${text}: ${outcome}, [${entries}]`);
+      if (outcome !== "done" || !this.#simulation.isDurable) continue;
       if (index < last)
-        this.#world.fail(CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
+        this.#simulation.fail(CLIENT_CALLS_KEEP_ORDER, `${text} is out of order, ${name} has [${entries}]`);
       last = index;
     }
   }
@@ -123,20 +123,20 @@ export class SimulatedClient {
   }
 
   /** Schedules the handler on the server's clock: a paused server runs it when it resumes, a crashed server never does. */
-  #send({ server }: ClientConnection, handle: () => unknown): void {
+  #sendToServer({ server }: ClientConnection, handle: () => unknown): void {
     server.member.clock.after(0, handle);
   }
 
-  #call(call: ClientCall): void {
+  #sendCall(call: ClientCall): void {
     const { connection } = this;
     if (connection === undefined) return;
-    const world = this.#world;
+    const world = this.#simulation;
     const { member } = connection.server;
     const { text } = call;
     const ageMs = call.sentMs === undefined ? undefined : world.nodes.nowMs - call.sentMs;
     const sentMs = call.sentMs ?? world.nodes.nowMs;
     call.sentMs = sentMs;
-    this.#send(connection, async () => {
+    this.#sendToServer(connection, async () => {
       if (connection.live === undefined) return;
       world.recordEvent(member.name, `call ${text}, age ${ageMs}`);
       const replied = connection.live.call({ name: "add", input: text, id: text, ageMs }, { id: this.name });
@@ -159,14 +159,17 @@ export class SimulatedClient {
     });
   }
 
-  #onPush(connection: ClientConnection, event: string, json: string): void {
-    this.#world.recordEvent(connection.server.member.name, `${this.name} gets ${event} ${json.slice(-70)}`);
+  #onPushedEvent(connection: ClientConnection, event: string, json: string): void {
+    this.#simulation.recordEvent(
+      connection.server.member.name,
+      `${this.name} gets ${event} ${json.slice(-70)}`,
+    );
     const { _cursor, ops, text, value, version } = JSON.parse(json) as PushedEventPayload;
     if (event === "stale") this.isLive = false;
-    else if (event === "value") this.#onValue(connection, value, version);
+    else if (event === "value") this.#onLiveValue(connection, value, version);
     else if (event === "patch") {
-      this.#world.coverage.add("a client receives a patch");
-      this.#onValue(connection, applyPatch(connection.entries, ops) as string[], version);
+      this.#simulation.coverage.add("a client receives a patch");
+      this.#onLiveValue(connection, applyPatch(connection.entries, ops) as string[], version);
     } else {
       if (event === "reset") this.#onReset();
       else this.#onMessage(_cursor, text);
@@ -175,7 +178,7 @@ export class SimulatedClient {
   }
 
   #onReset(): void {
-    const { isDurable, mayPartition, coverage, nodes, settings, storedCursors } = this.#world;
+    const { isDurable, mayPartition, coverage, nodes, settings, storedCursors } = this.#simulation;
     this.messages.clear();
     this.#lastMessageByWriter.clear();
     this.resetAtMs = nodes.nowMs;
@@ -185,20 +188,20 @@ export class SimulatedClient {
       ? storedCursors.has(this.cursor)
       : settings.historyBytes >= LARGE_HISTORY_BYTES;
     if (isKept && isDurable && !mayPartition)
-      this.#world.fail(VALID_CURSOR_CAUSES_NO_RESET, `${this.name} was at ${this.cursor}`);
+      this.#simulation.fail(VALID_CURSOR_CAUSES_NO_RESET, `${this.name} was at ${this.cursor}`);
   }
 
   #onMessage(cursor: string, text: string): void {
     const [writer, number] = text.split("#");
-    this.#world.checkMessage(this.cursor, cursor, text);
+    this.#simulation.checkMessage(this.cursor, cursor, text);
     if (Number(number) <= (this.#lastMessageByWriter.get(writer) ?? 0))
-      this.#world.fail(BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
+      this.#simulation.fail(BROADCASTS_KEEP_ORDER, `${this.name} gets ${text} after ${[...this.messages]}`);
     this.#lastMessageByWriter.set(writer, Number(number));
     this.messages.add(text);
   }
 
-  #onValue(connection: ClientConnection, entries: readonly string[], version: string): void {
-    const world = this.#world;
+  #onLiveValue(connection: ClientConnection, entries: readonly string[], version: string): void {
+    const world = this.#simulation;
     connection.entries = entries;
     this.isLive = !isOlderVersion(version, this.#valueVersion);
     if (this.isLive) {

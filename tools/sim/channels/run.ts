@@ -1,7 +1,7 @@
 import type { Tracer } from "../machine/trace-lines.ts";
 import type { ObjectFaultInjector } from "../objects/faults.ts";
 import type { ObjectFault } from "../objects/plan.ts";
-import { runObjectWorld } from "../objects/run.ts";
+import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
 import { SimulatedClient } from "./client.ts";
 import {
@@ -10,7 +10,7 @@ import {
   OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
 } from "./invariants.ts";
 import { type ChannelOperation, type ChannelPlan, CLIENT_COUNT, NODE_COUNT } from "./plan.ts";
-import { ChannelWorld, OBJECT_IDLE_TIMEOUT_MS } from "./world.ts";
+import { ChannelSimulation, OBJECT_IDLE_TIMEOUT_MS } from "./world.ts";
 
 const CHECK_INTERVAL_MS = 200;
 const MAX_CLIENT_LAG_MS = 2_000;
@@ -26,29 +26,30 @@ const MAX_IDLE_TIMERS = 8;
  * and clock.
  */
 export function runChannelPlan(plan: ChannelPlan, tracer?: Tracer): Promise<RunResult> {
-  return runObjectWorld(new ChannelWorld(plan, tracer), (world, faults) =>
+  return runObjectSimulation(new ChannelSimulation(plan, tracer), (world, faults) =>
     new ChannelSimulationRun(world).execute(faults),
   );
 }
 
 class ChannelSimulationRun {
-  readonly #world: ChannelWorld;
-  readonly #clients: readonly SimulatedClient[];
+  readonly #simulation: ChannelSimulation;
+  readonly #simulatedClients: readonly SimulatedClient[];
   /** The node that each client prefers, and the time of its next reconnect. */
   readonly #nextConnection = new Map<SimulatedClient, { readonly node: number; readonly atMs: number }>();
   #quiescentAtMs = Number.POSITIVE_INFINITY;
 
-  constructor(world: ChannelWorld) {
-    this.#world = world;
-    this.#clients = Array.from(
+  constructor(world: ChannelSimulation) {
+    this.#simulation = world;
+    this.#simulatedClients = Array.from(
       { length: CLIENT_COUNT },
       (_, index) => new SimulatedClient(world, `c${index}`),
     );
-    for (const [node, client] of this.#clients.entries()) this.#nextConnection.set(client, { node, atMs: 0 });
+    for (const [node, client] of this.#simulatedClients.entries())
+      this.#nextConnection.set(client, { node, atMs: 0 });
   }
 
   async execute(faults: ObjectFaultInjector): Promise<void> {
-    const world = this.#world;
+    const world = this.#simulation;
     const { nodes, settings } = world;
     for (let nodeIndex = 0; nodeIndex < NODE_COUNT; nodeIndex += 1) void world.start(nodeIndex);
     for (const operation of settings.operations)
@@ -63,45 +64,45 @@ class ChannelSimulationRun {
     this.#quiescentAtMs = nodes.nowMs;
     // An owner that has not noticed a partition finds out at its next save.
     for (const server of world.servers) void world.broadcast(server);
-    for (const client of this.#clients) client.call();
+    for (const client of this.#simulatedClients) client.call();
     await this.#runFor(MAX_CLIENT_LAG_MS + 3 * CHECK_INTERVAL_MS);
     this.#checkClientsAreCurrent();
-    if (new Set(this.#clients.map(({ cursor, entries }) => `${cursor} ${entries}`)).size > 1)
+    if (new Set(this.#simulatedClients.map(({ cursor, entries }) => `${cursor} ${entries}`)).size > 1)
       world.fail(CLIENTS_STAY_CURRENT, "the clients differ in the end");
-    for (const client of this.#clients) client.checkCalls();
+    for (const client of this.#simulatedClients) client.checkCalls();
     await this.#checkReconnectStorm();
     await this.#checkCleanup();
   }
 
   async #runFor(ms: number): Promise<void> {
-    const { nodes, settings } = this.#world;
+    const { nodes, settings } = this.#simulation;
     for (let leftMs = ms; leftMs > 0; leftMs -= CHECK_INTERVAL_MS) {
       await nodes.runFor(Math.min(CHECK_INTERVAL_MS, leftMs));
-      for (const client of this.#clients) this.#reconnect(client);
+      for (const client of this.#simulatedClients) this.#reconnectClient(client);
       if (!settings.faults.some((fault) => this.#mayDelayClients(fault))) this.#checkClientsAreCurrent();
     }
   }
 
   #startOperation(operation: ChannelOperation): void {
-    const { nodes, servers } = this.#world;
+    const { nodes, servers } = this.#simulation;
     if (operation.kind === "broadcast") {
       const server = servers.find(({ member }) => member.name === `n${operation.node}`);
       for (let sent = 0; sent < operation.count; sent += 1)
-        server?.member.clock.after(0, () => void this.#world.broadcast(server));
+        server?.member.clock.after(0, () => void this.#simulation.broadcast(server));
       return;
     }
-    const client = this.#clients[operation.client] as SimulatedClient;
+    const client = this.#simulatedClients[operation.client] as SimulatedClient;
     if (operation.kind === "call") for (let sent = 0; sent < operation.count; sent += 1) client.call();
-    else if (operation.kind === "repeat") client.repeat();
+    else if (operation.kind === "repeat") client.repeatCall();
     else {
       client.disconnect();
       this.#nextConnection.set(client, { node: operation.node, atMs: nodes.nowMs + operation.afterMs });
-      nodes.clock.after(operation.afterMs, () => this.#reconnect(client));
+      nodes.clock.after(operation.afterMs, () => this.#reconnectClient(client));
     }
   }
 
-  #reconnect(client: SimulatedClient): void {
-    const { nodes, servers } = this.#world;
+  #reconnectClient(client: SimulatedClient): void {
+    const { nodes, servers } = this.#simulation;
     const { atMs = 0, node = 0 } = this.#nextConnection.get(client) ?? {};
     if (
       client.connection?.server.member.state === "running" ||
@@ -115,7 +116,7 @@ class ChannelSimulationRun {
 
   /** True if the fault may still make clients lag. A graceful drain must not. */
   #mayDelayClients(fault: ObjectFault): boolean {
-    const { mayPartition, nodes, settings } = this.#world;
+    const { mayPartition, nodes, settings } = this.#simulation;
     const isLeaving = fault.kind === "crash" || fault.kind === "drain";
     const sinceMs = nodes.nowMs - fault.atMs - MAX_CLIENT_LAG_MS;
     if (nodes.nowMs < fault.atMs) return false;
@@ -126,7 +127,7 @@ class ChannelSimulationRun {
   }
 
   #checkClientsAreCurrent(): void {
-    const world = this.#world;
+    const world = this.#simulation;
     const { isDurable, mayPartition, nodes } = world;
     const dueMs = nodes.nowMs - MAX_CLIENT_LAG_MS;
     // Without a store, the losing side of a partition loses its messages, and a crash loses the shared list.
@@ -145,7 +146,7 @@ class ChannelSimulationRun {
       const { status, value = [] } = watch.current;
       if (member.startedAtMs < dueMs) checkBoard(`the watch of ${member.name}`, status === "live", value);
     }
-    for (const { connection, entries, isLive, messages, name, resetAtMs } of this.#clients) {
+    for (const { connection, entries, isLive, messages, name, resetAtMs } of this.#simulatedClients) {
       if (connection === undefined || connection.atMs > dueMs) continue;
       checkBoard(name, isLive, entries);
       const missing = world.broadcasts.find(
@@ -158,9 +159,9 @@ class ChannelSimulationRun {
 
   /** Simulates a reconnect storm: many clients with an unknown cursor join one node at once. */
   async #checkReconnectStorm(): Promise<void> {
-    const world = this.#world;
+    const world = this.#simulation;
     const { ownerLoad } = world;
-    const server = this.#clients[0]?.connection?.server;
+    const server = this.#simulatedClients[0]?.connection?.server;
     if (server === undefined) throw world.fail(CLIENTS_STAY_CURRENT, "no node is running");
     const stormClients = Array.from(
       { length: RECONNECT_STORM_CLIENTS },
@@ -183,8 +184,8 @@ class ChannelSimulationRun {
   }
 
   async #checkCleanup(): Promise<void> {
-    const { nodes, servers, settings } = this.#world;
-    for (const client of this.#clients) client.disconnect();
+    const { nodes, servers, settings } = this.#simulation;
+    for (const client of this.#simulatedClients) client.disconnect();
     for (const { watch } of servers) await watch.return();
     await nodes.runFor(3 * OBJECT_IDLE_TIMEOUT_MS);
     const left = servers.map(({ history, live, node }) => {
@@ -198,7 +199,7 @@ class ChannelSimulationRun {
       active > 0 ||
       nodes.clock.pending > MAX_IDLE_TIMERS * servers.length
     )
-      this.#world.fail(
+      this.#simulation.fail(
         NO_LEAKS_AFTER_CLIENTS_LEAVE,
         `${JSON.stringify(left)}, ${nodes.clock.pending} timers`,
       );

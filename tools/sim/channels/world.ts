@@ -12,7 +12,7 @@ import { Value } from "../../../src/kernel/value.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { ObjectWorld } from "../objects/world.ts";
+import { ObjectSimulation } from "../objects/world.ts";
 import {
   BROADCASTS_KEEP_ORDER,
   CALLS_APPLY_AT_MOST_ONCE,
@@ -44,7 +44,7 @@ interface AcknowledgedWrite {
 }
 
 /** A simulated cluster with one history topic and one live object (the board). Records what was saved and acknowledged. */
-export class ChannelWorld extends ObjectWorld {
+export class ChannelSimulation extends ObjectSimulation {
   readonly settings: ChannelPlan;
   /** The topic name and the object key. It varies by seed, so that different nodes own them. */
   readonly key: string;
@@ -58,7 +58,7 @@ export class ChannelWorld extends ObjectWorld {
   storedCursors = new Set<string>();
   /** Counts reads of the shared list and requests to objects, to check that load does not grow with clients. */
   ownerLoad = 0;
-  readonly board = defineObject("board", {
+  readonly boardObjectType = defineObject("board", {
     state: () => ({ entries: [] as string[] }),
     idleMs: OBJECT_IDLE_TIMEOUT_MS,
     calls: {
@@ -71,9 +71,9 @@ export class ChannelWorld extends ObjectWorld {
       },
     },
   });
-  readonly #servers = new Map<NodeInstance, SimulatedChannelServer>();
+  readonly #serversByNode = new Map<NodeInstance, SimulatedChannelServer>();
   /** Maps each cursor to its message and the previous cursor. */
-  readonly #links = new Map<string, string>();
+  readonly #historyLinksByCursor = new Map<string, string>();
   readonly #storedTexts = new Set<string>();
   readonly #storedBoards = new Set([""]);
   #storedTurn = 0n;
@@ -87,13 +87,14 @@ export class ChannelWorld extends ObjectWorld {
     this.key = plan.seed;
     this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
     this.isDurable = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
-    if (!plan.isStored) this.board = defineObject("board", { ...this.board.definition, idleMs: 3_600_000 });
+    if (!plan.isStored)
+      this.boardObjectType = defineObject("board", { ...this.boardObjectType.definition, idleMs: 3_600_000 });
   }
 
   /** The servers of the running nodes, which clients can connect to. */
   get servers(): readonly SimulatedChannelServer[] {
     const running = this.nodes.present.filter(({ state }) => state === "running");
-    return running.flatMap((member) => this.#servers.get(member) ?? []);
+    return running.flatMap((member) => this.#serversByNode.get(member) ?? []);
   }
 
   /** Returns `<sender>#<number>`, with a higher number each time. */
@@ -133,10 +134,11 @@ export class ChannelWorld extends ObjectWorld {
   /** Checks a received message against the store or, without a store, against what other clients received. */
   checkMessage(before: string | undefined, cursor: string, text: string): void {
     const link = `${text} after ${before}`;
-    if (this.settings.isStored && !this.#links.has(cursor)) this.fail(ONLY_SAVED_DATA_IS_VISIBLE, link);
-    const known = this.#links.get(cursor) ?? link;
+    if (this.settings.isStored && !this.#historyLinksByCursor.has(cursor))
+      this.fail(ONLY_SAVED_DATA_IS_VISIBLE, link);
+    const known = this.#historyLinksByCursor.get(cursor) ?? link;
     if (known !== link) this.fail(MESSAGES_ARE_CONTIGUOUS, `${cursor} is ${known}, but came as ${link}`);
-    this.#links.set(cursor, link);
+    this.#historyLinksByCursor.set(cursor, link);
   }
 
   checkValue(source: string, entries: readonly string[], before: readonly string[]): void {
@@ -158,11 +160,17 @@ export class ChannelWorld extends ObjectWorld {
     const counted = { host: node.host.bind(node), watch: node.watch.bind(node), object } as ClusterNode;
     const parts = { node: counted, clock: member.clock, logger: this.nodes.loggerOf(member.name) };
     const limits = { historyBytes: this.settings.historyBytes, historyMs: 300_000, historyQueueBytes: 1e6 };
-    node.host(this.board, { store });
+    node.host(this.boardObjectType, { store });
     const history = new History({ ...parts, name: "sim", store, limits, random: () => randomId(random) });
     const live = new LiveObjects({ ...parts, limits: { outboundBytes: 1e6 } });
-    const server = { member, node, history, live, watch: node.watch(this.board, this.key, "entries") };
-    this.#servers.set(member, server);
+    const server = {
+      member,
+      node,
+      history,
+      live,
+      watch: node.watch(this.boardObjectType, this.key, "entries"),
+    };
+    this.#serversByNode.set(member, server);
     void this.#checkWatch(server);
   }
 
@@ -197,7 +205,7 @@ export class ChannelWorld extends ObjectWorld {
   #onStored({ type }: ObjectId, turn: bigint, record: ObjectRecord | undefined): void {
     if (record === undefined) return;
     const state = Value.fromBytes(unpackState(record.state).state).mutableCopy();
-    if (type === this.board.name) {
+    if (type === this.boardObjectType.name) {
       this.#storedBoards.add((state as { entries: string[] }).entries.join());
       return;
     }
@@ -206,10 +214,10 @@ export class ChannelWorld extends ObjectWorld {
     for (const batch of batches.map(parseBatch))
       for (const [index, [, json]] of batch.messages.entries()) {
         const [cursor, { text }] = [cursorOf(batch, index), JSON.parse(json) as { text: string }];
-        if (!this.#links.has(cursor) && this.#storedTexts.has(text))
+        if (!this.#historyLinksByCursor.has(cursor) && this.#storedTexts.has(text))
           this.fail(BROADCASTS_KEEP_ORDER, `${text} twice`);
         this.#storedTexts.add(text);
-        this.#links.set(cursor, `${text} after ${cursors.at(-1)}`);
+        this.#historyLinksByCursor.set(cursor, `${text} after ${cursors.at(-1)}`);
         cursors.push(cursor);
       }
     if (turn < this.#storedTurn) return;

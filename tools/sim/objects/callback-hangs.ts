@@ -11,27 +11,27 @@ export const HANG_WARNING_DEADLINE_MS = 12_000;
 interface CallbackHang {
   node: string | undefined;
   readonly callback: CallbackName;
-  readonly resumes: (() => void)[];
+  readonly resumeCallbacks: (() => void)[];
 }
 
 /** Makes user callbacks hang, and checks that their node logs a warning about them. */
 export class CallbackHangInjector {
-  readonly #world: ObjectRunContext;
+  readonly #runContext: ObjectRunContext;
   readonly #activeHangs = new Set<CallbackHang>();
   /** Hanging callbacks that no warning has named yet. */
   readonly #unreportedHangs = new Set<{ readonly node: string; readonly subject: string }>();
 
   constructor(world: ObjectRunContext) {
-    this.#world = world;
+    this.#runContext = world;
   }
 
   /** Makes this callback hang on the next node that runs it, until the returned function is called. */
   startHang(callback: CallbackName): () => void {
-    const hang: CallbackHang = { node: undefined, callback, resumes: [] };
+    const hang: CallbackHang = { node: undefined, callback, resumeCallbacks: [] };
     this.#activeHangs.add(hang);
     return () => {
       this.#activeHangs.delete(hang);
-      for (const resume of hang.resumes) resume();
+      for (const resume of hang.resumeCallbacks) resume();
     };
   }
 
@@ -42,8 +42,8 @@ export class CallbackHangInjector {
     );
     if (hang === undefined) return undefined;
     hang.node = member.name;
-    this.#world.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
-    this.#world.coverage.add(`${callback} hangs`);
+    this.#runContext.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
+    this.#runContext.coverage.add(`${callback} hangs`);
     const unreported = { node: member.name, subject };
     this.#unreportedHangs.add(unreported);
     // Wait on the node's own clock, with a second timer after it, so that a node that was paused can catch up.
@@ -51,22 +51,22 @@ export class CallbackHangInjector {
       .then(() => pause(member.clock, 2_000))
       .then(() => {
         if (member.state === "running" && this.#unreportedHangs.has(unreported))
-          this.#world.fail(HANGING_CALLBACK_IS_REPORTED, `${callback} of ${subject} on ${member.name}`);
+          this.#runContext.fail(HANGING_CALLBACK_IS_REPORTED, `${callback} of ${subject} on ${member.name}`);
       });
-    return new Promise<void>((resolve) => hang.resumes.push(resolve)).then(() => {
+    return new Promise<void>((resolve) => hang.resumeCallbacks.push(resolve)).then(() => {
       this.#unreportedHangs.delete(unreported);
       return pause(member.clock, 0);
     });
   }
 
   loggerOf(node: string): Logger {
-    const logger = this.#world.nodes.loggerOf(node);
+    const logger = this.#runContext.nodes.loggerOf(node);
     const warn: Logger["warn"] = (details, message) => {
       logger.warn(details, message);
       for (const each of this.#unreportedHangs)
         if (each.node === node && Object.values(details).includes(each.subject)) {
           this.#unreportedHangs.delete(each);
-          this.#world.coverage.add("a hang is reported");
+          this.#runContext.coverage.add("a hang is reported");
         }
     };
     return { ...logger, warn };

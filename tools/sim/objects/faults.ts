@@ -2,7 +2,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { DRAIN_MEETS_DEADLINE } from "./invariants.ts";
 import type { ObjectFault } from "./plan.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
-import type { ObjectWorld } from "./world.ts";
+import type { ObjectSimulation } from "./world.ts";
 
 /** Time until all nodes know that a node hosts objects, even over a slow link. */
 const MAX_HOST_DISCOVERY_TIME_MS = 2_000;
@@ -12,13 +12,13 @@ const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
 
 /** Injects a plan's faults into the object simulation, and ends them on schedule. */
 export class ObjectFaultInjector {
-  readonly injected = new Map<string, number>();
-  readonly #world: ObjectWorld;
+  readonly injectedFaults = new Map<string, number>();
+  readonly #simulation: ObjectSimulation;
   readonly #activeFaults = new Set<() => void>();
   #isFaultPhaseOver = false;
 
-  constructor(world: ObjectWorld) {
-    this.#world = world;
+  constructor(world: ObjectSimulation) {
+    this.#simulation = world;
   }
 
   /** Ends all faults that are still active. */
@@ -29,10 +29,10 @@ export class ObjectFaultInjector {
   }
 
   async inject(fault: ObjectFault): Promise<void> {
-    this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-    const { leases, nodes, singletonChecker: singletons, store } = this.#world;
+    this.injectedFaults.set(fault.kind, (this.injectedFaults.get(fault.kind) ?? 0) + 1);
+    const { leases, nodes, singletonChecker: singletons, store } = this.#simulation;
     const { network } = nodes;
-    this.#world.recordEvent("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
+    this.#simulation.recordEvent("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
     const starter =
       "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.lastStartedOn : undefined;
     const name = starter?.name ?? ("node" in fault ? `n${fault.node}` : "");
@@ -41,20 +41,20 @@ export class ObjectFaultInjector {
     switch (fault.kind) {
       case "crash":
         nodes.kill(name);
-        return endLater(() => void this.#world.restartIfDown(fault.node));
+        return endLater(() => void this.#simulation.restartIfDown(fault.node));
       case "drain":
       case "deploy": {
         if (member?.state !== "running" || !this.#canNodeLeave(member)) return;
-        const endFault = this.#world.beginFault();
+        const endFault = this.#simulation.beginFault();
         await this.#drainNode(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
         endFault();
-        if (fault.kind === "deploy") this.#world.deploy(fault.node);
-        if (this.#isFaultPhaseOver) await this.#world.restartIfDown(fault.node);
-        else endLater(() => void this.#world.restartIfDown(fault.node));
+        if (fault.kind === "deploy") this.#simulation.deployToNode(fault.node);
+        if (this.#isFaultPhaseOver) await this.#simulation.restartIfDown(fault.node);
+        else endLater(() => void this.#simulation.restartIfDown(fault.node));
         return;
       }
       case "hang":
-        return endLater(this.#world.hangInjector.startHang(fault.callback));
+        return endLater(this.#simulation.hangInjector.startHang(fault.callback));
       case "pause":
         if (member === undefined || member.clock.isPaused) return;
         nodes.pause(member);
@@ -92,11 +92,11 @@ export class ObjectFaultInjector {
   }
 
   async #drainNode(member: NodeInstance, deadlineMs = DEFAULT_DRAIN_DEADLINE_MS): Promise<void> {
-    const { nodes, plan } = this.#world;
+    const { nodes, plan } = this.#simulation;
     const canBeLate = plan.faults.some(({ kind }) => kind === "pause" || kind === "clock");
     const cancel = member.clock.after(deadlineMs + STOP_AFTER_DRAIN_TIMEOUT_MS, () => {
       if (!canBeLate)
-        this.#world.fail(
+        this.#simulation.fail(
           DRAIN_MEETS_DEADLINE,
           `${member.name} still drains, with a deadline of ${deadlineMs} ms`,
         );
@@ -106,13 +106,13 @@ export class ObjectFaultInjector {
   }
 
   #scheduleFaultEnd(forMs: number, end: () => void): void {
-    const endFault = this.#world.beginFault();
+    const endFault = this.#simulation.beginFault();
     const over = (): void => {
       end();
       endFault();
     };
     this.#activeFaults.add(over);
-    this.#world.nodes.clock.after(forMs, () => {
+    this.#simulation.nodes.clock.after(forMs, () => {
       if (this.#activeFaults.delete(over)) over();
     });
   }
@@ -122,7 +122,7 @@ export class ObjectFaultInjector {
     const isSettled = (other: NodeInstance): boolean =>
       other !== member &&
       other.state === "running" &&
-      this.#world.hasHosted(other, MAX_HOST_DISCOVERY_TIME_MS);
-    return this.#world.plan.variant !== "memory" || this.#world.nodes.present.some(isSettled);
+      this.#simulation.hasHosted(other, MAX_HOST_DISCOVERY_TIME_MS);
+    return this.#simulation.plan.variant !== "memory" || this.#simulation.nodes.present.some(isSettled);
   }
 }

@@ -32,7 +32,7 @@ type ReportViolation = (rule: string, seen: string) => InvariantViolation;
 
 /** Records calls and their outcomes, and compares them with the objects' final states. */
 export class ObjectHistory {
-  readonly #entries = new Map<string, ListEntry>();
+  readonly #listEntries = new Map<string, ListEntry>();
   /** All entries that any read has returned, by object key. */
   readonly #observedReads = new Map<string, Set<string>>();
   readonly #fencingTokens = new Map<string, bigint>();
@@ -46,14 +46,14 @@ export class ObjectHistory {
   }
 
   recordCall(call: Omit<ListEntry, "startCount" | "pendingCalls" | "outcomes">): ListEntry {
-    const entry: ListEntry = this.#entries.get(call.text) ?? {
+    const entry: ListEntry = this.#listEntries.get(call.text) ?? {
       ...call,
       startCount: 0,
       pendingCalls: 0,
       outcomes: new Set(),
     };
     entry.pendingCalls += 1;
-    this.#entries.set(entry.text, entry);
+    this.#listEntries.set(entry.text, entry);
     return entry;
   }
 
@@ -64,7 +64,7 @@ export class ObjectHistory {
 
   /** Records that a call started to add this entry. @returns how many times it has started */
   recordStart(text: string, token: bigint | undefined): number {
-    const entry = this.#entries.get(text);
+    const entry = this.#listEntries.get(text);
     if (entry === undefined) return 0;
     entry.startCount += 1;
     if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
@@ -84,7 +84,7 @@ export class ObjectHistory {
   requiredEntries(key: string): readonly string[] {
     const read = [...(this.#observedReads.get(key) ?? [])];
     if (!this.#isStrict) return [];
-    for (const entry of this.#entries.values())
+    for (const entry of this.#listEntries.values())
       if (entry.key === key && entry.outcomes.has("done") && !entry.isAlarm) read.push(entry.text);
     return read;
   }
@@ -106,7 +106,7 @@ export class ObjectHistory {
     if (positions.size < finalEntries.length)
       this.#reportViolation(NO_DUPLICATE_EXECUTION, `an entry is twice in ${list}`);
     const last = new Map<string, { readonly text: string; readonly position: number }>();
-    for (const entry of this.#entries.values()) {
+    for (const entry of this.#listEntries.values()) {
       if (entry.key !== key) continue;
       const { outcomes, caller, isAlarm, isNested = false, named, pendingCalls, text } = entry;
       const position = positions.get(text);

@@ -43,7 +43,7 @@ export interface ListObjectSettings {
   /** Returns a promise for the callback to await if the plan makes it hang. */
   readonly maybeHang: (callback: CallbackName, key: Key) => Promise<void> | undefined;
   /** Kills the object's node, unless the node is shutting down or the plan's fault phase is over. */
-  readonly crash: () => Promise<void>;
+  readonly crashNode: () => Promise<void>;
   /** Called when the object starts to add this entry. */
   readonly onBegin: (text: string, token: bigint | undefined) => void;
   /** Called when one object calls another. Returns a function to invoke when that call settles. */
@@ -52,12 +52,13 @@ export interface ListObjectSettings {
   readonly onAlarm: (text: string | undefined, lateMs: number, isRetry: boolean) => void;
   /** The call that `onStop` makes to another object, if any. */
   readonly onStop: ((other: Remote<CallableListObject>) => Promise<void>) | undefined;
-  readonly cover: (point: string) => void;
+  readonly recordCoverage: (point: string) => void;
 }
 
 /** Defines the test object: an append-only list, in which lost, duplicated or reordered calls are visible. */
 export function defineListObject(name: string, settings: ListObjectSettings) {
-  const { maybeHang, hasOnStart, idleMs, cover, onNestedCall, onBegin, onStop, sleep, strict } = settings;
+  const { maybeHang, hasOnStart, idleMs, recordCoverage, onNestedCall, onBegin, onStop, sleep, strict } =
+    settings;
   return defineObject(name, {
     state: (): ListObjectState => ({ entries: [], next: undefined }),
     strict,
@@ -109,7 +110,7 @@ export function defineListObject(name: string, settings: ListObjectSettings) {
     ...(hasOnStart ? { onStart: ({ key }: { readonly key: Key }) => maybeHang("onStart", key) } : {}),
     onAlarm: (self) => handleAlarm(self, settings),
     async onStop(self, why) {
-      cover(`an object stops: ${why}`);
+      recordCoverage(`an object stops: ${why}`);
       await maybeHang("onStop", self.key);
       if (self.key !== ON_STOP_TARGET_KEY)
         await onStop?.(self.object(objectNamed<CallableListObject>(name), ON_STOP_TARGET_KEY));
@@ -119,7 +120,7 @@ export function defineListObject(name: string, settings: ListObjectSettings) {
 
 async function handleAlarm(
   self: Self<ListObjectState>,
-  { crash, maybeHang, cover, onAlarm }: ListObjectSettings,
+  { crashNode, maybeHang, recordCoverage, onAlarm }: ListObjectSettings,
 ): Promise<void> {
   const { next } = self.state;
   onAlarm(next?.text, self.nowMs - (next?.atMs ?? 0), next?.hasFailed === true);
@@ -127,8 +128,8 @@ async function handleAlarm(
   if (next?.afterSave !== undefined && next.hasFailed !== true) {
     next.hasFailed = true;
     await self.save();
-    cover(`onAlarm saves, then: ${next.afterSave}`);
-    if (next.afterSave === "crash") await crash();
+    recordCoverage(`onAlarm saves, then: ${next.afterSave}`);
+    if (next.afterSave === "crash") await crashNode();
     throw new Error("as planned");
   }
   if (next !== undefined) self.state.entries.push(next.text);

@@ -14,7 +14,7 @@ import { LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
 import { holdStrictName } from "./strict-names.ts";
-import type { ObjectWorld } from "./world.ts";
+import type { ObjectSimulation } from "./world.ts";
 
 export const CALL_TIMEOUT_MS = 20_000;
 /** An idle object must answer within this time, even while it moves to another node. */
@@ -24,15 +24,15 @@ type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
 
 /** Executes a plan's operations on objects, and records their outcomes. */
 export class ObjectOperationRunner {
-  readonly #world: ObjectWorld;
+  readonly #simulation: ObjectSimulation;
   /** The keys of objects whose calls may queue behind a slow call. */
   readonly #busyKeys: ReadonlySet<string>;
   /** Whether a drain deadline may abort running calls. */
   readonly #drainMayAbortCalls: boolean;
   #operationCount = 0;
 
-  constructor(world: ObjectWorld) {
-    this.#world = world;
+  constructor(world: ObjectSimulation) {
+    this.#simulation = world;
     const { faults, operations } = world.plan;
     const slow = operations.filter((each) => each.kind === "ask" || (each.kind === "add" && each.workMs > 0));
     this.#busyKeys = new Set(slow.flatMap(objectKeysOf));
@@ -40,13 +40,13 @@ export class ObjectOperationRunner {
   }
 
   async execute(operation: ObjectOperation): Promise<void> {
-    const member = this.#world.nodes.at(`n${operation.node}`);
+    const member = this.#simulation.nodes.at(`n${operation.node}`);
     const node = this.#nodeAt(operation.node);
     if (member === undefined || node === undefined) return;
-    if (operation.kind === "lock") return void holdStrictName(this.#world, member, operation);
-    if (operation.kind === "resign") return this.#world.singletonChecker?.leaveAndJoin(member);
+    if (operation.kind === "lock") return void holdStrictName(this.#simulation, member, operation);
+    if (operation.kind === "resign") return this.#simulation.singletonChecker?.leaveAndJoin(member);
     if (operation.kind === "note")
-      return void this.#world.singletonChecker?.call(member, `at ${operation.atMs}`);
+      return void this.#simulation.singletonChecker?.call(member, `at ${operation.atMs}`);
     const { key } = operation;
     this.#operationCount += 1;
     const text = `${key}:${this.#operationCount}`;
@@ -58,14 +58,14 @@ export class ObjectOperationRunner {
       case "add": {
         const { again } = operation;
         if (again !== undefined)
-          this.#world.nodes.clock.after(again.afterMs, () => {
+          this.#simulation.nodes.clock.after(again.afterMs, () => {
             const other = this.#nodeAt(again.node);
             if (other !== undefined) void this.#addListEntry(other, operation, text);
           });
         return this.#addListEntry(node, operation, text);
       }
       case "alarm": {
-        const entry = this.#world.history.recordCall({
+        const entry = this.#simulation.history.recordCall({
           key,
           text,
           caller: node.id,
@@ -83,7 +83,7 @@ export class ObjectOperationRunner {
       case "ask": {
         const path = [key, ...operation.others];
         const last = path.at(-1) ?? key;
-        const entry = this.#world.history.recordCall({
+        const entry = this.#simulation.history.recordCall({
           key: last,
           text: text.replace(/^\w+/, last),
           caller: node.id,
@@ -103,14 +103,14 @@ export class ObjectOperationRunner {
   }
 
   #nodeAt(nodeIndex: number): ClusterNode | undefined {
-    const member = this.#world.nodes.at(`n${nodeIndex}`);
+    const member = this.#simulation.nodes.at(`n${nodeIndex}`);
     return member?.state === "running" ? member.node : undefined;
   }
 
   #addListEntry(node: ClusterNode, { key, last, named, workMs }: AddOperation, text: string): Promise<void> {
-    const entry = this.#world.history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
+    const entry = this.#simulation.history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
     // Without a store, an object that stops itself loses its state, so skip that step.
-    const isKept = this.#world.plan.variant === "memory" && last === "end";
+    const isKept = this.#simulation.plan.variant === "memory" && last === "end";
     const list = createListObjectProxy(node, key, named ? text : undefined);
     return this.#awaitOutcome(entry, node, list.add(text, workMs, isKept ? "return" : last));
   }
@@ -121,38 +121,38 @@ export class ObjectOperationRunner {
     call: Promise<unknown>,
     isCycle = false,
   ): Promise<void> {
-    const { history, hasOnlyGracefulFaults, coverage, nodes } = this.#world;
+    const { history, hasOnlyGracefulFaults, coverage, nodes } = this.#simulation;
     const { text } = entry;
     const isBusy = this.#busyKeys.has(entry.key);
     const beganMs = nodes.nowMs;
     try {
       await call;
       if (hasOnlyGracefulFaults && !isBusy && nodes.nowMs - beganMs > MAX_IDLE_RESPONSE_TIME_MS)
-        this.#world.fail(
+        this.#simulation.fail(
           LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
           `${text} took ${Math.round(nodes.nowMs - beganMs)} ms`,
         );
       if (isCycle)
-        this.#world.fail(CALL_CYCLES_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
+        this.#simulation.fail(CALL_CYCLES_ARE_REJECTED, `${text} formed a call cycle, but was answered`);
       if (entry.outcomes.has("done")) coverage.add("a call with an id is answered again");
       history.recordOutcome(entry, "done");
-      this.#world.recordEvent(node.name, `is told that ${text} is done`);
+      this.#simulation.recordEvent(node.name, `is told that ${text} is done`);
     } catch (error) {
       // The outcome of the outer call does not reveal whether its nested calls took effect.
       const outcome = entry.isNested ? "unknown" : callOutcomeOf(error);
       history.recordOutcome(entry, outcome);
-      this.#world.recordEvent(node.name, `is told that ${text} failed (${outcome}): ${String(error)}`);
+      this.#simulation.recordEvent(node.name, `is told that ${text} failed (${outcome}): ${String(error)}`);
       if (error instanceof RollcallError) coverage.add(`${error.code}, ${error.outcome}`);
       const isExpected = error instanceof RollcallError && error.outcome !== undefined;
       if (!isExpected && !isBusClosedError(error))
-        this.#world.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackTraceOf(error)}`);
+        this.#simulation.fail(NO_UNEXPECTED_ERRORS, `${text}: ${stackTraceOf(error)}`);
       if (
         hasOnlyGracefulFaults &&
         !(isBusy && this.#drainMayAbortCalls) &&
         !(error instanceof CallFailedError) &&
         !isBusClosedError(error)
       )
-        this.#world.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackTraceOf(error)}`);
+        this.#simulation.fail(GRACEFUL_RESTARTS_FAIL_NO_CALL, `${text}: ${stackTraceOf(error)}`);
       if (isCycle && isCallCycleError(error)) coverage.add("a call cycle is rejected");
     }
   }
@@ -160,36 +160,36 @@ export class ObjectOperationRunner {
   async #postponeAlarm(node: ClusterNode, key: string, afterMs: number): Promise<void> {
     try {
       if (await createListObjectProxy(node, key).postpone(afterMs))
-        this.#world.coverage.add("an alarm is postponed");
+        this.#simulation.coverage.add("an alarm is postponed");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError)) this.#simulation.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
     }
   }
 
   /** Reads from a slow store: the first store request times out, and the retry has a long enough deadline. */
   async #readFromSlowStore(node: ClusterNode, key: string): Promise<void> {
-    const { faults, operations } = this.#world.plan;
+    const { faults, operations } = this.#simulation.plan;
     const isOnlySlow =
       faults.every((fault) => fault.kind === "store" && fault.what === "crawl") &&
       hasOnlyGracefulFaults({ faults: [], operations });
     try {
       await createListObjectProxy(node, key).entries();
-      this.#world.coverage.add("a slow store answers");
+      this.#simulation.coverage.add("a slow store answers");
     } catch (error) {
-      if (isOnlySlow) this.#world.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
+      if (isOnlySlow) this.#simulation.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
     }
   }
 
   async #readList(node: ClusterNode, key: string): Promise<void> {
-    const { history } = this.#world;
+    const { history } = this.#simulation;
     const known = history.requiredEntries(key);
     try {
       const entries = await createListObjectProxy(node, key).entries();
-      this.#world.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
+      this.#simulation.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
       history.checkRead(key, entries, known);
-      this.#world.coverage.add("a read succeeds");
+      this.#simulation.coverage.add("a read succeeds");
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError)) this.#simulation.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
     }
   }
 }

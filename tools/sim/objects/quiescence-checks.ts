@@ -13,7 +13,7 @@ import { objectKeysOf } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
 import { checkStrictNamesAcquirable } from "./strict-names.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
-import type { ObjectWorld } from "./world.ts";
+import type { ObjectSimulation } from "./world.ts";
 
 /** Time for the cluster to settle: leases expire, dead nodes are detected, and retries complete. */
 export const SETTLE_PERIOD_MS = 45_000;
@@ -31,7 +31,7 @@ const ALARM_SEARCH_TIMEOUT_MS = 1_000;
  * Checks, after all faults have ended, that every node can call every object, that all see the same state, and that
  * nothing leaks.
  */
-export async function checkAtQuiescence(world: ObjectWorld): Promise<void> {
+export async function checkAtQuiescence(world: ObjectSimulation): Promise<void> {
   const keys = [...new Set(world.plan.operations.flatMap(objectKeysOf))];
   if (world.singletonChecker !== undefined)
     await awaitWithTimeout(world, world.singletonChecker.checkAtQuiescence(), CHECK_TIMEOUT_MS);
@@ -56,12 +56,16 @@ export async function checkAtQuiescence(world: ObjectWorld): Promise<void> {
   await awaitWithTimeout(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
 }
 
-function presentNodesOf({ nodes }: ObjectWorld): readonly ClusterNode[] {
+function presentNodesOf({ nodes }: ObjectSimulation): readonly ClusterNode[] {
   return nodes.present.flatMap(({ node }) => node ?? []);
 }
 
 /** Advances virtual time until the promise settles, and fails the run if that takes longer than `withinMs`. */
-async function awaitWithTimeout(world: ObjectWorld, promise: Promise<void>, withinMs: number): Promise<void> {
+async function awaitWithTimeout(
+  world: ObjectSimulation,
+  promise: Promise<void>,
+  withinMs: number,
+): Promise<void> {
   promise.catch(() => undefined);
   if (!(await world.nodes.runUntilSettled(promise, withinMs)))
     throw world.fail(EVERY_OBJECT_IS_CALLABLE, `still pending after ${withinMs} ms`);
@@ -69,7 +73,7 @@ async function awaitWithTimeout(world: ObjectWorld, promise: Promise<void>, with
 }
 
 async function checkObjectStates(
-  world: ObjectWorld,
+  world: ObjectSimulation,
   keys: readonly string[],
   finalEntries: Map<string, readonly string[]>,
 ): Promise<void> {
@@ -93,7 +97,7 @@ async function checkObjectStates(
     }
 }
 
-function checkShardOwners(world: ObjectWorld): void {
+function checkShardOwners(world: ObjectSimulation): void {
   for (const node of presentNodesOf(world)) {
     const hosts = node.groups
       .members(groupOf(LIST_TYPE_NAME))
@@ -109,11 +113,11 @@ function checkShardOwners(world: ObjectWorld): void {
   }
 }
 
-function hasExcessTimers({ nodes }: ObjectWorld): boolean {
+function hasExcessTimers({ nodes }: ObjectSimulation): boolean {
   return nodes.clock.pending > MAX_IDLE_TIMERS * nodes.present.length;
 }
 
-function checkNoLeaks(world: ObjectWorld, node: ClusterNode): void {
+function checkNoLeaks(world: ObjectSimulation, node: ClusterNode): void {
   const { mailboxes, monitors, objects, pendingCalls, processes } = node.stats();
   const leaked = Object.entries({
     objects: objects.active,
@@ -130,7 +134,7 @@ function checkNoLeaks(world: ObjectWorld, node: ClusterNode): void {
 
 /** Checks that deactivated objects still have their entries when they are loaded again. */
 async function checkReloadedStates(
-  world: ObjectWorld,
+  world: ObjectSimulation,
   finalEntries: ReadonlyMap<string, readonly string[]>,
 ): Promise<void> {
   const [node] = presentNodesOf(world);
@@ -142,7 +146,7 @@ async function checkReloadedStates(
   }
 }
 
-async function stopAllNodes(world: ObjectWorld): Promise<void> {
+async function stopAllNodes(world: ObjectSimulation): Promise<void> {
   const { nodes } = world;
   for (const member of nodes.present) if (member.node !== undefined) await nodes.stop(member, true);
   // No subscription that a node made for its objects may outlive the node.

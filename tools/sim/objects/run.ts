@@ -7,18 +7,18 @@ import { ObjectOperationRunner } from "./operations.ts";
 import type { ObjectPlan } from "./plan.ts";
 import { checkAtQuiescence, SETTLE_PERIOD_MS } from "./quiescence-checks.ts";
 import { stackTraceOf } from "./run-context.ts";
-import { ObjectWorld } from "./world.ts";
+import { ObjectSimulation } from "./world.ts";
 
 /**
  * Runs one object plan on real nodes. Only one run at a time per OS process, because it replaces the global timers and
  * clock.
  */
 export function runObjectPlan(plan: ObjectPlan, tracer?: Tracer): Promise<RunResult> {
-  return runObjectWorld(new ObjectWorld(plan, tracer), executePlan);
+  return runObjectSimulation(new ObjectSimulation(plan, tracer), executePlan);
 }
 
 /** Runs `execute` with real time and randomness blocked, and reports the first invariant violation. */
-export async function runObjectWorld<W extends ObjectWorld>(
+export async function runObjectSimulation<W extends ObjectSimulation>(
   world: W,
   executePlan: (world: W, faults: ObjectFaultInjector) => Promise<void>,
 ): Promise<RunResult> {
@@ -36,19 +36,19 @@ export async function runObjectWorld<W extends ObjectWorld>(
     for (const { name } of world.nodes.present) world.nodes.kill(name);
   }
   const { coverage, nodes, trace, violation } = world;
-  const { injected } = faults;
+  const { injectedFaults } = faults;
   return {
     seed: world.plan.seed,
     events: nodes.events,
     hash: trace.value,
     coveragePoints: [...coverage].sort(),
-    injected,
-    effective: new Set(injected.keys()),
+    injected: injectedFaults,
+    effective: new Set(injectedFaults.keys()),
     violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
   };
 }
 
-async function executePlan(world: ObjectWorld, faults: ObjectFaultInjector): Promise<void> {
+async function executePlan(world: ObjectSimulation, faults: ObjectFaultInjector): Promise<void> {
   const { nodes, plan } = world;
   const operations = new ObjectOperationRunner(world);
   for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) void world.start(nodeIndex);

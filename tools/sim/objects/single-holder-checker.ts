@@ -14,14 +14,14 @@ interface NameOwnership {
 
 /** Checks that a name has one holder at a time, from the viewpoint of a resource that the name protects. */
 export class SingleHolderChecker {
-  readonly #world: ObjectRunContext;
+  readonly #runContext: ObjectRunContext;
   readonly #lastOwnerships = new Map<
     string,
     { readonly member: NodeInstance; readonly hold: NameOwnership }
   >();
 
   constructor(world: ObjectRunContext) {
-    this.#world = world;
+    this.#runContext = world;
   }
 
   trackOwnership(member: NodeInstance, name: string, hold: NameOwnership): void {
@@ -30,13 +30,16 @@ export class SingleHolderChecker {
     if (last !== undefined) {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
-        this.#world.fail(TOKENS_INCREASE, `${name} has token ${token} on ${member.name}, after ${before}`);
+        this.#runContext.fail(
+          TOKENS_INCREASE,
+          `${name} has token ${token} on ${member.name}, after ${before}`,
+        );
       // Querying a paused node would wake it, so its next simulated write does the check instead.
       if (!last.member.clock.isPaused) this.#checkSingleHolder(last.member, name, last.hold);
     }
     const write = (): void => {
       this.#checkSingleHolder(member, name, hold);
-      const { nodes, plan } = this.#world;
+      const { nodes, plan } = this.#runContext;
       if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(WRITE_INTERVAL_MS, write);
     };
     write();
@@ -45,7 +48,7 @@ export class SingleHolderChecker {
   #checkSingleHolder(member: NodeInstance, name: string, hold: NameOwnership): void {
     const last = this.#lastOwnerships.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
-      this.#world.fail(
+      this.#runContext.fail(
         AT_MOST_ONE_HOLDER,
         `${member.name} still holds ${name}, after ${last?.member.name} got it`,
       );

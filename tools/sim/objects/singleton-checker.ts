@@ -37,10 +37,10 @@ interface SingletonCandidate {
  * node's name, and each call appends an entry.
  */
 export class SingletonChecker {
-  readonly #world: SingletonContext;
-  readonly #settings: NonNullable<ObjectPlan["singleton"]>;
-  readonly #candidates = new Map<NodeInstance, SingletonCandidate>();
-  readonly #instances: { readonly member: NodeInstance; readonly signal: AbortSignal }[] = [];
+  readonly #runContext: SingletonContext;
+  readonly #singletonSettings: NonNullable<ObjectPlan["singleton"]>;
+  readonly #candidatesByNode = new Map<NodeInstance, SingletonCandidate>();
+  readonly #singletonInstances: { readonly member: NodeInstance; readonly signal: AbortSignal }[] = [];
   /** The state that the last `stop` returned, and the candidates that could receive it. */
   #lastHandover: { readonly entries: string; readonly successors: readonly SingletonCandidate[] } | undefined;
   /** Entries acknowledged by the current instance, or by the earlier instances whose state it inherited. */
@@ -51,20 +51,20 @@ export class SingletonChecker {
   readonly #hasOnlyHangFaults: boolean;
 
   constructor(world: SingletonContext, settings: NonNullable<ObjectPlan["singleton"]>) {
-    this.#world = world;
-    this.#settings = settings;
+    this.#runContext = world;
+    this.#singletonSettings = settings;
     const { faults, operations } = world.plan;
     this.#hasOnlyHangFaults =
       faults.every(({ kind }) => kind === "hang") && hasOnlyGracefulFaults({ faults: [], operations });
   }
 
   get lastStartedOn(): NodeInstance | undefined {
-    return this.#instances.at(-1)?.member;
+    return this.#singletonInstances.at(-1)?.member;
   }
 
   join(member: NodeInstance): void {
     if (member.state !== "running" || member.node === undefined) return;
-    const { strict } = this.#settings;
+    const { strict } = this.#singletonSettings;
     const singleton = member.node.singleton<string[]>(
       SINGLETON_NAME,
       (role) => this.#startInstance(member, role),
@@ -72,11 +72,16 @@ export class SingletonChecker {
         strict,
       },
     );
-    this.#candidates.set(member, { member, singleton, sinceMs: this.#world.nodes.nowMs, isLeaving: false });
+    this.#candidatesByNode.set(member, {
+      member,
+      singleton,
+      sinceMs: this.#runContext.nodes.nowMs,
+      isLeaving: false,
+    });
   }
 
   async leaveAndJoin(member: NodeInstance): Promise<void> {
-    const candidate = this.#candidates.get(member);
+    const candidate = this.#candidatesByNode.get(member);
     if (candidate === undefined || candidate.isLeaving) return;
     candidate.isLeaving = true;
     await candidate.singleton.leave();
@@ -87,40 +92,40 @@ export class SingletonChecker {
   async call({ name, node }: NodeInstance, entry: string): Promise<boolean> {
     try {
       await node?.call(
-        this.#settings.strict ? { strictName: SINGLETON_NAME } : { name: SINGLETON_NAME },
+        this.#singletonSettings.strict ? { strictName: SINGLETON_NAME } : { name: SINGLETON_NAME },
         entry,
       );
-      this.#world.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
+      this.#runContext.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
       return true;
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#world.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError)) this.#runContext.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
       return false;
     }
   }
 
   /** Checks that exactly one singleton instance runs and that all nodes can call it. Then all candidates leave. */
   async checkAtQuiescence(): Promise<void> {
-    const candidates = [...this.#candidates.values()].filter(isActiveCandidate);
-    const running = this.#instances.filter(
+    const candidates = [...this.#candidatesByNode.values()].filter(isActiveCandidate);
+    const running = this.#singletonInstances.filter(
       ({ member, signal }) => member.state !== "gone" && !signal.aborted,
     );
     const claimingToRun = candidates.filter(({ singleton }) => singleton.runsHere);
     if (running.length !== 1 || claimingToRun.length !== 1)
-      this.#world.fail(
+      this.#runContext.fail(
         EXACTLY_ONE_SINGLETON_RUNS,
         `${running.length} are running, ${claimingToRun.length} report running`,
       );
     for (const { member } of candidates)
       if (!(await this.call(member, "last")))
-        this.#world.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
+        this.#runContext.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
     for (const candidate of candidates) candidate.isLeaving = true;
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
 
   async #startInstance(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
     if (member.state === "gone") return {};
-    const world = this.#world;
-    const { strict, workMs } = this.#settings;
+    const world = this.#runContext;
+    const { strict, workMs } = this.#singletonSettings;
     world.recordEvent(member.name, `starts ${SINGLETON_NAME} with ${role.handed}`);
     world.coverage.add(`a singleton starts: ${strict ? "strict" : "available"}`);
     if (strict ? world.isDriftWithinBound : world.hasOnlyGracefulFaults)
@@ -131,7 +136,7 @@ export class SingletonChecker {
         `${member.name} starts ${SINGLETON_NAME} during ${this.#runningCallback}`,
       );
     this.#checkHandedOverState(member, role.handed);
-    this.#instances.push({ member, signal: role.signal });
+    this.#singletonInstances.push({ member, signal: role.signal });
     // Mutated in place on purpose: `handed` must be the new instance's own copy.
     const entries = role.handed ?? [];
     entries.push(member.name);
@@ -158,40 +163,42 @@ export class SingletonChecker {
     const lastHandover = this.#lastHandover;
     this.#lastHandover = undefined;
     if (handed === undefined) this.#acknowledgedEntries = [];
-    else this.#world.coverage.add("a singleton's state is handed over");
+    else this.#runContext.coverage.add("a singleton's state is handed over");
     const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
-    if (this.#world.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
-      this.#world.fail(
+    if (this.#runContext.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
+      this.#runContext.fail(
         SINGLETON_STATE_IS_HANDED_OVER,
         `${member.name} got ${handed}, and not ${lastHandover?.entries}`,
       );
   }
 
   async #runCallback(member: NodeInstance, callback: "start" | "stop"): Promise<void> {
-    const { hangInjector, nodes } = this.#world;
+    const { hangInjector, nodes } = this.#runContext;
     const hanging = hangInjector.maybeHang(member, callback, SINGLETON_NAME);
     let isOver = false;
     this.#runningCallback = `${callback} on ${member.name}`;
-    if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#settings.strict) {
-      const started = this.#instances.length;
+    if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#singletonSettings.strict) {
+      const started = this.#singletonInstances.length;
       nodes.clock.after(SINGLETON_FAILOVER_DEADLINE_MS, () => {
         if (isOver || nodes.present.length === 1) return;
-        this.#world.coverage.add("a singleton fails over after a hang");
-        if (this.#instances.length === started)
-          this.#world.fail(
+        this.#runContext.coverage.add("a singleton fails over after a hang");
+        if (this.#singletonInstances.length === started)
+          this.#runContext.fail(
             HANGING_SINGLETON_FAILS_OVER,
             `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_DEADLINE_MS} ms`,
           );
       });
     }
-    await (hanging ?? pause(member.clock, this.#settings.workMs));
+    await (hanging ?? pause(member.clock, this.#singletonSettings.workMs));
     isOver = true;
     this.#runningCallback = undefined;
   }
 
   #successorsOf(member: NodeInstance): readonly SingletonCandidate[] {
-    const knownMs = this.#world.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
-    return [...this.#candidates.values()].filter((each) => each.member !== member && each.sinceMs < knownMs);
+    const knownMs = this.#runContext.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
+    return [...this.#candidatesByNode.values()].filter(
+      (each) => each.member !== member && each.sinceMs < knownMs,
+    );
   }
 }
 

@@ -4,7 +4,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { AT_MOST_ONE_HOLDER, NO_UNEXPECTED_ERRORS, STRICT_NAMES_ARE_ACQUIRABLE } from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
-import type { ObjectWorld } from "./world.ts";
+import type { ObjectSimulation } from "./world.ts";
 
 type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;
 
@@ -12,7 +12,7 @@ const ACQUIRE_TIMEOUT_MS = 10_000;
 
 /** Spawns a process that acquires a strict name, holds it, and releases it. @returns whether it got the name */
 export async function holdStrictName(
-  world: ObjectWorld,
+  world: ObjectSimulation,
   member: NodeInstance,
   { by, holdMs, name, wait }: LockOperation,
 ): Promise<boolean> {
@@ -40,7 +40,7 @@ export async function holdStrictName(
 }
 
 /** Checks that, after all faults have ended, each node in turn can acquire each strict name. */
-export async function checkStrictNamesAcquirable(world: ObjectWorld): Promise<void> {
+export async function checkStrictNamesAcquirable(world: ObjectSimulation): Promise<void> {
   const names = new Set(world.plan.operations.flatMap((each) => (each.kind === "lock" ? each.name : [])));
   for (const name of names)
     for (const member of world.nodes.present)

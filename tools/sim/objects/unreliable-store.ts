@@ -28,7 +28,7 @@ export class UnreliableObjectStore implements ObjectStore {
   readonly store: SimulatedObjects;
   dueShards?: NonNullable<ObjectStore["dueShards"]>;
   readonly #clock: Clock;
-  readonly #random: Random;
+  readonly #randomSource: Random;
   readonly #onSuperseded: (what: "claim" | "save") => void;
   readonly #activeFaults = new Set<StoreNetworkFault>();
 
@@ -37,7 +37,7 @@ export class UnreliableObjectStore implements ObjectStore {
     this.#onSuperseded = onSuperseded;
     this.store = new SimulatedObjects(clock, random.fork("itself"));
     this.#clock = clock;
-    this.#random = random;
+    this.#randomSource = random;
   }
 
   /** Enables a fault until `heal()` is called. Requests that are already delayed by then stay delayed. */
@@ -57,11 +57,11 @@ export class UnreliableObjectStore implements ObjectStore {
   save(...args: Parameters<ObjectStore["save"]>): ReturnType<ObjectStore["save"]> {
     return this.#deliverRequest(async () => {
       const answer = await this.#reportIfSuperseded("save", this.store.save(...args));
-      if (this.#activeFaults.has("rob") && fraction(this.#random) < 0.3) {
-        void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#random) ** 3).then(() =>
+      if (this.#activeFaults.has("rob") && fraction(this.#randomSource) < 0.3) {
+        void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(() =>
           this.#claimAsOtherOwner(args[0]),
         );
-        if (fraction(this.#random) < 0.5) throw new Error("The answer was lost.");
+        if (fraction(this.#randomSource) < 0.5) throw new Error("The answer was lost.");
       }
       return answer;
     });
@@ -107,6 +107,6 @@ export class UnreliableObjectStore implements ObjectStore {
 
   /** Waits for a random delay that is usually short. */
   #randomDelay(): Promise<void> {
-    return pause(this.#clock, MAX_REQUEST_DELAY_MS * fraction(this.#random) ** 3);
+    return pause(this.#clock, MAX_REQUEST_DELAY_MS * fraction(this.#randomSource) ** 3);
   }
 }

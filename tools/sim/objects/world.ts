@@ -38,7 +38,7 @@ const MAX_ALARM_DELAY_MS = 3_000;
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
  * observations.
  */
-export class ObjectWorld implements ObjectRunContext {
+export class ObjectSimulation implements ObjectRunContext {
   readonly nodes: SimulatedCluster;
   readonly plan: ObjectPlan;
   readonly history: ObjectHistory;
@@ -53,7 +53,7 @@ export class ObjectWorld implements ObjectRunContext {
   readonly isDriftWithinBound: boolean;
   violation: InvariantViolation | undefined;
   readonly #waitForGraph = new WaitForGraph();
-  readonly #deployments = new Map<number, number>();
+  readonly #deploymentsByNode = new Map<number, number>();
   readonly #hostedAtMs = new Map<NodeInstance, number>();
   readonly #hasExactClocks: boolean;
   #activeFaultCount = 0;
@@ -116,7 +116,7 @@ export class ObjectWorld implements ObjectRunContext {
     try {
       const node = await member.started;
       if (member.state !== "running") return;
-      this.host(member, node, this.#deployments.get(nodeIndex) ?? 0);
+      this.host(member, node, this.#deploymentsByNode.get(nodeIndex) ?? 0);
       this.#hostedAtMs.set(member, this.nodes.nowMs);
       this.singletonChecker?.join(member);
     } catch (error) {
@@ -138,8 +138,8 @@ export class ObjectWorld implements ObjectRunContext {
   }
 
   /** Gives the next node started at this index a higher deployment number than all others. */
-  deploy(nodeIndex: number): void {
-    this.#deployments.set(nodeIndex, Math.max(0, ...this.#deployments.values()) + 1);
+  deployToNode(nodeIndex: number): void {
+    this.#deploymentsByNode.set(nodeIndex, Math.max(0, ...this.#deploymentsByNode.values()) + 1);
   }
 
   /** Whether the node has hosted objects for longer than `forMs`. */
@@ -205,7 +205,7 @@ export class ObjectWorld implements ObjectRunContext {
       hasOnStart: faults.some((fault) => fault.kind === "hang" && fault.callback === "onStart"),
       sleep: (ms, signal) => pause(member.clock, ms, signal),
       maybeHang: (callback, key) => this.hangInjector.maybeHang(member, callback, String(key)),
-      crash: () => this.#crashNode(member),
+      crashNode: () => this.#crashNode(member),
       onBegin: (text, token) => {
         if (member.state === "gone") return;
         this.recordEvent(member.name, `begins ${text}`);
@@ -239,7 +239,7 @@ export class ObjectWorld implements ObjectRunContext {
           this.fail(ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
       },
       onStop: onStopCalls === true ? (other) => this.#callFromOnStop(member, other.postpone(0)) : undefined,
-      cover: (point) => this.coverage.add(point),
+      recordCoverage: (point) => this.coverage.add(point),
     });
   }
 }

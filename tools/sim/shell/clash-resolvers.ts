@@ -23,11 +23,11 @@ interface ResolverCall {
 
 /** Provides the name clash resolvers, which behave as the plan specifies, and checks how the nodes call them. */
 export class ResolverChecker {
-  readonly #record: RunRecord;
-  readonly #random: Random;
+  readonly #runRecord: RunRecord;
+  readonly #randomSource: Random;
   readonly #isRunning: (pid: Pid) => boolean;
   readonly #contenderPids = new Set<Pid>();
-  readonly #lastCalls = new Map<string, ResolverCall>();
+  readonly #lastResolverCalls = new Map<string, ResolverCall>();
   /**
    * The IDs of the resolvers that each registration may have, by name and pid. Undefined means the node's default
    * resolver.
@@ -42,13 +42,13 @@ export class ResolverChecker {
   >();
 
   constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
-    this.#record = record;
-    this.#random = record.world.random.fork("user code");
+    this.#runRecord = record;
+    this.#randomSource = record.world.random.fork("user code");
     this.#isRunning = isRunning;
   }
 
   /** True if this process was a contender in a clash that was passed to a resolver. */
-  wasContender(pid: Pid): boolean {
+  wasNameContender(pid: Pid): boolean {
     return this.#contenderPids.has(pid);
   }
 
@@ -63,7 +63,7 @@ export class ResolverChecker {
    * randomness.
    */
   get nextRandom(): number {
-    return this.#random.u32();
+    return this.#randomSource.u32();
   }
 
   /**
@@ -114,19 +114,19 @@ export class ResolverChecker {
     forScope?: string,
   ): (clash: Clash) => Promise<Verdict> {
     return async (clash) => {
-      const { resolver, resolverMs } = this.#record.plan;
+      const { resolver, resolverMs } = this.#runRecord.plan;
       const hasScopeResolver = clash.scope !== DEFAULT_SCOPE && nodeIndexOf(member().name) % 2 === 1;
       if (forScope !== (hasScopeResolver ? clash.scope : undefined))
-        this.#record.fail(
+        this.#runRecord.fail(
           "a scope has its own resolver",
           `${forScope} decides about ${clash.name} in ${clash.scope}`,
         );
-      if (hasScopeResolver) this.#record.recordCoverage("a scope's own resolver decides");
+      if (hasScopeResolver) this.#runRecord.recordCoverage("a scope's own resolver decides");
       this.#checkExpectedResolver(member(), clash, resolverId);
-      const outcome = simulateResolver(resolver, clash, fraction(this.#random));
-      this.#recordCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
+      const outcome = simulateResolver(resolver, clash, fraction(this.#randomSource));
+      this.#recordResolverCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
       const [least, most] = resolverMs;
-      const ms = least + fraction(this.#random) * (most - least);
+      const ms = least + fraction(this.#randomSource) * (most - least);
       if (ms > 0) await new Promise<void>((resolve) => member().clock.after(ms, resolve));
       if (outcome === undefined) return new Promise<Verdict>(() => {});
       if (outcome.kind === "keep") {
@@ -137,7 +137,12 @@ export class ResolverChecker {
           `kept ${this.#verdictCount}`;
         // Record only verdicts of the default scope, because the second scope may use the same names.
         if (clash.scope === DEFAULT_SCOPE && ms < VERDICT_DEADLINE_MS)
-          this.#lastVerdicts.set(clash.name, { atMs: this.#record.world.nowMs, meta, winner, by: member() });
+          this.#lastVerdicts.set(clash.name, {
+            atMs: this.#runRecord.world.nowMs,
+            meta,
+            winner,
+            by: member(),
+          });
         return { keep: winner, losers, meta };
       }
       if (outcome.kind === "none") return { keep: "none", notify: outcome.notify };
@@ -151,7 +156,7 @@ export class ResolverChecker {
    * it.
    */
   atQuiescence(names: Names): void {
-    const { plan } = this.#record;
+    const { plan } = this.#runRecord;
     for (const [name, { atMs, by, meta, winner }] of this.#lastVerdicts) {
       const found = names.whereis(name);
       // A write that waited for a link between servers may take effect much later.
@@ -166,12 +171,12 @@ export class ResolverChecker {
         // The resolver's node stopped, possibly before it published the verdict.
         by.state !== "running" ||
         isWritten ||
-        this.#record.wasDisturbed(atMs - 500, Number.POSITIVE_INFINITY)
+        this.#runRecord.wasAffectedByFault(atMs - 500, Number.POSITIVE_INFINITY)
       )
         continue;
-      this.#record.recordCoverage("a verdict comes with metadata");
+      this.#runRecord.recordCoverage("a verdict comes with metadata");
       if (found.meta !== meta)
-        this.#record.fail(
+        this.#runRecord.fail(
           "a clash winner has the verdict's metadata",
           `${name} of ${winner}: ${JSON.stringify(found.meta)}, not ${JSON.stringify(meta)}`,
         );
@@ -187,16 +192,16 @@ export class ResolverChecker {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
     const allowedResolvers = this.#allowedResolvers.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
-    if (resolverId !== undefined) this.#record.recordCoverage("a name has a resolver of its own");
+    if (resolverId !== undefined) this.#runRecord.recordCoverage("a name has a resolver of its own");
     if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
-      this.#record.fail(
+      this.#runRecord.fail(
         "the resolver of the oldest holder decides",
         `${resolverId} on ${at}, about ${name} of ${oldest.pid}, which has ${[...allowedResolvers].join()}`,
       );
   }
 
-  #recordCall(member: NodeInstance, clash: Clash, winner: Pid | undefined): void {
-    const record = this.#record;
+  #recordResolverCall(member: NodeInstance, clash: Clash, winner: Pid | undefined): void {
+    const record = this.#runRecord;
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);
     record.recordObservation(member.name, `judges ${clash.name}: ${pids.join()}`);
@@ -207,14 +212,14 @@ export class ResolverChecker {
       record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
     if (pids.length < 2) record.fail("a clash has two contenders", `${clash.name}: ${pids.join()}`);
     const key = `${clash.name} in ${clash.scope}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
-    const previous = this.#lastCalls.get(key);
-    this.#lastCalls.set(key, { member, atMs: nowMs, winner });
+    const previous = this.#lastResolverCalls.get(key);
+    this.#lastResolverCalls.set(key, { member, atMs: nowMs, winner });
     if (previous === undefined) return;
     const isJustified =
       previous.member.state !== "running" ||
       previous.winner === undefined ||
       !this.#isRunning(previous.winner) ||
-      record.wasDisturbed(previous.atMs, nowMs);
+      record.wasAffectedByFault(previous.atMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
     if (isJustified) record.recordCoverage("a clash is resolved again for a valid reason");
     else record.fail("a clash is resolved once", `${key}: at ${previous.atMs.toFixed(1)} ms, and again`);

@@ -14,7 +14,7 @@ export function checkDuplicateNodeName(record: RunRecord, { member, node }: Node
   const end = (): void => void record.duplicateStoppedAtMs.set(node.id, world.nowMs);
   const mayBeUnreachable = (): boolean =>
     member.state !== "running" ||
-    record.wasDisturbed(atMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [member.name]);
+    record.wasAffectedByFault(atMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [member.name]);
   world.startNamesake(member.name).then(
     (duplicate) => {
       if (!mayBeUnreachable())

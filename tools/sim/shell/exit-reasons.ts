@@ -7,11 +7,11 @@ const EXPLICIT_EXIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", 
 
 /** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
 export class ExitReasonChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #expectedReasons = new Map<Pid, string>();
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   /** Picks an exit reason for a process, cycling through all kinds. */
@@ -41,9 +41,9 @@ export class ExitReasonChecker {
     if (!EXPLICIT_EXIT_REASONS.has(reason.kind) && !mustBeExact) return;
     const reported = formatExitReason(reason);
     const expected = this.#expectedReasons.get(pid);
-    if (reported === expected) this.#record.recordCoverage(`an exit reason is reported: ${reason.kind}`);
+    if (reported === expected) this.#runRecord.recordCoverage(`an exit reason is reported: ${reason.kind}`);
     else if (expected !== undefined || EXPLICIT_EXIT_REASONS.has(reason.kind))
-      this.#record.fail(
+      this.#runRecord.fail(
         "exit reasons are reported accurately",
         `${reported} of ${pid} on ${observer}, expected ${expected}, from ${nodeOfPid(pid)}`,
       );

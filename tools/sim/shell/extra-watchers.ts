@@ -10,19 +10,19 @@ import { WatchViews } from "./watch-views.ts";
  * other watchers. Some read slowly, fall behind and resync.
  */
 export class ExtraWatcherChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #exitReasons: ExitReasonChecker;
   readonly #permanentWatchers: { readonly program: NodeProgram; readonly views: WatchViews }[] = [];
 
   constructor(record: RunRecord, exitReasons: ExitReasonChecker) {
-    this.#record = record;
+    this.#runRecord = record;
     this.#exitReasons = exitReasons;
   }
 
   openWatcher(program: NodeProgram, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
     const { member } = program;
     const cancellation = new ListenerCountingSignal();
-    const views = new WatchViews(this.#record, member, program, {
+    const views = new WatchViews(this.#runRecord, member, program, {
       ...{ exitReasons: this.#exitReasons, watchesOne: one, readDelayMs: paceMs },
       signal: cancellation.signal,
     });
@@ -42,7 +42,7 @@ export class ExtraWatcherChecker {
       if (by === "signal") views.end(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
       else this.#closeAndCheckListeners(program, views, cancellation);
-      this.#record.recordCoverage(`a temporary watch is closed by ${by}`);
+      this.#runRecord.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
     member.clock.after(forMs, () => member.clock.endOfTurn(() => end()));
@@ -56,8 +56,8 @@ export class ExtraWatcherChecker {
   ): void {
     views.end();
     member.clock.after(1, () => {
-      if (member.state === "running" && cancellation.listeners > 0)
-        this.#record.fail("abort listeners are removed after use", `a watch on ${member.name}`);
+      if (member.state === "running" && cancellation.listenerCount > 0)
+        this.#runRecord.fail("abort listeners are removed after use", `a watch on ${member.name}`);
     });
   }
 
@@ -73,7 +73,7 @@ export class ExtraWatcherChecker {
     for (const [{ node }, count] of open) {
       const { watches } = node.stats();
       if (watches !== count)
-        this.#record.fail("watches are counted", `${watches} on ${node.id}, of ${count}`);
+        this.#runRecord.fail("watches are counted", `${watches} on ${node.id}, of ${count}`);
     }
   }
 }

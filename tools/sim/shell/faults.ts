@@ -8,20 +8,20 @@ import { nodeNameAt, type RunRecord } from "./run-record.ts";
 
 /** Injects the plan's faults, and records how long each one can affect the nodes. */
 export class FaultInjector {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
   readonly #activeFaultEnders = new Set<() => void>();
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
-  inject(fault: Fault): void {
+  injectFault(fault: Fault): void {
     // Only machine-tier plans have this fault. The shell tier starts duplicate nodes with the `namesake` operation.
     if (fault.kind === "successor") return;
-    const record = this.#record;
-    record.injected.set(fault.kind, (record.injected.get(fault.kind) ?? 0) + 1);
+    const record = this.#runRecord;
+    record.injectedFaults.set(fault.kind, (record.injectedFaults.get(fault.kind) ?? 0) + 1);
     record.recordObservation(
       "node" in fault ? nodeNameAt(fault.node) : "world",
       describeFault(fault),
@@ -65,7 +65,7 @@ export class FaultInjector {
         if (record.world.at(nodeNameAt(fault.node)) === undefined)
           record.recordNodeStart(nodeNameAt(fault.node));
         else record.recordFault([nodeNameAt(fault.node)], 15_000);
-        this.#programs.start(fault.node);
+        this.#nodePrograms.start(fault.node);
         return;
       default:
         this.#injectIntoNode(fault);
@@ -74,7 +74,7 @@ export class FaultInjector {
 
   /** Ends all faults that are still active, so that the cluster can become quiescent. */
   endAll(): void {
-    const { world } = this.#record;
+    const { world } = this.#runRecord;
     for (const end of this.#activeFaultEnders) end();
     for (const member of world.present) {
       world.resume(member);
@@ -88,30 +88,30 @@ export class FaultInjector {
       { kind: "disconnect" | "slowConsumer" | "pause" | "crash" | "depart" | "drift" | "step" }
     >,
   ): void {
-    const { world } = this.#record;
+    const { world } = this.#runRecord;
     const member = world.at(nodeNameAt(fault.node));
     if (member === undefined) return;
     switch (fault.kind) {
       case "disconnect":
-        this.#disconnect(member, fault.forMs, Math.min(fault.noticeMs, fault.forMs));
+        this.#disconnectNode(member, fault.forMs, Math.min(fault.noticeMs, fault.forMs));
         return;
       case "slowConsumer":
-        this.#disconnect(member, fault.forMs, 0);
+        this.#disconnectNode(member, fault.forMs, 0);
         return;
       case "pause":
-        this.#record.recordFault([member.name], fault.forMs);
+        this.#runRecord.recordFault([member.name], fault.forMs);
         world.pause(member);
         this.#scheduleFaultEnd(fault.forMs, () => world.resume(member));
         return;
       case "crash":
-        this.#record.recordFault([member.name], 0);
+        this.#runRecord.recordFault([member.name], 0);
         world.kill(member.name);
         return;
       case "depart":
         if (member.state === "running" && !member.clock.isPaused)
-          void this.#programs.stop(member, fault.drains);
+          void this.#nodePrograms.stop(member, fault.drains);
         else {
-          this.#record.recordFault([member.name], 0);
+          this.#runRecord.recordFault([member.name], 0);
           world.kill(member.name);
         }
         return;
@@ -125,9 +125,9 @@ export class FaultInjector {
     }
   }
 
-  #disconnect({ name }: NodeInstance, forMs: number, noticeMs: number): void {
-    const { network, clock } = this.#record.world;
-    this.#record.recordFault([name], forMs, true);
+  #disconnectNode({ name }: NodeInstance, forMs: number, noticeMs: number): void {
+    const { network, clock } = this.#runRecord.world;
+    this.#runRecord.recordFault([name], forMs, true);
     network.disconnectUnnoticed(name);
     if (noticeMs === 0) this.#noticeDisconnect(name);
     else clock.after(noticeMs, () => this.#noticeDisconnect(name));
@@ -135,16 +135,16 @@ export class FaultInjector {
   }
 
   #noticeDisconnect(name: string): void {
-    const { world } = this.#record;
+    const { world } = this.#runRecord;
     const member = world.at(name);
-    if (member !== undefined && this.#programs.promiseTracker.hasPendingRequest(member))
-      this.#record.recordCoverage("the bus disconnects while a request is pending");
+    if (member !== undefined && this.#nodePrograms.promiseTracker.hasPendingRequest(member))
+      this.#runRecord.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }
 
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
-    const { world } = this.#record;
-    this.#record.recordFault(undefined, fault.forMs + fault.spreadMs, true);
+    const { world } = this.#runRecord;
+    this.#runRecord.recordFault(undefined, fault.forMs + fault.spreadMs, true);
     const restartRandom = world.random.fork(`bus restart:${fault.atMs}`);
     for (const { name } of world.present) {
       world.network.disconnectUnnoticed(name);
@@ -156,13 +156,13 @@ export class FaultInjector {
   }
 
   #recordLastingFault(names: readonly string[] | undefined, forMs: number, end: () => void): void {
-    this.#record.recordFault(names, forMs);
+    this.#runRecord.recordFault(names, forMs);
     this.#scheduleFaultEnd(forMs, end);
   }
 
   #scheduleFaultEnd(forMs: number, end: () => void): void {
     this.#activeFaultEnders.add(end);
-    this.#record.world.clock.after(forMs, () => {
+    this.#runRecord.world.clock.after(forMs, () => {
       this.#activeFaultEnders.delete(end);
       end();
     });

@@ -30,19 +30,19 @@ const WATCHED_GROUPS = ["g", "h", "workers"];
  * scope.
  */
 export class FilteredWatchChecker {
-  readonly #record: RunRecord;
-  readonly #member: NodeInstance;
+  readonly #runRecord: RunRecord;
+  readonly #nodeInstance: NodeInstance;
   readonly #eventLogPairs: EventLogPair[] = [];
-  #watches = 0;
+  #watchCount = 0;
 
   constructor(record: RunRecord, member: NodeInstance) {
-    this.#record = record;
-    this.#member = member;
+    this.#runRecord = record;
+    this.#nodeInstance = member;
   }
 
   /** The number of open watches. */
   get size(): number {
-    return this.#watches;
+    return this.#watchCount;
   }
 
   listen(scope: string, { groups, names }: WatchedTables): void {
@@ -57,9 +57,9 @@ export class FilteredWatchChecker {
       for (let index = 0; index < length; index += 1) {
         const [all, one] = [unfiltered.entries[index], filtered.entries[index]];
         if (all !== one)
-          this.#record.fail(
+          this.#runRecord.fail(
             "a filtered watch gets every matching event",
-            `${of} on ${this.#member.name}: ${one}, but unfiltered ${all}`,
+            `${of} on ${this.#nodeInstance.name}: ${one}, but unfiltered ${all}`,
           );
       }
     }
@@ -88,19 +88,19 @@ export class FilteredWatchChecker {
     events: WatchIterator<WatchedEvent>,
     logs: readonly { readonly key: string; readonly log: EventLog }[],
   ): void {
-    this.#watches += 1;
+    this.#watchCount += 1;
     const read = async (): Promise<void> => {
       for await (const event of events) {
         if (event.kind === "resync") {
           // A resync skips events, so the two logs can no longer be compared.
           for (const { log } of logs) log.isBehind = true;
-          this.#watches -= 1;
+          this.#watchCount -= 1;
           return;
         }
         for (const { key, log } of logs) {
           const about = filterEvent(event, key);
           if (about === undefined) continue;
-          if (event.kind === "clash") this.#record.recordCoverage("a filtered watch reports a clash");
+          if (event.kind === "clash") this.#runRecord.recordCoverage("a filtered watch reports a clash");
           log.entries.push(JSON.stringify(about));
         }
       }

@@ -40,7 +40,7 @@ export function generateNetworkPlan(seed: string): Plan {
   return {
     ...plan,
     nodes: plan.nodes - starts.length,
-    operations: [...base.operations.map(withSmallAnswer), ...generateLargeTable(picker("table"))]
+    operations: [...base.operations.map(withSmallCallReply), ...generateLargeTable(picker("table"))]
       .map(afterWarmUp)
       .sort(compareByTime),
     faults: [
@@ -115,7 +115,7 @@ function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: Plan): Fa
   return [{ kind: "restart", atMs, node: nodes + picker.between(3, 5) }];
 }
 
-function withSmallAnswer(operation: Operation): Operation {
+function withSmallCallReply(operation: Operation): Operation {
   if (operation.kind !== "ask") return operation;
   return { ...operation, answerBytes: Math.min(operation.answerBytes, MAX_ANSWER_BYTES) };
 }

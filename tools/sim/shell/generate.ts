@@ -44,7 +44,7 @@ export function generateShellPlan(seed: string): Plan {
     mayPartition && longPause === undefined ? generateSplitBrain(pickerFor("split"), plan) : longPause;
   const reregistrations = generateReregistrations(pickerFor("again"), plan, split?.operations ?? []);
   const presences = generatePresences(pickerFor("presences"), plan);
-  const holderChanges = generateHolderChanges(pickerFor("relays"), plan, plan.faults);
+  const holderChanges = generateNameHolderChanges(pickerFor("relays"), plan, plan.faults);
   const pubSub = generatePubSub(pickerFor("talks"), plan);
   const timedCalls = generateTimedCalls(pickerFor("asks"), plan);
   const bulk = generateLargeEntries(pickerFor("bulk"), plan);
@@ -381,7 +381,7 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
 }
 
 /** Passes a name from process to process by takeover and transfer. Half of the time, this overlaps with a fault. */
-function generateHolderChanges(picker: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
+function generateNameHolderChanges(picker: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
   if (picker.withProbability(0.3)) return [];
   return Array.from({ length: picker.between(1, 3) }, (_, index) => {
     const at =
@@ -389,11 +389,11 @@ function generateHolderChanges(picker: RandomPicker, plan: Plan, faults: readonl
         ? picker.pick(faults).atMs - MAX_HOLDER_CHANGE_GAP_MS
         : undefined;
     const fromMs = at ?? picker.between(400, plan.restAtMs - 1_200);
-    return generateHolderChain(picker, plan, `relay ${index}`, Math.max(400, fromMs));
+    return generateNameHolderChain(picker, plan, `relay ${index}`, Math.max(400, fromMs));
   }).flat();
 }
 
-function generateHolderChain(
+function generateNameHolderChain(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: Plan,
   name: string,

@@ -17,16 +17,16 @@ const FAULT_RECOVERY_PERIOD_MS = 8_000;
 
 /** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
 export class ConcurrencyChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #slotsByPid = new Map<Pid, HandlerSlots>();
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   /** Records a new process and its concurrency limit. */
   addProcess(pid: Pid, limit: number): void {
-    this.#slotsByPid.set(pid, { limit, activeCount: 0, freeSinceMs: this.#record.world.nowMs });
+    this.#slotsByPid.set(pid, { limit, activeCount: 0, freeSinceMs: this.#runRecord.world.nowMs });
   }
 
   /** The number of handlers that the process is running. */
@@ -44,24 +44,24 @@ export class ConcurrencyChecker {
     slots.activeCount += 1;
     const { activeCount, limit } = slots;
     if (activeCount > limit)
-      this.#record.fail(
+      this.#runRecord.fail(
         "no more handlers at once than `concurrency`",
         `${activeCount} of ${pid}, not ${limit}`,
       );
-    if (activeCount > 1) this.#record.recordCoverage("a process runs two handlers at once");
-    if (activeCount > 2) this.#record.recordCoverage("a process runs three handlers at once");
+    if (activeCount > 1) this.#runRecord.recordCoverage("a process runs two handlers at once");
+    if (activeCount > 2) this.#runRecord.recordCoverage("a process runs three handlers at once");
   }
 
   recordHandlerEnd(pid: Pid): void {
     const slots = this.#slotsByPid.get(pid);
     if (slots === undefined) return;
-    if (slots.activeCount >= slots.limit) slots.freeSinceMs = this.#record.world.nowMs;
+    if (slots.activeCount >= slots.limit) slots.freeSinceMs = this.#runRecord.world.nowMs;
     slots.activeCount -= 1;
   }
 
   /** Checks that a message was delayed only by the network and by waiting for a free handler slot. */
   checkNotDelayed(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const to = record.members.get(nodeOfPid(pid));
     const slots = this.#slotsByPid.get(pid);
     if (to === undefined || slots === undefined) return;
@@ -71,7 +71,7 @@ export class ConcurrencyChecker {
     // Messages may be late while two nodes are still discovering each other.
     if (sentAtMs < Math.max(from.startedAtMs, to.startedAtMs) + MAX_PEER_DISCOVERY_TIME_MS) return;
     const sinceMs = from === to ? sentAtMs : sentAtMs - FAULT_RECOVERY_PERIOD_MS;
-    if (record.wasDisturbed(sinceMs, world.nowMs, [from.name, to.name])) return;
+    if (record.wasAffectedByFault(sinceMs, world.nowMs, [from.name, to.name])) return;
     record.fail(
       "a message does not wait while a handler slot is free",
       `${what} of ${sentAtMs.toFixed(1)} ms, for ${pid}, which had room from ${slots.freeSinceMs.toFixed(1)} ms on`,

@@ -10,16 +10,16 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 
 /** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
 export class LookupChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   waitFor({ node, member }: NodeProgram, { name, withinMs }: OperationOfKind<"waitFor">): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const { nowMs } = record.world;
     const held = node.names.whereis(name)?.pid;
     const waiting = node.names.waitFor(name, { timeoutMs: withinMs }).then(
@@ -39,7 +39,7 @@ export class LookupChecker {
         record.recordCoverage("waitFor ends without a holder");
       },
     );
-    this.#programs.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
+    this.#nodePrograms.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
   }
 
   pick(program: NodeProgram, { group }: OperationOfKind<"pick">): void {
@@ -53,22 +53,22 @@ export class LookupChecker {
       groups.count(group) !== pids.length ||
       groups.count(group, { node: id }) !== here.length
     )
-      this.#record.fail("all read methods agree", `members of ${group} on ${program.member.name}`);
+      this.#runRecord.fail("all read methods agree", `members of ${group} on ${program.member.name}`);
     this.#checkPick(program, group, "nearest", here.length > 0 ? here : pids);
     this.#checkPick(program, group, "random", pids);
     const roundRobinPicks = pids.map(() => this.#checkPick(program, group, "roundRobin", pids));
     if (new Set(roundRobinPicks).size !== pids.length)
-      this.#record.fail("round robin picks every member", `${roundRobinPicks.join()} of ${pids.join()}`);
+      this.#runRecord.fail("round robin picks every member", `${roundRobinPicks.join()} of ${pids.join()}`);
     const strategy = { hash: program.member.name };
     const picked = this.#checkPick(program, group, strategy, pids);
-    for (const other of this.#programs.allPrograms) {
+    for (const other of this.#nodePrograms.allPrograms) {
       if (other.member.state !== "running") continue;
       const known = other.node.groups.members(group).map(({ pid }) => pid);
       if (known.toSorted().join() !== pids.toSorted().join()) continue;
       if (other.node.groups.pick(group, strategy)?.pid !== picked)
-        this.#record.fail("nodes with equal members pick the same one for a key", group);
+        this.#runRecord.fail("nodes with equal members pick the same one for a key", group);
       if (other !== program && pids.length > 1)
-        this.#record.recordCoverage("two nodes pick a member for one key");
+        this.#runRecord.recordCoverage("two nodes pick a member for one key");
     }
   }
 
@@ -80,7 +80,7 @@ export class LookupChecker {
   ): Pid | undefined {
     const picked = node.groups.pick(group, strategy)?.pid;
     if (picked === undefined ? among.length > 0 : !among.includes(picked))
-      this.#record.fail(
+      this.#runRecord.fail(
         "pick returns a group member",
         `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`,
       );

@@ -23,7 +23,7 @@ const MESSAGE_LOSS_WINDOW_MS = 2_000;
 
 /** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
 export class DeliveryChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #isRunning: (pid: Pid) => boolean;
   readonly #lastSentNumbers = new Map<Pid, number>();
   readonly #lastReceived = new Map<string, number>();
@@ -37,7 +37,7 @@ export class DeliveryChecker {
   readonly #expectDeliveryAfterCrash: FlushedMessage[] = [];
 
   constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
-    this.#record = record;
+    this.#runRecord = record;
     this.#isRunning = isRunning;
   }
 
@@ -58,14 +58,14 @@ export class DeliveryChecker {
    * message.
    */
   checkCausalOrder(node: ClusterNode, { from, number }: NumberedMessage): void {
-    const { nowMs } = this.#record.world;
+    const { nowMs } = this.#runRecord.world;
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
     if (!this.#isRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
-    if (this.#record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names)) return;
+    if (this.#runRecord.wasAffectedByFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names)) return;
     for (const group of this.#senderGroups.get(`${from} ${number}`) ?? []) {
       if (this.#leftAtMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
-        this.#record.fail(
+        this.#runRecord.fail(
           "a receiver sees the sender's earlier writes",
           `that ${from} is in ${group}, on ${node.id}`,
         );
@@ -76,7 +76,7 @@ export class DeliveryChecker {
   expectDelivery({ from, number }: NumberedMessage, to: Pid, group?: string): void {
     const sent = this.#sentMessages.get(from) ?? [];
     this.#sentMessages.set(from, sent);
-    sent.push({ to, number, atMs: this.#record.world.nowMs, group });
+    sent.push({ to, number, atMs: this.#runRecord.world.nowMs, group });
   }
 
   wasDelivered({ from, number }: NumberedMessage, to: Pid): boolean {
@@ -90,11 +90,11 @@ export class DeliveryChecker {
 
   /** Records that a member left a group. Group messages in flight to it may be dropped. */
   recordLeave(group: string, pid: Pid): void {
-    this.#leftAtMs.set(`${group} ${pid}`, this.#record.world.nowMs);
+    this.#leftAtMs.set(`${group} ${pid}`, this.#runRecord.world.nowMs);
   }
 
   recordDelivery(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
-    const record = this.#record;
+    const record = this.#runRecord;
     if (!isNumberedMessage(message)) {
       record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${to}`);
       return undefined;
@@ -119,7 +119,7 @@ export class DeliveryChecker {
     const pair = `${from} ${to}`;
     const lastReceived = this.#lastReceived.get(pair) ?? 0;
     if (number < lastReceived || (number === lastReceived && !mayRepeat))
-      this.#record.fail(
+      this.#runRecord.fail(
         "messages from one sender arrive in order, once",
         `${number} after ${lastReceived}, ${pair}`,
       );
@@ -131,7 +131,7 @@ export class DeliveryChecker {
    * the whole bus does not count, because unconfirmed frames are resent after the reconnect.
    */
   mayHaveBeenLost(from: NodeId, to: NodeId, atMs: number): boolean {
-    const record = this.#record;
+    const record = this.#runRecord;
     const [sender, receiver] = [record.members.get(from), record.members.get(to)];
     if (sender === undefined || receiver === undefined) return true;
     return (
@@ -139,7 +139,7 @@ export class DeliveryChecker {
       record.busFailsSoonAfter(atMs) ||
       atMs < sender.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
       atMs < receiver.startedAtMs + MESSAGE_LOSS_WINDOW_MS ||
-      record.wasDisturbed(
+      record.wasAffectedByFault(
         atMs - MAX_FAULT_DETECTION_TIME_MS,
         atMs + MAX_FAULT_DETECTION_TIME_MS,
         [sender.name, receiver.name],
@@ -160,7 +160,7 @@ export class DeliveryChecker {
         : [],
     );
     return () => {
-      const diedAtMs = this.#record.world.nowMs;
+      const diedAtMs = this.#runRecord.world.nowMs;
       for (const each of messages) {
         const to = nodeOfPid(each.to);
         if (!this.mayHaveBeenLost(node, to, each.atMs) && !this.#wasReplacedByDuplicate(node, to))
@@ -174,7 +174,7 @@ export class DeliveryChecker {
    * The receiver ignores the sender's messages until a new handshake, so they are lost if the sender crashes first.
    */
   #wasReplacedByDuplicate(from: NodeId, to: NodeId): boolean {
-    const { members, duplicateStoppedAtMs, plan, world } = this.#record;
+    const { members, duplicateStoppedAtMs, plan, world } = this.#runRecord;
     const endedAtMs = duplicateStoppedAtMs.get(from);
     if (endedAtMs === undefined || world.nowMs > endedAtMs + rediscoveryDeadlineMs(plan)) return false;
     const known = members.get(to)?.node?.nodes() ?? [];
@@ -190,8 +190,8 @@ export class DeliveryChecker {
 
   #checkSurvivedCrash({ atMs, diedAtMs, from, number, to }: FlushedMessage): void {
     if (this.#deliveredMessages.has(`${from} ${to} ${number}`) || !this.#isRunning(to)) return;
-    const record = this.#record;
-    if (!record.wasDisturbed(diedAtMs, diedAtMs + MESSAGE_LOSS_WINDOW_MS, [nameOfNode(nodeOfPid(to))]))
+    const record = this.#runRecord;
+    if (!record.wasAffectedByFault(diedAtMs, diedAtMs + MESSAGE_LOSS_WINDOW_MS, [nameOfNode(nodeOfPid(to))]))
       record.fail(
         "a flushed message survives its node's crash",
         `${number} of ${from} to ${to}, sent at ${atMs.toFixed(1)} ms`,
@@ -200,7 +200,7 @@ export class DeliveryChecker {
 
   #checkDelivered(from: Pid, { to, number, atMs, group }: SentMessage): void {
     if (this.#deliveredMessages.has(`${from} ${to} ${number}`)) return;
-    const record = this.#record;
+    const record = this.#runRecord;
     const mayBeLost =
       !this.#isRunning(to) ||
       (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||

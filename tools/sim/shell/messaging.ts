@@ -10,29 +10,29 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 
 /** Runs and checks the messaging operations: send, call, publish and multicall. */
 export class MessagingOperations {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   sendOrCall(program: NodeProgram, { process, how, to }: OperationOfKind<"say">): void {
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
     const { node, member } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
     const pid =
       "name" in to
         ? node.names.whereis(to.name)?.pid
-        : this.#programs.programAt(to.owner)?.processes[to.process]?.pid;
+        : this.#nodePrograms.programAt(to.owner)?.processes[to.process]?.pid;
     if (pid === undefined || pid === from) return;
     const numbered = delivery.nextMessage(from);
     delivery.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const address = "name" in to ? to : pid;
     if (how === "send") {
-      this.#record.recordObservation(from, `sends ${numbered.number} to ${pid}`, "input");
+      this.#runRecord.recordObservation(from, `sends ${numbered.number} to ${pid}`, "input");
       this.#trySend(() => node.send(address, numbered, { from })) &&
         this.#expectDelivery(program, numbered, pid);
       return;
@@ -44,12 +44,12 @@ export class MessagingOperations {
       {
         result: (value) => {
           if (value !== numbered.number || handlerThrowsOn(numbered.number))
-            this.#record.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
-          this.#record.recordCoverage("a call is answered");
+            this.#runRecord.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
+          this.#runRecord.recordCoverage("a call is answered");
         },
         error: ({ code, message }) => {
           if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
-            this.#record.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
+            this.#runRecord.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
         },
       },
     );
@@ -59,15 +59,15 @@ export class MessagingOperations {
     const { node } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#programs.deliveryChecker.nextMessage(from);
-    this.#programs.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
+    const numbered = this.#nodePrograms.deliveryChecker.nextMessage(from);
+    this.#nodePrograms.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const all = node.groups.members(group).map(({ pid }) => pid);
     const except = numbered.number % 5 === 2 ? all[numbered.number % all.length] : undefined;
     const only = numbered.number % 5 === 4 ? "local" : undefined;
     const isRecipient = (pid: Pid): boolean =>
       pid !== except && (only === undefined || nodeOfPid(pid) === node.id);
     const members = all.filter(isRecipient);
-    this.#record.recordObservation(
+    this.#runRecord.recordObservation(
       from,
       `publishes ${numbered.number} to ${group}: ${members.join()}`,
       "input",
@@ -75,22 +75,22 @@ export class MessagingOperations {
     let count = 0;
     if (!this.#trySend(() => (count = node.groups.publish(group, numbered, { from, except, only })))) return;
     for (const pid of all)
-      if (!isRecipient(pid)) this.#programs.deliveryChecker.expectNotDelivered(numbered, pid);
+      if (!isRecipient(pid)) this.#nodePrograms.deliveryChecker.expectNotDelivered(numbered, pid);
     if (count !== members.length)
-      this.#record.fail("a publish targets every member", `${count} of ${members.length} in ${group}`);
+      this.#runRecord.fail("a publish targets every member", `${count} of ${members.length} in ${group}`);
     for (const pid of members) this.#expectDelivery(program, numbered, pid, group);
-    if (count > 1) this.#record.recordCoverage("a publish has several recipients");
+    if (count > 1) this.#runRecord.recordCoverage("a publish has several recipients");
   }
 
   /** Calls all members of a group, and checks that each has its own reply or failure. */
   callGroup({ node, member, processes }: NodeProgram, { process, group }: OperationOfKind<"askAll">): void {
     const from = processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#programs.deliveryChecker.nextMessage(from);
+    const numbered = this.#nodePrograms.deliveryChecker.nextMessage(from);
     const members = node.groups.members(group).map(({ pid }) => pid);
     // A process that calls its own group would deadlock.
     if (members.includes(from)) return;
-    this.#programs.promiseTracker.trackPromise(
+    this.#nodePrograms.promiseTracker.trackPromise(
       member,
       `askAll ${numbered.number} of ${from}`,
       node.multicall<number>({ group }, numbered, { from }),
@@ -98,13 +98,13 @@ export class MessagingOperations {
         result: ({ replies, failures }) => {
           const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
           if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
-            this.#record.fail(
+            this.#runRecord.fail(
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
           if (replies.some(({ value }) => value !== numbered.number || handlerThrowsOn(numbered.number)))
-            this.#record.fail("a call returns its handler's result", `${numbered.number} in ${group}`);
-          if (replies.length > 1) this.#record.recordCoverage("a multicall gets several replies");
+            this.#runRecord.fail("a call returns its handler's result", `${numbered.number} in ${group}`);
+          if (replies.length > 1) this.#runRecord.recordCoverage("a multicall gets several replies");
         },
       },
     );
@@ -114,16 +114,16 @@ export class MessagingOperations {
   callPids({ node, member, processes }: NodeProgram, { process, to }: OperationOfKind<"askThese">): void {
     const from = processes[process]?.pid;
     const addresses = to.flatMap(({ former, owner, process: index }) => {
-      const program = this.#programs.programAt(owner);
+      const program = this.#nodePrograms.programAt(owner);
       const pid =
-        program && (former ? this.#programs.lastExitedAt(program, index) : program.processes[index]?.pid);
+        program && (former ? this.#nodePrograms.lastExitedAt(program, index) : program.processes[index]?.pid);
       return pid === undefined || pid === from ? [] : [pid];
     });
     if (from === undefined || new Set(addresses).size !== addresses.length) return;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
     const numbered = delivery.nextMessage(from);
-    const { nowMs } = this.#record.world;
-    const wasRunning = new Set(addresses.filter((pid) => this.#programs.isRunning(pid)));
+    const { nowMs } = this.#runRecord.world;
+    const wasRunning = new Set(addresses.filter((pid) => this.#nodePrograms.isRunning(pid)));
     promises.trackPromise(
       member,
       `askThese ${numbered.number} of ${from}`,
@@ -133,24 +133,24 @@ export class MessagingOperations {
           const failed = failures.map((failure) => failure.to);
           const outcomes = [...replies.map(({ pid }) => pid), ...failed];
           if (outcomes.toSorted().join() !== addresses.toSorted().join())
-            this.#record.fail(
+            this.#runRecord.fail(
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${addresses.join()}`,
             );
           if (replies.length > 0 && failures.length > 0)
-            this.#record.recordCoverage("a multicall partly fails");
+            this.#runRecord.recordCoverage("a multicall partly fails");
           for (const pid of addresses) {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
               (timeout instanceof TimeoutError &&
-                this.#programs.timedCalls.wasKeptBusy(pid, nowMs, timeout.timeoutMs)) ||
+                this.#nodePrograms.timedCalls.wasKeptBusy(pid, nowMs, timeout.timeoutMs)) ||
               handlerThrowsOn(numbered.number) ||
-              !this.#programs.isRunning(pid) ||
+              !this.#nodePrograms.isRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
               // A reply is lost while the caller is disconnected.
-              this.#record.wasDisturbed(nowMs, this.#record.world.nowMs, [member.name]);
+              this.#runRecord.wasAffectedByFault(nowMs, this.#runRecord.world.nowMs, [member.name]);
             if (failed.includes(pid) ? !mayFail : !wasRunning.has(pid))
-              this.#record.fail(
+              this.#runRecord.fail(
                 "exactly the running targets reply",
                 `${pid} to ${numbered.number} of ${from}`,
               );
@@ -163,7 +163,7 @@ export class MessagingOperations {
   /** Expects delivery only if the receiver's node is known. A message to an unknown node may be dropped. */
   #expectDelivery({ node }: NodeProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
     if (node.nodes().some(({ id }) => id === nodeOfPid(to)))
-      this.#programs.deliveryChecker.expectDelivery(numbered, to, group);
+      this.#nodePrograms.deliveryChecker.expectDelivery(numbered, to, group);
   }
 
   #trySend(run: () => void): boolean {
@@ -171,7 +171,7 @@ export class MessagingOperations {
       run();
       return true;
     } catch (error) {
-      this.#record.fail("a send does not throw", String(error));
+      this.#runRecord.fail("a send does not throw", String(error));
       return false;
     }
   }

@@ -7,13 +7,13 @@ import type { RunRecord } from "./run-record.ts";
 
 /** Checks that no acknowledged metadata update is lost. Each update appends its own number to a list. */
 export class MetadataUpdateChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   /** The acknowledged updates of the name that all nodes update. */
   readonly #acknowledgedUpdates: { readonly number: number; readonly holder: Pid }[] = [];
   #lastUpdateNumber = 0;
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   /** @returns the pending update, and the check to run on its result */
@@ -27,7 +27,10 @@ export class MetadataUpdateChecker {
       if (name !== UPDATED_NAME) return;
       this.#acknowledgedUpdates.push({ number, holder: pid });
       if (!metadataAsList(meta).includes(number))
-        this.#record.fail("an update is applied before it resolves", `${number} of ${JSON.stringify(meta)}`);
+        this.#runRecord.fail(
+          "an update is applied before it resolves",
+          `${number} of ${JSON.stringify(meta)}`,
+        );
     };
     return [names.update(name, (meta) => [...metadataAsList(meta), number]), { result }];
   }
@@ -35,10 +38,10 @@ export class MetadataUpdateChecker {
   atQuiescence(programs: readonly NodeProgram[]): void {
     const found = programs[0]?.node.names.whereis(UPDATED_NAME);
     const acknowledged = this.#acknowledgedUpdates.filter(({ holder }) => holder === found?.pid);
-    if (acknowledged.length > 1) this.#record.recordCoverage("concurrent updates of one name");
+    if (acknowledged.length > 1) this.#runRecord.recordCoverage("concurrent updates of one name");
     const lost = acknowledged.filter(({ number }) => !metadataAsList(found?.meta).includes(number));
     if (lost.length > 0)
-      this.#record.fail(
+      this.#runRecord.fail(
         "no update is lost",
         `${lost.map(({ number }) => number).join()} of ${JSON.stringify(found?.meta)}`,
       );

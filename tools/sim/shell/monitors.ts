@@ -24,23 +24,23 @@ interface TrackedMonitor {
  * removed.
  */
 export class MonitorChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
-  readonly #monitors: TrackedMonitor[] = [];
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
+  readonly #trackedMonitors: TrackedMonitor[] = [];
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   /** Checks that every monitor on a dead process or node has fired. */
   atQuiescence(): void {
-    const open = new Map(this.#programs.allPrograms.map((program) => [program, 0]));
-    for (const { program, target, state } of this.#monitors) {
+    const open = new Map(this.#nodePrograms.allPrograms.map((program) => [program, 0]));
+    for (const { program, target, state } of this.#trackedMonitors) {
       if (program.member.state !== "running" || state !== "open") continue;
       open.set(program, (open.get(program) ?? 0) + 1);
-      if (this.#programs.isOver(target))
-        this.#record.fail(
+      if (this.#nodePrograms.hasTargetEnded(target))
+        this.#runRecord.fail(
           "every monitor fires",
           `on ${formatMonitorTarget(target)}, of ${program.member.name}`,
         );
@@ -48,7 +48,7 @@ export class MonitorChecker {
     for (const [{ node }, count] of open) {
       const { monitors, cluster } = node.stats();
       if (monitors !== count || cluster["monitors.monitors"] !== count)
-        this.#record.fail(
+        this.#runRecord.fail(
           "monitors are counted",
           `${monitors}, and ${cluster["monitors.monitors"]} in its machine, on ${node.id}: of ${count}`,
         );
@@ -65,11 +65,11 @@ export class MonitorChecker {
         this.#monitorUnheldName(program, operation.name);
         return;
       }
-      this.#record.recordCoverage("a holder is monitored by its name");
+      this.#runRecord.recordCoverage("a holder is monitored by its name");
       this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
       return;
     }
-    const owner = this.#programs.programAt(
+    const owner = this.#nodePrograms.programAt(
       operation.kind === "monitor" ? operation.owner : operation.watched,
     );
     if (owner === undefined) return;
@@ -84,15 +84,21 @@ export class MonitorChecker {
   watch(program: NodeProgram, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     const isKnown = program.node.nodes().some(({ id }) => id === node);
-    const watch: TrackedMonitor = { program, target, atMs: this.#record.world.nowMs, isKnown, state: "open" };
-    this.#monitors.push(watch);
-    void monitor.down.then((down) => this.#onDown(watch, down));
+    const watch: TrackedMonitor = {
+      program,
+      target,
+      atMs: this.#runRecord.world.nowMs,
+      isKnown,
+      state: "open",
+    };
+    this.#trackedMonitors.push(watch);
+    void monitor.down.then((down) => this.#onMonitorDown(watch, down));
     if (forMs === 0) return;
     program.member.clock.after(forMs, () => {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
-        this.#record.fail("a fired monitor cannot be cancelled", formatMonitorTarget(target));
+        this.#runRecord.fail("a fired monitor cannot be cancelled", formatMonitorTarget(target));
       if (isCancelled) watch.state = "cancelled";
     });
   }
@@ -100,29 +106,29 @@ export class MonitorChecker {
   /** Monitors a name that has no holder. The monitor must fire at once. */
   #monitorUnheldName({ node, member }: NodeProgram, name: string): void {
     const monitor = node.monitor({ name });
-    if (monitor.cancel()) this.#record.fail("a fired monitor cannot be cancelled", `of ${name}`);
+    if (monitor.cancel()) this.#runRecord.fail("a fired monitor cannot be cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
-      this.#record.recordCoverage("an unregistered name is monitored");
+      this.#runRecord.recordCoverage("an unregistered name is monitored");
       if (reason.kind !== "noSuchProcess")
-        this.#record.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
+        this.#runRecord.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
     });
   }
 
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
   #checkDownReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
-    const { nowMs } = this.#record.world;
-    const endedAtMs = this.#programs.endedAtMs(pid) ?? 0;
+    const { nowMs } = this.#runRecord.world;
+    const endedAtMs = this.#nodePrograms.endedAtMs(pid) ?? 0;
     const { name } = program.member;
-    const names = [name, this.#record.members.get(nodeOfPid(pid))?.name ?? ""];
+    const names = [name, this.#runRecord.members.get(nodeOfPid(pid))?.name ?? ""];
     const mustBeExact =
       isKnown &&
       endedAtMs >= atMs + MAX_MONITOR_SETUP_TIME_MS &&
-      !this.#record.wasDisturbed(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
-    this.#programs.exitReasons.checkReported(name, pid, reason, mustBeExact);
+      !this.#runRecord.wasAffectedByFault(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
+    this.#nodePrograms.exitReasons.checkReported(name, pid, reason, mustBeExact);
   }
 
-  #onDown(watch: TrackedMonitor, down: Down): void {
-    const record = this.#record;
+  #onMonitorDown(watch: TrackedMonitor, down: Down): void {
+    const record = this.#runRecord;
     const { target, program } = watch;
     record.recordObservation(program.member.name, `down ${formatMonitorTarget(target)}: ${down.reason.kind}`);
     if (watch.state !== "open")
@@ -151,12 +157,12 @@ export class MonitorChecker {
       );
     record.recordCoverage(`a monitor fires: ${down.reason.kind}`);
     if ("pid" in target) this.#checkDownReason(watch, target.pid, down);
-    if (this.#programs.isOver(target)) return;
+    if (this.#nodePrograms.hasTargetEnded(target)) return;
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
     const isPlausible =
       down.reason.kind === "nodeDown" || (down.reason.kind === "noSuchProcess" && !watch.isKnown);
-    if (!isPlausible || !record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names))
+    if (!isPlausible || !record.wasAffectedByFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names))
       record.fail(
         "no down event without a cause",
         `${formatMonitorTarget(target)} runs: ${down.reason.kind}`,

@@ -33,128 +33,128 @@ const NAME_HANDOVER_DEADLINE_MS = 1_500;
 
 /** Uses names as locks, and checks that each has one holder at a time and that waiting processes eventually get it. */
 export class NameClaimChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
-  readonly #claims: NameClaim[] = [];
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
+  readonly #nameClaims: NameClaim[] = [];
   /** When each name was last released by its holder. */
   readonly #freeSinceMs = new Map<string, number>();
-  readonly #releases: NameRelease[] = [];
+  readonly #nameReleases: NameRelease[] = [];
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   startClaim(program: NodeProgram, operation: ClaimOperation): void {
-    const pid = this.#programs.programAt(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#nodePrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const { by, name, waits, withinMs } = operation;
     const { member, node } = program;
-    const meta = `claim ${this.#claims.length}`;
-    const { nowMs: atMs } = this.#record.world;
+    const meta = `claim ${this.#nameClaims.length}`;
+    const { nowMs: atMs } = this.#runRecord.world;
     const claim: NameClaim = { program, operation, pid, meta, atMs, state: "open", mayBeReleased: false };
-    this.#claims.push(claim);
+    this.#nameClaims.push(claim);
     const cancellation = new ListenerCountingSignal();
     const reason = new TimeoutError("a program's patience", withinMs);
     if (by === "signal") member.clock.after(withinMs, () => cancellation.abort(reason));
     const limits = by === "signal" ? { signal: cancellation.signal } : { timeoutMs: withinMs };
     const registered = node.names.register(name, pid, { meta, wait: waits, ...limits }).then(
-      (registration) => this.#onGranted(claim, registration),
+      (registration) => this.#onNameGranted(claim, registration),
       (error: unknown) => {
         if (!(error instanceof TimeoutError)) throw error;
         claim.state = "cancelled";
         if (by === "signal" && error !== reason)
-          this.#record.fail("a cancelled caller gets its abort reason", `${meta}: ${error.message}`);
+          this.#runRecord.fail("a cancelled caller gets its abort reason", `${meta}: ${error.message}`);
         this.#checkTimeoutIsJustified(claim);
       },
     );
     const settled = registered.finally(() => {
-      if (!cancellation.signal.aborted && cancellation.listeners > 0)
-        this.#record.fail("abort listeners are removed after use", meta);
+      if (!cancellation.signal.aborted && cancellation.listenerCount > 0)
+        this.#runRecord.fail("abort listeners are removed after use", meta);
     });
-    this.#programs.promiseTracker.trackPromise(member, meta, settled, {
+    this.#nodePrograms.promiseTracker.trackPromise(member, meta, settled, {
       error: (error) => {
         claim.state = "refused";
         if (waits && error instanceof NameTakenError)
-          this.#record.fail("a waiting registration is not refused", `${name}: ${error.message}`);
+          this.#runRecord.fail("a waiting registration is not refused", `${name}: ${error.message}`);
       },
     });
   }
 
   /** Checks that cancelled claims left no registration behind. */
   atQuiescence(): void {
-    for (const { operation, pid, program, state } of this.#claims) {
+    for (const { operation, pid, program, state } of this.#nameClaims) {
       if (state !== "cancelled" || program.member.state !== "running") continue;
       const found = program.node.names.whereis(operation.name);
-      const isWanted = this.#claims.some(
+      const isWanted = this.#nameClaims.some(
         (other) =>
           other.pid === pid && other.operation.name === operation.name && other.state !== "cancelled",
       );
       if (found?.pid === pid && !isWanted)
-        this.#record.fail("a cancelled registration is rolled back", `${operation.name} of ${pid}`);
+        this.#runRecord.fail("a cancelled registration is rolled back", `${operation.name} of ${pid}`);
     }
   }
 
-  #onGranted(claim: NameClaim, { meta, name, pid }: Registration): void {
+  #onNameGranted(claim: NameClaim, { meta, name, pid }: Registration): void {
     const { operation, program } = claim;
     const { node } = program;
     // If the claim wins a name clash before it is answered, it carries the metadata that the resolver chose.
     const hasExpectedMeta =
-      meta === claim.meta || this.#programs.resolverChecker.matchesLastVerdict(name, pid, meta);
+      meta === claim.meta || this.#nodePrograms.resolverChecker.matchesLastVerdict(name, pid, meta);
     if (name !== operation.name || pid !== claim.pid || !hasExpectedMeta)
-      this.#record.fail("a registration matches its request", `${name}, ${pid}, ${JSON.stringify(meta)}`);
-    const others = this.#claims.filter(
+      this.#runRecord.fail("a registration matches its request", `${name}, ${pid}, ${JSON.stringify(meta)}`);
+    const others = this.#nameClaims.filter(
       (other) =>
         other !== claim && other.pid !== pid && this.#isNameHeld(other, name) && !other.mayBeReleased,
     );
-    if (others.length > 0 && isPartitionFreePlan(this.#record.plan))
-      this.#record.fail("a name has one holder at a time", `${name}: ${pid}, and ${others[0]?.pid}`);
+    if (others.length > 0 && isPartitionFreePlan(this.#runRecord.plan))
+      this.#runRecord.fail("a name has one holder at a time", `${name}: ${pid}, and ${others[0]?.pid}`);
     claim.state = "held";
-    claim.mayBeReleased = this.#releases.some(
+    claim.mayBeReleased = this.#nameReleases.some(
       (release) => release.name === name && release.pid === pid && release.untilMs >= claim.atMs,
     );
-    this.#record.recordCoverage(
+    this.#runRecord.recordCoverage(
       operation.waits ? "a name is acquired after waiting" : "a name is acquired at once",
     );
     program.member.clock.after(operation.keepsMs, () => {
       if (program.member.state !== "running" || claim.state !== "held") return;
-      for (const each of this.#claims)
+      for (const each of this.#nameClaims)
         if (each.pid === pid && this.#isNameHeld(each, name)) each.state = "released";
-      this.#freeSinceMs.set(name, this.#record.world.nowMs);
+      this.#freeSinceMs.set(name, this.#runRecord.world.nowMs);
       const release: NameRelease = { name, pid, untilMs: Number.POSITIVE_INFINITY };
-      this.#releases.push(release);
+      this.#nameReleases.push(release);
       const released = node.names.unregister(name, { pid });
-      this.#programs.promiseTracker.trackPromise(program.member, `unregister ${name}`, released, {
+      this.#nodePrograms.promiseTracker.trackPromise(program.member, `unregister ${name}`, released, {
         result: () => {
-          release.untilMs = this.#record.world.nowMs;
+          release.untilMs = this.#runRecord.world.nowMs;
         },
       });
     });
   }
 
   #isNameHeld({ operation, pid, state }: NameClaim, name: string): boolean {
-    return state === "held" && operation.name === name && this.#programs.isRunning(pid);
+    return state === "held" && operation.name === name && this.#nodePrograms.isRunning(pid);
   }
 
   /** Checks that a claim timed out only because another process held the name, or had held it recently. */
   #checkTimeoutIsJustified({ atMs, operation, meta, pid }: NameClaim): void {
-    const { isLossless, world } = this.#record;
+    const { isLossless, world } = this.#runRecord;
     const { name, withinMs } = operation;
-    this.#record.recordCoverage("waiting for a name times out");
-    if (!isLossless || withinMs < NAME_HANDOVER_DEADLINE_MS || !this.#programs.isRunning(pid)) return;
-    if (this.#claims.some((other) => this.#isNameHeld(other, name))) return;
+    this.#runRecord.recordCoverage("waiting for a name times out");
+    if (!isLossless || withinMs < NAME_HANDOVER_DEADLINE_MS || !this.#nodePrograms.isRunning(pid)) return;
+    if (this.#nameClaims.some((other) => this.#isNameHeld(other, name))) return;
     const freeSinceMs = Math.max(atMs, this.#freeSinceMs.get(name) ?? 0, this.#lastHolderExitMs(name));
     if (world.nowMs - freeSinceMs > NAME_HANDOVER_DEADLINE_MS)
-      this.#record.fail("a waiting registration gets a free name", `${meta}: ${name} is free`);
+      this.#runRecord.fail("a waiting registration gets a free name", `${meta}: ${name} is free`);
   }
 
   /** When the last holder of this name exited. */
   #lastHolderExitMs(name: string): number {
-    const exitTimesMs = this.#claims
+    const exitTimesMs = this.#nameClaims
       .filter(({ operation, state }) => operation.name === name && state === "held")
       .map(({ pid }) => {
-        const isGone = this.#record.members.get(nodeOfPid(pid))?.state !== "running";
-        return isGone ? this.#record.world.nowMs : (this.#programs.endedAtMs(pid) ?? 0);
+        const isGone = this.#runRecord.members.get(nodeOfPid(pid))?.state !== "running";
+        return isGone ? this.#runRecord.world.nowMs : (this.#nodePrograms.endedAtMs(pid) ?? 0);
       });
     return Math.max(0, ...exitTimesMs);
   }

@@ -43,20 +43,20 @@ export class NodePrograms {
   readonly timedCalls: TimedCallChecker;
   readonly exitReasons: ExitReasonChecker;
   readonly concurrencyChecker: ConcurrencyChecker;
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #runningPrograms = new Map<NodeInstance, NodeProgram>();
-  readonly #processes = new Map<Pid, Process>();
+  readonly #processesByPid = new Map<Pid, Process>();
   /** Exit times of the processes that exited while their node kept running. */
   readonly #endedAtMs = new Map<Pid, number>();
   /** The last process that exited, by node name and process index. */
   readonly #lastExited = new Map<string, Pid>();
   /** The nodes that finished draining before the timeout. */
-  readonly #drains = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
+  readonly #drainPeriods = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
   /** The processes that are still cleaning up during their node's drain. */
   readonly #processesCleaningUp = new Set<Pid>();
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
     this.promiseTracker = new PromiseTracker(record);
     this.exitReasons = new ExitReasonChecker(record);
     this.concurrencyChecker = new ConcurrencyChecker(record);
@@ -68,17 +68,17 @@ export class NodePrograms {
 
   /** The program at this node index, if its node is running. */
   programAt(nodeIndex: number): NodeProgram | undefined {
-    const member = this.#record.world.at(nodeNameAt(nodeIndex));
+    const member = this.#runRecord.world.at(nodeNameAt(nodeIndex));
     return member?.state === "running" ? this.#runningPrograms.get(member) : undefined;
   }
 
   get allPrograms(): readonly NodeProgram[] {
-    return this.#record.world.present.flatMap((member) => this.#runningPrograms.get(member) ?? []);
+    return this.#runRecord.world.present.flatMap((member) => this.#runningPrograms.get(member) ?? []);
   }
 
   isRunning(pid: Pid): boolean {
-    const member = this.#record.members.get(nodeOfPid(pid));
-    return member !== undefined && isAlive(member) && this.#processes.get(pid)?.signal.aborted === false;
+    const member = this.#runRecord.members.get(nodeOfPid(pid));
+    return member !== undefined && isAlive(member) && this.#processesByPid.get(pid)?.signal.aborted === false;
   }
 
   endedAtMs(pid: Pid): number | undefined {
@@ -90,12 +90,12 @@ export class NodePrograms {
     return this.#lastExited.get(`${member.name} ${index}`);
   }
 
-  drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined {
-    return this.#drains.get(member);
+  drainPeriodOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined {
+    return this.#drainPeriods.get(member);
   }
 
   start(nodeIndex: number): NodeInstance {
-    const record = this.#record;
+    const record = this.#runRecord;
     const { plan, world } = record;
     if (this.promiseTracker.hasPendingRequest())
       record.recordCoverage("a node joins while name requests are pending");
@@ -120,8 +120,8 @@ export class NodePrograms {
     const process = node.spawn((message, context) => this.#handleMessage(member, message, context), {
       concurrency,
       onNotice: (notice) => {
-        this.#record.recordObservation(process.pid, `notice ${notice.kind}`);
-        this.#record.recordCoverage(`a process is notified: ${notice.kind}`);
+        this.#runRecord.recordObservation(process.pid, `notice ${notice.kind}`);
+        this.#runRecord.recordCoverage(`a process is notified: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
         const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
@@ -132,24 +132,24 @@ export class NodePrograms {
     });
     program.processes[index] = process;
     this.concurrencyChecker.addProcess(process.pid, concurrency);
-    this.#processes.set(process.pid, process);
+    this.#processesByPid.set(process.pid, process);
     let isAborted = false;
     process.signal.addEventListener("abort", () => {
       isAborted = true;
     });
     void process.exited.then((reason) => {
-      if (!isAborted) this.#record.fail("an exited process's signal is aborted", process.pid);
-      this.#onExited(program, process, reason);
+      if (!isAborted) this.#runRecord.fail("an exited process's signal is aborted", process.pid);
+      this.#onProcessExited(program, process, reason);
     });
   }
 
   /** Tracks an additional process, which may exit for any reason. */
   trackExtraProcess({ extraProcesses, member }: NodeProgram, process: Process): void {
     extraProcesses.push(process);
-    this.#processes.set(process.pid, process);
+    this.#processesByPid.set(process.pid, process);
     void process.exited.then((reason) => {
       this.exitReasons.checkReported(member.name, process.pid, reason);
-      if (member.state === "running") this.#endedAtMs.set(process.pid, this.#record.world.nowMs);
+      if (member.state === "running") this.#endedAtMs.set(process.pid, this.#runRecord.world.nowMs);
     });
   }
 
@@ -166,7 +166,7 @@ export class NodePrograms {
     this.#processesCleaningUp.add(process.pid);
     try {
       node.groups.join("too late", process);
-      this.#record.fail("a draining node accepts no new work", process.pid);
+      this.#runRecord.fail("a draining node accepts no new work", process.pid);
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
@@ -185,14 +185,14 @@ export class NodePrograms {
     this.#lastExited.set(`${program.member.name} ${index}`, process.pid);
     process.exit(reason);
     if (program.node.names.namesOf(process.pid).length > 0)
-      this.#record.fail("an exited process holds no local names", process.pid);
+      this.#runRecord.fail("an exited process holds no local names", process.pid);
     if (program.node.groups.groupsOf(process.pid).length > 0)
-      this.#record.fail("an exited process is in no local group", process.pid);
+      this.#runRecord.fail("an exited process is in no local group", process.pid);
     this.spawn(program, index);
   }
 
   async stop(member: NodeInstance, drains = false): Promise<void> {
-    const record = this.#record;
+    const record = this.#runRecord;
     const begunMs = record.world.nowMs;
     if (this.promiseTracker.hasPendingRequest())
       record.recordCoverage("a node leaves while name requests are pending");
@@ -203,7 +203,7 @@ export class NodePrograms {
     if (program !== undefined) checkRejectsAfterStop(record, program);
     const endedMs = record.world.nowMs;
     if (drains && endedMs - begunMs < DRAIN_TIMEOUT_MS) {
-      this.#drains.set(member, { begunMs, endedMs });
+      this.#drainPeriods.set(member, { begunMs, endedMs });
       for (const pid of this.#processesCleaningUp)
         if (record.members.get(nodeOfPid(pid)) === member)
           record.fail("a draining node waits for its processes", pid);
@@ -214,7 +214,7 @@ export class NodePrograms {
   }
 
   #onJoined(member: NodeInstance, node: ClusterNode): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     record.members.set(node.id, member);
     record.recordObservation(member.name, "has joined");
     checkStartFoundPeer(record, member, node);
@@ -267,8 +267,8 @@ export class NodePrograms {
     });
   }
 
-  #onExited(program: NodeProgram, process: Process, reason: ExitReason): void {
-    const record = this.#record;
+  #onProcessExited(program: NodeProgram, process: Process, reason: ExitReason): void {
+    const record = this.#runRecord;
     record.recordObservation(process.pid, `ends: ${reason.kind}`);
     if (program.member.state === "running") this.#endedAtMs.set(process.pid, record.world.nowMs);
     this.exitReasons.checkReported(program.member.name, process.pid, reason);
@@ -276,7 +276,7 @@ export class NodePrograms {
     if (reason.kind === "shutdown" && program.member.state !== "running") return;
     if (reason.kind !== "nameClash")
       record.fail("only a clash terminates a process", `${process.pid}: ${reason.kind}`);
-    else if (!this.resolverChecker.wasContender(process.pid))
+    else if (!this.resolverChecker.wasNameContender(process.pid))
       record.fail("only contenders shown to a resolver are terminated", process.pid);
     record.recordCoverage("a clash loser is terminated");
     const index = program.processes.indexOf(process);
@@ -311,7 +311,7 @@ export class NodePrograms {
 
   #onNodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
-    const record = this.#record;
+    const record = this.#runRecord;
     this.timedCalls.recordNodeDown(member, event.node.id);
     const names = this.#runningPrograms.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
@@ -339,9 +339,9 @@ export class NodePrograms {
   }
 
   /** True if the monitored process or node is gone. */
-  isOver(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
+  hasTargetEnded(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
     if ("pid" in target) return !this.isRunning(target.pid);
-    const member = this.#record.members.get(target.node);
+    const member = this.#runRecord.members.get(target.node);
     return member === undefined || !isAlive(member);
   }
 }

@@ -22,38 +22,38 @@ type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K
 
 /** Runs the plan's operations through the public API. Skips operations whose node is not running. */
 export class OperationRunner {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
-  readonly #monitors: MonitorChecker;
-  readonly #messaging: MessagingOperations;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
+  readonly #monitorChecker: MonitorChecker;
+  readonly #messagingOperations: MessagingOperations;
   readonly #writeVisibilityChecker: WriteVisibilityChecker;
-  readonly #lookups: LookupChecker;
+  readonly #lookupChecker: LookupChecker;
   readonly #extraWatchers: ExtraWatcherChecker;
   readonly #secondScopeOperations: SecondScopeOperations;
   readonly #metadataUpdates: MetadataUpdateChecker;
-  readonly #workers: OverloadedWorkerChecker;
-  readonly #presences: PresenceChecker;
+  readonly #workerChecker: OverloadedWorkerChecker;
+  readonly #presenceChecker: PresenceChecker;
   readonly #nameClaims: NameClaimChecker;
   /** The kinds of requests that were made for a name. */
   readonly #requestKinds = new Map<string, Set<string>>();
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
-    this.#monitors = new MonitorChecker(record, programs);
-    this.#messaging = new MessagingOperations(record, programs);
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
+    this.#monitorChecker = new MonitorChecker(record, programs);
+    this.#messagingOperations = new MessagingOperations(record, programs);
     this.#writeVisibilityChecker = new WriteVisibilityChecker(record, programs);
-    this.#lookups = new LookupChecker(record, programs);
+    this.#lookupChecker = new LookupChecker(record, programs);
     this.#extraWatchers = new ExtraWatcherChecker(record, programs.exitReasons);
-    this.#secondScopeOperations = new SecondScopeOperations(record, programs, this.#monitors);
+    this.#secondScopeOperations = new SecondScopeOperations(record, programs, this.#monitorChecker);
     this.#metadataUpdates = new MetadataUpdateChecker(record);
     this.#nameClaims = new NameClaimChecker(record, programs);
-    this.#presences = new PresenceChecker(record, programs);
-    this.#workers = new OverloadedWorkerChecker(record, programs, this.#monitors);
+    this.#presenceChecker = new PresenceChecker(record, programs);
+    this.#workerChecker = new OverloadedWorkerChecker(record, programs, this.#monitorChecker);
   }
 
   run(operation: Operation): void {
-    const program = this.#programs.programAt(operation.node);
+    const program = this.#nodePrograms.programAt(operation.node);
     // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
@@ -70,7 +70,7 @@ export class OperationRunner {
         this.#runNameOperation(program, operation);
         return;
       case "exit":
-        this.#programs.exit(program, operation.process);
+        this.#nodePrograms.exit(program, operation.process);
         return;
       case "join":
       case "leave":
@@ -86,25 +86,25 @@ export class OperationRunner {
       case "monitor":
       case "monitorNode":
       case "monitorHolder":
-        this.#monitors.startMonitor(program, operation);
+        this.#monitorChecker.startMonitor(program, operation);
         return;
       case "say":
-        this.#messaging.sendOrCall(program, operation);
+        this.#messagingOperations.sendOrCall(program, operation);
         return;
       case "ask":
-        this.#programs.timedCalls.call(program, operation);
+        this.#nodePrograms.timedCalls.call(program, operation);
         return;
       case "askAll":
-        this.#messaging.callGroup(program, operation);
+        this.#messagingOperations.callGroup(program, operation);
         return;
       case "await":
         this.#writeVisibilityChecker.startWait(program, operation);
         return;
       case "waitFor":
-        this.#lookups.waitFor(program, operation);
+        this.#lookupChecker.waitFor(program, operation);
         return;
       case "pick":
-        this.#lookups.pick(program, operation);
+        this.#lookupChecker.pick(program, operation);
         return;
       case "look":
         this.#extraWatchers.openWatcher(program, operation);
@@ -122,7 +122,7 @@ export class OperationRunner {
         this.#runTopicOperation(program, operation);
         return;
       case "publish":
-        this.#messaging.publish(program, operation);
+        this.#messagingOperations.publish(program, operation);
         return;
       default:
         this.#runRareOption(program, operation);
@@ -136,20 +136,20 @@ export class OperationRunner {
   ): void {
     switch (operation.kind) {
       case "namesake":
-        checkDuplicateNodeName(this.#record, program);
+        checkDuplicateNodeName(this.#runRecord, program);
         return;
       case "useUp":
         // Only odd-numbered nodes have limits low enough to exhaust.
-        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#record, program);
+        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#runRecord, program);
         return;
       case "work":
-        this.#workers.startWorker(program, operation);
+        this.#workerChecker.startWorker(program, operation);
         return;
       case "claim":
         this.#nameClaims.startClaim(program, operation);
         return;
       case "askThese":
-        this.#messaging.callPids(program, operation);
+        this.#messagingOperations.callPids(program, operation);
         return;
     }
   }
@@ -158,10 +158,10 @@ export class OperationRunner {
     program: NodeProgram,
     operation: OperationOfKind<"present" | "subscribe" | "unsubscribe" | "broadcast">,
   ): void {
-    const { pubSubChecker: topics } = this.#programs;
+    const { pubSubChecker: topics } = this.#nodePrograms;
     switch (operation.kind) {
       case "present":
-        this.#presences.run(program, operation);
+        this.#presenceChecker.run(program, operation);
         return;
       case "subscribe":
         topics.subscribe(program, operation);
@@ -170,7 +170,8 @@ export class OperationRunner {
         topics.unsubscribe(program, operation);
         return;
       case "broadcast": {
-        const to = operation.to === undefined ? undefined : this.#programs.programAt(operation.to)?.node.id;
+        const to =
+          operation.to === undefined ? undefined : this.#nodePrograms.programAt(operation.to)?.node.id;
         topics.broadcast(program, operation, to);
         return;
       }
@@ -179,11 +180,11 @@ export class OperationRunner {
 
   /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
   atQuiescence(): void {
-    this.#monitors.atQuiescence();
-    this.#extraWatchers.atQuiescence(this.#programs.allPrograms);
-    for (const { filteredWatches } of this.#programs.allPrograms) filteredWatches.atQuiescence();
-    this.#metadataUpdates.atQuiescence(this.#programs.allPrograms);
-    this.#workers.atQuiescence();
+    this.#monitorChecker.atQuiescence();
+    this.#extraWatchers.atQuiescence(this.#nodePrograms.allPrograms);
+    for (const { filteredWatches } of this.#nodePrograms.allPrograms) filteredWatches.atQuiescence();
+    this.#metadataUpdates.atQuiescence(this.#nodePrograms.allPrograms);
+    this.#workerChecker.atQuiescence();
     this.#nameClaims.atQuiescence();
   }
 
@@ -191,14 +192,14 @@ export class OperationRunner {
     { node, member }: NodeProgram,
     operation: OperationOfKind<"register" | "takeover" | "transfer" | "unregister" | "update">,
   ): void {
-    const { promiseTracker: promises } = this.#programs;
+    const { promiseTracker: promises } = this.#nodePrograms;
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
     this.#recordRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
-      const only = of && this.#programs.programAt(of.owner)?.processes[of.process]?.pid;
+      const only = of && this.#nodePrograms.programAt(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
       const released = this.#writeVisibilityChecker.recordRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
@@ -211,26 +212,26 @@ export class OperationRunner {
       promises.trackPromise(member, what, ...this.#metadataUpdates.update(names, name));
       return;
     }
-    const pid = this.#programs.programAt(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#nodePrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const label = `${what} ${pid}`;
-    const { onGranted, resolve } = this.#programs.resolverChecker.chooseResolver(member, name, pid, kind);
+    const { onGranted, resolve } = this.#nodePrograms.resolverChecker.chooseResolver(member, name, pid, kind);
     const result = (registration: Registration): void => {
       onGranted();
       if (registration.name !== name || registration.pid !== pid)
-        this.#record.fail("a registration matches its request", `${label}: ${registration.pid}`);
-      this.#record.recordCoverage(`done: ${kind}`);
+        this.#runRecord.fail("a registration matches its request", `${label}: ${registration.pid}`);
+      this.#runRecord.recordCoverage(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
-        this.#record.recordCoverage(`${kind} for a process of another node`);
+        this.#runRecord.recordCoverage(`${kind} for a process of another node`);
         this.#writeVisibilityChecker.recordRemoteRegistration(member, registration);
       }
       // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
       // The process may have exited before its registration was answered.
-      if (!this.#programs.isRunning(pid)) return;
+      if (!this.#nodePrograms.isRunning(pid)) return;
       const seen = names.whereis(name)?.pid;
-      if (this.#record.isLossless && this.#wasOnlyRegistered(name) && seen !== undefined && seen !== pid)
-        this.#record.fail(
+      if (this.#runRecord.isLossless && this.#wasOnlyRegistered(name) && seen !== undefined && seen !== pid)
+        this.#runRecord.fail(
           "a caller reads its own writes",
           `${name} is ${seen} on ${member.name}, not ${pid}`,
         );
@@ -253,13 +254,13 @@ export class OperationRunner {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#programs.deliveryChecker.recordLeave(group, each.pid);
+      for (const each of all) this.#nodePrograms.deliveryChecker.recordLeave(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
-    this.#record.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
-    if (expected > 1) this.#record.recordCoverage("a process joined a group more than once");
+    this.#runRecord.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
+    if (expected > 1) this.#runRecord.recordCoverage("a process joined a group more than once");
     if (joins() !== expected)
-      this.#record.fail("joins are counted", `${group} ${process.pid}: ${joins()}, expected ${expected}`);
+      this.#runRecord.fail("joins are counted", `${group} ${process.pid}: ${joins()}, expected ${expected}`);
   }
 
   /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */
@@ -271,7 +272,7 @@ export class OperationRunner {
     if (holder === undefined || holder.signal.aborted) return;
     const meta = "m".repeat(bytes);
     if (as === "name") {
-      this.#programs.promiseTracker.trackPromise(
+      this.#nodePrograms.promiseTracker.trackPromise(
         member,
         `bulk ${of}`,
         node.names.register(of, holder, { meta }),
@@ -280,10 +281,10 @@ export class OperationRunner {
     }
     try {
       node.groups.join(of, holder, { meta });
-      this.#record.recordCoverage("done: bulk");
+      this.#runRecord.recordCoverage("done: bulk");
     } catch (error) {
       if (!(error instanceof LimitExceededError)) throw error;
-      this.#record.recordCoverage("bulk fails: LIMIT_EXCEEDED");
+      this.#runRecord.recordCoverage("bulk fails: LIMIT_EXCEEDED");
     }
   }
 

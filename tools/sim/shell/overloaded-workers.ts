@@ -45,36 +45,36 @@ interface TaskMessage {
  * order or is counted as missed, and that each call has the right outcome.
  */
 export class OverloadedWorkerChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
-  readonly #monitors: MonitorChecker;
-  readonly #workers: OverloadedWorker[] = [];
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
+  readonly #monitorChecker: MonitorChecker;
+  readonly #overloadedWorkers: OverloadedWorker[] = [];
 
   constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
-    this.#record = record;
-    this.#programs = programs;
-    this.#monitors = monitors;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
+    this.#monitorChecker = monitors;
   }
 
   startWorker(client: NodeProgram, work: WorkOperation): void {
-    const host = this.#programs.programAt(work.owner);
+    const host = this.#nodePrograms.programAt(work.owner);
     if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
       return;
-    const number = this.#workers.length;
+    const number = this.#overloadedWorkers.length;
     const process = host.node.spawn(
       (message, context) => this.#handleTask(host, message as TaskMessage, context as HandlerContext),
       { mailbox: work.mailbox, onError: work.onError, concurrency: work.concurrency },
     );
-    this.#programs.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
-    this.#programs.trackExtraProcess(host, process);
-    this.#programs.pubSubChecker.allowUnreportedMisses(host.member);
+    this.#nodePrograms.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
+    this.#nodePrograms.trackExtraProcess(host, process);
+    this.#nodePrograms.pubSubChecker.allowUnreportedMisses(host.member);
     const worker: OverloadedWorker = {
-      ...{ work, process, client, atMs: this.#record.world.nowMs, id: `worker ${number}` },
+      ...{ work, process, client, atMs: this.#runRecord.world.nowMs, id: `worker ${number}` },
       ...{ tasks: [], lastStarted: 0, isExiting: false },
     };
-    this.#workers.push(worker);
+    this.#overloadedWorkers.push(worker);
     host.node.groups.join("workers", process, { meta: number });
-    this.#programs.promiseTracker.trackPromise(
+    this.#nodePrograms.promiseTracker.trackPromise(
       host.member,
       worker.id,
       host.node.names.register(worker.id, process),
@@ -83,15 +83,15 @@ export class OverloadedWorkerChecker {
       client.member.clock.after(task.afterMs, () => this.#sendTask(number, task));
     client.member.clock.after(1, () => {
       if (client.member.state === "running")
-        this.#monitors.watch(client, { pid: process.pid }, client.node.monitor(process));
+        this.#monitorChecker.watch(client, { pid: process.pid }, client.node.monitor(process));
     });
   }
 
   atQuiescence(): void {
-    for (const { id, isExiting, process } of this.#workers) {
-      const { state } = this.#record.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
+    for (const { id, isExiting, process } of this.#overloadedWorkers) {
+      const { state } = this.#runRecord.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
       if (state === "running" && process.signal.aborted !== isExiting)
-        this.#record.fail(
+        this.#runRecord.fail(
           "a process exits exactly when expected",
           `${id} ${isExiting ? "runs" : "has ended"}`,
         );
@@ -99,23 +99,23 @@ export class OverloadedWorkerChecker {
   }
 
   #sendTask(index: number, planned: WorkOperation["tasks"][number]): void {
-    const worker = this.#workers[index];
+    const worker = this.#overloadedWorkers[index];
     const from = worker?.client.processes[worker.work.process];
     if (worker === undefined || from === undefined || worker.client.member.state !== "running") return;
     const { client, process } = worker;
     const { pid } = process;
-    const task: WorkerTask = { ...planned, atMs: this.#record.world.nowMs };
+    const task: WorkerTask = { ...planned, atMs: this.#runRecord.world.nowMs };
     for (let count = 0; count < task.times; count += 1) {
       const number = worker.tasks.push(task);
       const taskMessage: TaskMessage = { worker: index, number };
-      this.#record.recordObservation(
+      this.#runRecord.recordObservation(
         client.member.name,
         `gives ${worker.id} ${number}: ${task.does}`,
         "input",
       );
       if (task.how === "send") client.node.send(pid, taskMessage, { from });
       else
-        this.#programs.promiseTracker.trackPromise(
+        this.#nodePrograms.promiseTracker.trackPromise(
           client.member,
           `work ${number}`,
           client.node.call(pid, taskMessage, { from }),
@@ -131,7 +131,7 @@ export class OverloadedWorkerChecker {
   }
 
   async #handleTask(host: NodeProgram, taskMessage: TaskMessage, context: HandlerContext): Promise<number> {
-    const { concurrencyChecker: handlers } = this.#programs;
+    const { concurrencyChecker: handlers } = this.#nodePrograms;
     const { pid } = context.self;
     handlers.recordHandlerStart(pid);
     try {
@@ -146,23 +146,26 @@ export class OverloadedWorkerChecker {
     { worker: index, number }: TaskMessage,
     context: HandlerContext,
   ): Promise<number> {
-    const worker = this.#workers[index];
+    const worker = this.#overloadedWorkers[index];
     const task = worker?.tasks[number - 1];
     if (worker === undefined || task === undefined) throw new Error("nobody has said so");
     const { id, lastStarted, process } = worker;
     const { isCall, missed, self, signal } = context;
-    this.#record.recordObservation(id, `begins ${number}, having missed ${missed}`);
+    this.#runRecord.recordObservation(id, `begins ${number}, having missed ${missed}`);
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
-    if (signal.aborted || (worker.isExiting && this.#programs.concurrencyChecker.limitOf(process.pid) === 1))
-      this.#record.fail("an exited process starts no handler", `${id}: ${number}`);
-    if (missed > 0) this.#record.recordCoverage("a process gets a missed count");
+    if (
+      signal.aborted ||
+      (worker.isExiting && this.#nodePrograms.concurrencyChecker.limitOf(process.pid) === 1)
+    )
+      this.#runRecord.fail("an exited process starts no handler", `${id}: ${number}`);
+    if (missed > 0) this.#runRecord.recordCoverage("a process gets a missed count");
     if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
-      this.#record.fail(
+      this.#runRecord.fail(
         "dropped messages are reported at the position of the gap",
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
-    this.#programs.concurrencyChecker.checkNotDelayed(
+    this.#nodePrograms.concurrencyChecker.checkNotDelayed(
       process.pid,
       `${number} of ${id}`,
       worker.client.member,
@@ -179,11 +182,11 @@ export class OverloadedWorkerChecker {
       );
     if (task.does === "exit") {
       worker.isExiting = true;
-      this.#programs.exitReasons.expectReason(process.pid, { kind: "killed" });
+      this.#nodePrograms.exitReasons.expectReason(process.pid, { kind: "killed" });
       self.exit({ kind: "killed" });
     }
     const durationMs =
-      this.#programs.concurrencyChecker.limitOf(process.pid) === 1
+      this.#nodePrograms.concurrencyChecker.limitOf(process.pid) === 1
         ? SLOW_TASK_DURATION_MS
         : SLOW_CONCURRENT_TASK_DURATION_MS;
     if (task.does === "slow")
@@ -192,7 +195,7 @@ export class OverloadedWorkerChecker {
     const error = Object.assign(new RangeError(`${id} fails at ${number}`), { code: "E_WORK" });
     if (worker.work.onError === "exit" && !worker.isExiting) {
       worker.isExiting = true;
-      this.#programs.exitReasons.expectReason(process.pid, { kind: "error", error });
+      this.#nodePrograms.exitReasons.expectReason(process.pid, { kind: "error", error });
     }
     throw error;
   }
@@ -208,7 +211,7 @@ export class OverloadedWorkerChecker {
       if (does !== "throw" || !hasExpectedCause || cause["name"] !== "RangeError")
         this.#reportWrongTaskOutcome(worker, number, `failed with ${String(cause)}`);
     } else if (error instanceof LimitExceededError) {
-      this.#record.recordCoverage("a mailbox is full");
+      this.#runRecord.recordCoverage("a mailbox is full");
       if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {
@@ -216,19 +219,19 @@ export class OverloadedWorkerChecker {
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else {
       const sinceMs = tasks[number - 1]?.atMs;
-      const isLate = error instanceof TimeoutError && this.#wasClientDisturbed(worker, sinceMs);
+      const isLate = error instanceof TimeoutError && this.#wasClientAffectedByFault(worker, sinceMs);
       if (!isLate && !this.#mayHaveBeenLost(worker, sinceMs))
         this.#reportWrongTaskOutcome(worker, number, error.message);
     }
   }
 
   /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
-  #wasClientDisturbed({ client, atMs }: OverloadedWorker, sinceMs = atMs): boolean {
-    return this.#record.wasDisturbed(sinceMs, this.#record.world.nowMs, [client.member.name]);
+  #wasClientAffectedByFault({ client, atMs }: OverloadedWorker, sinceMs = atMs): boolean {
+    return this.#runRecord.wasAffectedByFault(sinceMs, this.#runRecord.world.nowMs, [client.member.name]);
   }
 
   #reportWrongTaskOutcome({ tasks, id }: OverloadedWorker, number: number, what: string): void {
-    this.#record.fail(
+    this.#runRecord.fail(
       "a call's outcome matches its handler's result",
       `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
     );
@@ -237,11 +240,11 @@ export class OverloadedWorkerChecker {
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
   #mayHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
     const [here, there] = [client.node.id, nodeOfPid(process.pid)];
-    if (here !== there) return this.#programs.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
-    const { world } = this.#record;
+    if (here !== there) return this.#nodePrograms.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
+    const { world } = this.#runRecord;
     return (
       client.member.state !== "running" ||
-      this.#record.wasDisturbed(sinceMs, world.nowMs, [client.member.name])
+      this.#runRecord.wasAffectedByFault(sinceMs, world.nowMs, [client.member.name])
     );
   }
 }

@@ -19,14 +19,14 @@ interface TrackedPresence {
 
 /** Runs presence operations, and checks that each process's presences match what it last tracked. */
 export class PresenceChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
   /** The expected presences, by process, topic and key. */
   readonly #trackedPresences = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   run(program: NodeProgram, operation: PresenceOperation): void {
@@ -36,10 +36,10 @@ export class PresenceChecker {
       this.#trackedPresences.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
     this.#trackedPresences.set(process.pid, tracked);
     this.#applyOperation(program, process, operation, tracked);
-    this.#record.recordCoverage(`presence: ${operation.how}`);
+    this.#runRecord.recordCoverage(`presence: ${operation.how}`);
     for (const topic of new Set([operation.topic, ...tracked.keys()]))
       this.#comparePresences(program, process, topic, tracked.get(topic) ?? new Map());
-    for (const each of this.#programs.allPrograms) this.#checkUnwatchedList(each);
+    for (const each of this.#nodePrograms.allPrograms) this.#checkUnwatchedList(each);
   }
 
   #applyOperation(
@@ -101,7 +101,8 @@ export class PresenceChecker {
     tracked: ReadonlyMap<string, TrackedPresence>,
   ): void {
     const group = `presence:default:${topic}`;
-    if (!node.groups.groupsOf(pid).includes(group)) this.#programs.deliveryChecker.recordLeave(group, pid);
+    if (!node.groups.groupsOf(pid).includes(group))
+      this.#nodePrograms.deliveryChecker.recordLeave(group, pid);
     const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");
@@ -113,7 +114,7 @@ export class PresenceChecker {
     });
     const differing = firstDifference(new Map(expected), new Map(found));
     if (differing !== undefined)
-      this.#record.fail(
+      this.#runRecord.fail(
         "a presence shows its latest update",
         `${topic}, ${pid}: ${differing.right}, expected ${differing.left}`,
       );
@@ -125,15 +126,15 @@ export class PresenceChecker {
     const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
     const listed = new Map(toPresenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
-    if (truth.size > 1) this.#record.recordCoverage("an unwatched topic is listed");
+    if (truth.size > 1) this.#runRecord.recordCoverage("an unwatched topic is listed");
     if (differing !== undefined)
-      this.#record.fail(
+      this.#runRecord.fail(
         "the presence list matches the group's members",
         `${differing.key} on ${member.name}: ${differing.right}, expected ${differing.left}`,
       );
   }
 
   #reportPresenceViolation({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
-    this.#record.fail("a presence shows its latest update", `${how} ${topic} ${key} of ${pid}: ${what}`);
+    this.#runRecord.fail("a presence shows its latest update", `${how} ${topic} ${key} of ${pid}: ${what}`);
   }
 }

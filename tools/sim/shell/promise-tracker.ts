@@ -13,13 +13,13 @@ interface TrackedPromise {
  * `RollcallError`.
  */
 export class PromiseTracker {
-  readonly #record: RunRecord;
-  readonly #promises: TrackedPromise[] = [];
+  readonly #runRecord: RunRecord;
+  readonly #trackedPromises: TrackedPromise[] = [];
   /** The nodes that stopped gracefully. */
   readonly #hasStopped = new Set<NodeInstance>();
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   /** @param check callbacks that run as soon as the promise settles */
@@ -30,8 +30,8 @@ export class PromiseTracker {
     check: { readonly result?: (value: T) => void; readonly error?: (error: RollcallError) => void } = {},
   ): void {
     const tracked: TrackedPromise = { description: what, member, isSettled: false };
-    this.#promises.push(tracked);
-    const record = this.#record;
+    this.#trackedPromises.push(tracked);
+    const record = this.#runRecord;
     record.recordObservation(member.name, what, "input");
     promise.then(
       (value) => {
@@ -58,7 +58,7 @@ export class PromiseTracker {
 
   /** True if a request is pending on the given node, or on any node. Plain calls do not count. */
   hasPendingRequest(on?: NodeInstance): boolean {
-    return this.#promises.some(
+    return this.#trackedPromises.some(
       ({ description: what, member, isSettled }) =>
         !isSettled &&
         !what.startsWith("call ") &&
@@ -69,7 +69,7 @@ export class PromiseTracker {
 
   /** The pending name requests of a node. Excludes updates, because they may be retried. */
   pendingNameRequests(on: NodeInstance): readonly Pick<TrackedPromise, "description" | "isSettled">[] {
-    return this.#promises.filter(
+    return this.#trackedPromises.filter(
       ({ description: what, member, isSettled }) =>
         !isSettled && member === on && /^(register|takeover|transfer|unregister|bulk|aside) /.test(what),
     );
@@ -80,10 +80,11 @@ export class PromiseTracker {
   }
 
   atQuiescence(): void {
-    for (const { description: what, member, isSettled } of this.#promises) {
+    for (const { description: what, member, isSettled } of this.#trackedPromises) {
       // Promises of a crashed node never settle.
       const isKilled = member.state === "gone" && member.node !== undefined && !this.#hasStopped.has(member);
-      if (!isSettled && !isKilled) this.#record.fail("every promise is settled", `${what} on ${member.name}`);
+      if (!isSettled && !isKilled)
+        this.#runRecord.fail("every promise is settled", `${what} on ${member.name}`);
     }
   }
 }

@@ -33,12 +33,16 @@ interface Subscriber {
   readonly pid: Pid | undefined;
   readonly member: NodeInstance;
   readonly node: NodeId;
-  readonly periods: SubscriptionPeriod[];
+  readonly subscriptionPeriods: SubscriptionPeriod[];
   /** How often the subscriber received each message. */
-  readonly received: Map<string, number>;
-  readonly expected: { readonly sent: TopicMessage; readonly times: number; readonly atMs: number }[];
+  readonly receiveCounts: Map<string, number>;
+  readonly expectedDeliveries: {
+    readonly sent: TopicMessage;
+    readonly times: number;
+    readonly atMs: number;
+  }[];
   /** How many missed messages were reported to the subscriber. */
-  missed: number;
+  missedCount: number;
 }
 
 interface OpenSubscription {
@@ -46,7 +50,7 @@ interface OpenSubscription {
   readonly subscriber: Subscriber;
   readonly period: SubscriptionPeriod;
   readonly subscription: Subscription;
-  readonly abort: AbortController;
+  readonly abortController: AbortController;
 }
 
 /** The mailbox size of a slow listener. */
@@ -61,19 +65,19 @@ const MAX_SUBSCRIPTION_PROPAGATION_MS = 2_000;
  * faults, every broadcast is delivered or reported as missed.
  */
 export class PubSubChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   readonly #deliveryChecker: DeliveryChecker;
   readonly #isRunning: (pid: Pid) => boolean;
-  readonly #subscribers: Subscriber[] = [];
-  readonly #processes = new Map<Pid, Subscriber>();
+  readonly #topicSubscribers: Subscriber[] = [];
+  readonly #subscribersByPid = new Map<Pid, Subscriber>();
   readonly #openSubscriptions: OpenSubscription[] = [];
   /** All broadcasts with their send times, oldest first. */
-  readonly #broadcasts = new Map<string, { readonly sent: TopicMessage; readonly atMs: number }>();
+  readonly #sentBroadcasts = new Map<string, { readonly sent: TopicMessage; readonly atMs: number }>();
   /** The nodes on which a slow receiver may have ended before its missed messages were reported. */
   readonly #mayHaveUnreportedMisses = new Set<NodeInstance>();
 
   constructor(record: RunRecord, delivery: DeliveryChecker, isRunning: (pid: Pid) => boolean) {
-    this.#record = record;
+    this.#runRecord = record;
     this.#deliveryChecker = delivery;
     this.#isRunning = isRunning;
   }
@@ -87,10 +91,10 @@ export class PubSubChecker {
       as === "process"
         ? this.#subscriberOfProcess(process.pid, member)
         : this.#addSubscriber(node.id, member);
-    const period: SubscriptionPeriod = { topic, fromMs: this.#record.world.nowMs, untilMs: undefined };
-    subscriber.periods.push(period);
-    const abort = new AbortController();
-    const { signal } = abort;
+    const period: SubscriptionPeriod = { topic, fromMs: this.#runRecord.world.nowMs, untilMs: undefined };
+    subscriber.subscriptionPeriods.push(period);
+    const abortController = new AbortController();
+    const { signal } = abortController;
     const subscription =
       as === "process"
         ? topics.subscribe(topic, process, { signal })
@@ -98,16 +102,16 @@ export class PubSubChecker {
             topic,
             (message, context) => {
               if (context.topic !== topic)
-                this.#record.fail("a listener receives the right topic", `${context.topic}, not ${topic}`);
+                this.#runRecord.fail("a listener receives the right topic", `${context.topic}, not ${topic}`);
               if (period.untilMs !== undefined)
-                this.#record.fail("an unsubscribed listener is not called", subscriber.id);
+                this.#runRecord.fail("an unsubscribed listener is not called", subscriber.id);
               return this.#runListener(subscriber, as === "slow", message, context);
             },
             { signal, mailbox: as === "slow" ? SLOW_LISTENER_MAILBOX_SIZE : undefined },
           );
-    this.#openSubscriptions.push({ operation, subscriber, period, subscription, abort });
-    this.#record.recordObservation(subscriber.id, `subscribes to ${topic}`, "input");
-    this.#record.recordCoverage(`subscribes: ${as}`);
+    this.#openSubscriptions.push({ operation, subscriber, period, subscription, abortController });
+    this.#runRecord.recordObservation(subscriber.id, `subscribes to ${topic}`, "input");
+    this.#runRecord.recordCoverage(`subscribes: ${as}`);
   }
 
   /** Cancels the oldest subscription that matches the operation. */
@@ -122,11 +126,11 @@ export class PubSubChecker {
     const [open] = index < 0 ? [] : this.#openSubscriptions.splice(index, 1);
     if (open === undefined) return;
     if (by === "hand") open.subscription.unsubscribe();
-    else open.abort.abort();
-    open.period.untilMs = this.#record.world.nowMs;
+    else open.abortController.abort();
+    open.period.untilMs = this.#runRecord.world.nowMs;
     if (as === "slow") this.#mayHaveUnreportedMisses.add(member);
-    this.#record.recordObservation(open.subscriber.id, `unsubscribes from ${topic}`, "input");
-    this.#record.recordCoverage(`unsubscribes: ${by}`);
+    this.#runRecord.recordObservation(open.subscriber.id, `unsubscribes from ${topic}`, "input");
+    this.#runRecord.recordCoverage(`unsubscribes: ${by}`);
   }
 
   /** Records that a process on this node may miss messages that are never reported to a subscriber. */
@@ -156,9 +160,9 @@ export class PubSubChecker {
       only,
       spared: spared?.subscriber.id,
     };
-    if (spared !== undefined) this.#record.recordCoverage("a broadcast excludes a listener");
-    this.#broadcasts.set(keyOf(sent), { sent, atMs: this.#record.world.nowMs });
-    this.#record.recordObservation(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
+    if (spared !== undefined) this.#runRecord.recordCoverage("a broadcast excludes a listener");
+    this.#sentBroadcasts.set(broadcastKeyOf(sent), { sent, atMs: this.#runRecord.world.nowMs });
+    this.#runRecord.recordObservation(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
     this.#expectDelivery(program, sent);
     try {
       if (how === "all") topics.broadcast(topic, sent);
@@ -166,9 +170,9 @@ export class PubSubChecker {
       else if (how === "local") topics.localBroadcast(topic, sent);
       else if (to !== undefined) topics.directBroadcast(to, topic, sent);
     } catch (error) {
-      this.#record.fail("a broadcast does not throw", String(error));
+      this.#runRecord.fail("a broadcast does not throw", String(error));
     }
-    this.#record.recordCoverage(`broadcasts: ${how}`);
+    this.#runRecord.recordCoverage(`broadcasts: ${how}`);
   }
 
   /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
@@ -193,24 +197,28 @@ export class PubSubChecker {
     message: TopicMessage,
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): void {
-    const subscriber = this.#processes.get(pid);
+    const subscriber = this.#subscribersByPid.get(pid);
     if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
-    else this.#record.fail(ONLY_SUBSCRIBERS_RECEIVE, `${pid}: ${keyOf(message)} of ${message.topic}`);
+    else
+      this.#runRecord.fail(
+        ONLY_SUBSCRIBERS_RECEIVE,
+        `${pid}: ${broadcastKeyOf(message)} of ${message.topic}`,
+      );
   }
 
   atQuiescence(programs: readonly NodeProgram[]): void {
-    for (const subscriber of this.#subscribers) this.#checkNothingLost(subscriber);
+    for (const subscriber of this.#topicSubscribers) this.#checkNothingLost(subscriber);
     for (const { node, member } of programs) {
-      const reported = this.#subscribers
+      const reported = this.#topicSubscribers
         .filter((subscriber) => subscriber.member === member)
-        .reduce((sum, { missed }) => sum + missed, 0);
+        .reduce((sum, { missedCount }) => sum + missedCount, 0);
       const { mailboxFull } = node.stats().messages;
       if (reported > mailboxFull || (reported < mailboxFull && !this.#mayHaveUnreportedMisses.has(member)))
-        this.#record.fail(
+        this.#runRecord.fail(
           "missed counts match dropped messages",
           `${reported} reported on ${node.id}, of ${mailboxFull}`,
         );
-      if (reported > 0) this.#record.recordCoverage("a slow listener gets a missed count");
+      if (reported > 0) this.#runRecord.recordCoverage("a slow listener gets a missed count");
     }
     this.#checkSubscriptionCounts(programs);
   }
@@ -222,7 +230,7 @@ export class PubSubChecker {
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): Promise<void> {
     if (!isTopicMessage(message)) {
-      this.#record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${subscriber.id}`);
+      this.#runRecord.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${subscriber.id}`);
       return;
     }
     this.#checkReceived(subscriber, message, context);
@@ -236,17 +244,17 @@ export class PubSubChecker {
     sent: TopicMessage,
     { from, missed }: { readonly from?: Pid | undefined; readonly missed: number },
   ): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const { nowMs } = record.world;
-    const key = keyOf(sent);
+    const key = broadcastKeyOf(sent);
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.recordObservation(subscriber.id, `hears ${key} in ${sent.topic}`);
-    subscriber.missed += missed;
+    subscriber.missedCount += missed;
     if (missed > 0) this.#checkMissedReportedFirst(subscriber, sent);
-    const times = (subscriber.received.get(key) ?? 0) + 1;
-    subscriber.received.set(key, times);
-    const sentAtMs = this.#broadcasts.get(key)?.atMs ?? nowMs;
-    const allowed = subscriber.periods.filter(
+    const times = (subscriber.receiveCounts.get(key) ?? 0) + 1;
+    subscriber.receiveCounts.set(key, times);
+    const sentAtMs = this.#sentBroadcasts.get(key)?.atMs ?? nowMs;
+    const allowed = subscriber.subscriptionPeriods.filter(
       ({ topic, untilMs }) => topic === sent.topic && (untilMs ?? nowMs) >= sentAtMs,
     ).length;
     if (allowed === 0) record.fail(ONLY_SUBSCRIBERS_RECEIVE, what);
@@ -255,7 +263,7 @@ export class PubSubChecker {
     this.#deliveryChecker.checkOrder(sent, subscriber.id, times > 1);
     if (from !== (sent.how === "others" && sent.spared === undefined ? sent.from : undefined))
       record.fail("messages carry the right sender", `${what}, as of ${from}`);
-    if (isExcluded(subscriber, sent)) record.fail("a broadcast skips its excluded sender", what);
+    if (isExcludedFromBroadcast(subscriber, sent)) record.fail("a broadcast skips its excluded sender", what);
     if (sent.only !== undefined && sent.only !== subscriber.node)
       record.fail("a broadcast reaches only its target node", `${what}, not ${sent.only}`);
   }
@@ -267,43 +275,43 @@ export class PubSubChecker {
   #checkMissedReportedFirst(subscriber: Subscriber, current: TopicMessage): void {
     if (nodeOfPid(current.from) !== subscriber.node) return;
     let notReceived = 0;
-    for (const [key, { sent }] of this.#broadcasts) {
-      if (key === keyOf(current)) break;
+    for (const [key, { sent }] of this.#sentBroadcasts) {
+      if (key === broadcastKeyOf(current)) break;
       const isRecipient = sent.only === undefined || sent.only === subscriber.node;
-      if (sent.topic === current.topic && isRecipient && !subscriber.received.has(key)) notReceived += 1;
+      if (sent.topic === current.topic && isRecipient && !subscriber.receiveCounts.has(key)) notReceived += 1;
     }
-    if (subscriber.missed > notReceived)
-      this.#record.fail(
+    if (subscriber.missedCount > notReceived)
+      this.#runRecord.fail(
         "missed messages are reported before later ones arrive",
-        `${subscriber.missed} reported to ${subscriber.id} before ${keyOf(current)}, of ${notReceived}`,
+        `${subscriber.missedCount} reported to ${subscriber.id} before ${broadcastKeyOf(current)}, of ${notReceived}`,
       );
   }
 
   /** Records which subscribers must get a broadcast. Skips new subscriptions and nodes that the sender does not know. */
   #expectDelivery({ member, node }: NodeProgram, sent: TopicMessage): void {
-    const atMs = this.#record.world.nowMs;
+    const atMs = this.#runRecord.world.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
-    for (const subscriber of this.#subscribers) {
+    for (const subscriber of this.#topicSubscribers) {
       if (!known.has(subscriber.node) || (sent.only !== undefined && sent.only !== subscriber.node)) continue;
-      if (isExcluded(subscriber, sent) || !this.#isAlive(subscriber)) continue;
+      if (isExcludedFromBroadcast(subscriber, sent) || !this.#isAlive(subscriber)) continue;
       const sinceMs = subscriber.node === node.id ? atMs : atMs - MAX_SUBSCRIPTION_PROPAGATION_MS;
       const names = [subscriber.member.name, member.name];
-      const times = subscriber.periods.filter(
+      const times = subscriber.subscriptionPeriods.filter(
         ({ topic, fromMs, untilMs }) =>
           topic === sent.topic &&
           untilMs === undefined &&
-          (subscriber.node === node.id ? fromMs : this.#record.earliestSpreadMs(fromMs, names)) <= sinceMs,
+          (subscriber.node === node.id ? fromMs : this.#runRecord.earliestSpreadMs(fromMs, names)) <= sinceMs,
       ).length;
-      if (times > 0) subscriber.expected.push({ sent, times, atMs });
+      if (times > 0) subscriber.expectedDeliveries.push({ sent, times, atMs });
     }
   }
 
   #checkNothingLost(subscriber: Subscriber): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const lost: string[] = [];
-    for (const { sent, times, atMs } of subscriber.expected) {
-      if ((subscriber.received.get(keyOf(sent)) ?? 0) >= times) continue;
-      const hasLeft = subscriber.periods.some(
+    for (const { sent, times, atMs } of subscriber.expectedDeliveries) {
+      if ((subscriber.receiveCounts.get(broadcastKeyOf(sent)) ?? 0) >= times) continue;
+      const hasLeft = subscriber.subscriptionPeriods.some(
         ({ topic, untilMs }) => topic === sent.topic && untilMs !== undefined && untilMs >= atMs,
       );
       if (
@@ -312,38 +320,46 @@ export class PubSubChecker {
         this.#deliveryChecker.mayHaveBeenLost(nodeOfPid(sent.from), subscriber.node, atMs)
       )
         record.recordCoverage("a fault loses a broadcast");
-      else lost.push(`${keyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
+      else lost.push(`${broadcastKeyOf(sent)}, said at ${atMs.toFixed(1)} ms`);
     }
-    if (lost.length > subscriber.missed)
+    if (lost.length > subscriber.missedCount)
       record.fail(
         "no broadcast is lost without faults",
-        `${lost.join("; ")}: to ${subscriber.id}, whose missed count is ${subscriber.missed}`,
+        `${lost.join("; ")}: to ${subscriber.id}, whose missed count is ${subscriber.missedCount}`,
       );
   }
 
   /** Checks each node's subscription count, and that all nodes know which nodes have subscribers. */
   #checkSubscriptionCounts(programs: readonly NodeProgram[]): void {
     for (const { extraProcesses, node, member } of programs) {
-      const here = this.#subscribers.filter(
+      const here = this.#topicSubscribers.filter(
         (subscriber) => subscriber.member === member && this.#isAlive(subscriber),
       );
-      const live = here.flatMap(({ periods }) => periods.filter(({ untilMs }) => untilMs === undefined));
+      const live = here.flatMap(({ subscriptionPeriods }) =>
+        subscriptionPeriods.filter(({ untilMs }) => untilMs === undefined),
+      );
       const { processes, subscriptions } = node.stats();
       if (subscriptions !== live.length)
-        this.#record.fail("subscriptions are counted", `${subscriptions} on ${node.id}, of ${live.length}`);
+        this.#runRecord.fail(
+          "subscriptions are counted",
+          `${subscriptions} on ${node.id}, of ${live.length}`,
+        );
       // Each listener uses one process, and one more process represents all the node's subscribers.
-      const listeners = here.filter(({ pid, periods }) => pid === undefined && isLive(periods)).length;
+      const listeners = here.filter(
+        ({ pid, subscriptionPeriods }) => pid === undefined && hasOpenSubscription(subscriptionPeriods),
+      ).length;
       const others = extraProcesses.filter(({ signal }) => !signal.aborted).length;
-      const allowed = this.#record.plan.processes + others + listeners + (isLive(live) ? 1 : 0);
+      const allowed =
+        this.#runRecord.plan.processes + others + listeners + (hasOpenSubscription(live) ? 1 : 0);
       if (processes !== allowed)
-        this.#record.fail("subscriptions leak no process", `${processes} on ${node.id}, of ${allowed}`);
+        this.#runRecord.fail("subscriptions leak no process", `${processes} on ${node.id}, of ${allowed}`);
       for (const topic of PUBSUB_TOPICS) {
         const expected = live.some((each) => each.topic === topic) ? 1 : 0;
         for (const other of programs) {
           const members = other.node.groups.members(`pubsub:default:${topic}`);
           const found = members.filter((each) => each.node === node.id).length;
           if (found !== expected)
-            this.#record.fail(
+            this.#runRecord.fail(
               "all nodes know which nodes have subscribers",
               `${topic} of ${node.id} on ${other.node.id}: ${found}, not ${expected}`,
             );
@@ -357,24 +373,33 @@ export class PubSubChecker {
   }
 
   #subscriberOfProcess(pid: Pid, member: NodeInstance): Subscriber {
-    const known = this.#processes.get(pid);
+    const known = this.#subscribersByPid.get(pid);
     if (known !== undefined) return known;
     const subscriber = this.#addSubscriber(nodeOfPid(pid), member, pid);
-    this.#processes.set(pid, subscriber);
+    this.#subscribersByPid.set(pid, subscriber);
     return subscriber;
   }
 
   #addSubscriber(node: NodeId, member: NodeInstance, pid?: Pid): Subscriber {
-    const id = pid ?? `${node} listener ${this.#subscribers.length}`;
-    const subscriber = { id, pid, member, node, periods: [], received: new Map(), expected: [], missed: 0 };
-    this.#subscribers.push(subscriber);
+    const id = pid ?? `${node} listener ${this.#topicSubscribers.length}`;
+    const subscriber = {
+      id,
+      pid,
+      member,
+      node,
+      subscriptionPeriods: [],
+      receiveCounts: new Map(),
+      expectedDeliveries: [],
+      missedCount: 0,
+    };
+    this.#topicSubscribers.push(subscriber);
     return subscriber;
   }
 }
 
 const ONLY_SUBSCRIBERS_RECEIVE = "only a topic's subscribers receive its messages";
 
-function isExcluded({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
+function isExcludedFromBroadcast({ id, pid }: Subscriber, { from, how, spared }: TopicMessage): boolean {
   return spared === undefined ? how === "others" && pid === from : id === spared;
 }
 
@@ -382,10 +407,10 @@ export function isTopicMessage(message: unknown): message is TopicMessage {
   return typeof message === "object" && message !== null && "topic" in message && "number" in message;
 }
 
-function isLive(periods: readonly SubscriptionPeriod[]): boolean {
-  return periods.some(({ untilMs }) => untilMs === undefined);
+function hasOpenSubscription(subscriptionPeriods: readonly SubscriptionPeriod[]): boolean {
+  return subscriptionPeriods.some(({ untilMs }) => untilMs === undefined);
 }
 
-function keyOf({ from, number }: NumberedMessage): string {
+function broadcastKeyOf({ from, number }: NumberedMessage): string {
   return `${number} of ${from}`;
 }

@@ -12,12 +12,12 @@ interface FirstTransmission {
 
 /** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
 export class ResentFrameChecker {
-  readonly #record: RunRecord;
+  readonly #runRecord: RunRecord;
   /** When each frame was first seen, by sender and sequence number. */
   readonly #firstTransmissions = new Map<string, FirstTransmission>();
 
   constructor(record: RunRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   checkFrame({ from, data }: ObservedFrame): void {
@@ -27,18 +27,20 @@ export class ResentFrameChecker {
     const key = `${sender} ${sequence}`;
     const first = this.#firstTransmissions.get(key);
     if (first === undefined) {
-      this.#firstTransmissions.set(key, { epoch, atMs: this.#record.world.nowMs });
+      this.#firstTransmissions.set(key, { epoch, atMs: this.#runRecord.world.nowMs });
       return;
     }
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
-    this.#record.recordCoverage("a frame is sent again");
+    this.#runRecord.recordCoverage("a frame is sent again");
     if (
-      !this.#record.wasDisturbed(first.atMs - BUS_CONFIRM_DEADLINE_MS, first.atMs + BUS_CONFIRM_DEADLINE_MS, [
-        from,
-      ])
+      !this.#runRecord.wasAffectedByFault(
+        first.atMs - BUS_CONFIRM_DEADLINE_MS,
+        first.atMs + BUS_CONFIRM_DEADLINE_MS,
+        [from],
+      )
     )
-      this.#record.fail(
+      this.#runRecord.fail(
         "a frame that the bus accepted is not resent",
         `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,
       );

@@ -46,20 +46,20 @@ export class RunRecord {
   readonly traffic: TrafficChecker | undefined;
   readonly trace = new TraceHash();
   readonly coveragePoints = new Set<string>();
-  readonly injected = new Map<Fault["kind"], number>();
+  readonly injectedFaults = new Map<Fault["kind"], number>();
   /** Every node that has joined, by node ID. */
   readonly members = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
   readonly duplicateStoppedAtMs = new Map<NodeId, number>();
   violation: InvariantViolation | undefined;
-  readonly #disturbances: FaultPeriod[] = [];
-  readonly #tracer: ShellTracer | undefined;
+  readonly #faultPeriods: FaultPeriod[] = [];
+  readonly #shellTracer: ShellTracer | undefined;
 
   /** @param onTraceLine receives a readable line for each event */
   constructor(plan: Plan, onTraceLine?: Tracer) {
     this.plan = plan;
     const tracer = onTraceLine && new ShellTracer(plan, onTraceLine, () => this.world.nowMs);
-    this.#tracer = tracer;
+    this.#shellTracer = tracer;
     this.isLossless = isLosslessPlan(plan);
     this.networkDelayMs = networkDelayMs(plan);
     const { network } = plan;
@@ -94,7 +94,7 @@ export class RunRecord {
     this.trace.add(Math.round(this.world.nowMs * 1_000));
     this.trace.addText(source);
     this.trace.addText(what);
-    this.#tracer?.traceLine(source, what, kind);
+    this.#shellTracer?.traceLine(source, what, kind);
   }
 
   /** The longest delivery time of a message that is not lost. */
@@ -119,7 +119,7 @@ export class RunRecord {
 
   recordFault(names: readonly string[] | undefined, forMs: number, isOutage = false): void {
     const { nowMs } = this.world;
-    this.#disturbances.push({ names, fromMs: nowMs, untilMs: nowMs + forMs, isOutage });
+    this.#faultPeriods.push({ names, fromMs: nowMs, untilMs: nowMs + forMs, isOutage });
   }
 
   /** Records a fault of a link between servers. It can affect any node, through the nodes that it depends on. */
@@ -127,19 +127,19 @@ export class RunRecord {
     const { nowMs } = this.world;
     const untilMs = nowMs + forMs + this.networkDelayMs;
     const severity = isSurvivable ? "survivable" : "fault";
-    this.#disturbances.push({ names: undefined, fromMs: nowMs, untilMs, isOutage: false, severity });
+    this.#faultPeriods.push({ names: undefined, fromMs: nowMs, untilMs, isOutage: false, severity });
   }
 
   /** Records that a node starts at an unused node index. In plans that define a network, this does not count as a fault. */
   recordNodeStart(name: string): void {
     const { nowMs } = this.world;
     const severity = this.plan.network === undefined ? "fault" : "start";
-    this.#disturbances.push({ names: [name], fromMs: nowMs, untilMs: nowMs, isOutage: false, severity });
+    this.#faultPeriods.push({ names: [name], fromMs: nowMs, untilMs: nowMs, isOutage: false, severity });
   }
 
   /** The severity of the worst fault that could affect these nodes from `fromMs` until now. */
   worstFault(fromMs: number, names: readonly string[]): "survivable" | "fault" | undefined {
-    const severities = this.#disturbances
+    const severities = this.#faultPeriods
       .filter((each) => each.untilMs >= fromMs && (each.names?.some((name) => names.includes(name)) ?? true))
       .map(({ severity }) => severity ?? "fault");
     return (["fault", "survivable"] as const).find((severity) => severities.includes(severity));
@@ -150,13 +150,13 @@ export class RunRecord {
    *
    * @param ignoreOutagesOf ignore disconnects of this node, and outages of the whole bus
    */
-  wasDisturbed(
+  wasAffectedByFault(
     fromMs: number,
     untilMs: number,
     names?: readonly string[],
     ignoreOutagesOf?: string,
   ): boolean {
-    return this.#disturbances.some(
+    return this.#faultPeriods.some(
       (each) =>
         each.fromMs <= untilMs + this.networkDelayMs &&
         each.untilMs >= fromMs &&
@@ -174,7 +174,7 @@ export class RunRecord {
    * reconnect.
    */
   earliestSpreadMs(atMs: number, names: readonly string[]): number {
-    const outages = this.#disturbances.filter(
+    const outages = this.#faultPeriods.filter(
       (each) =>
         each.isOutage &&
         each.fromMs <= atMs + MAX_MESSAGE_DELAY_MS + this.networkDelayMs &&
@@ -189,7 +189,7 @@ export class RunRecord {
    * deliver it.
    */
   busFailsSoonAfter(atMs: number): boolean {
-    return this.#disturbances.some(
+    return this.#faultPeriods.some(
       ({ fromMs, isOutage, names }) =>
         isOutage &&
         names === undefined &&

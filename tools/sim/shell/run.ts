@@ -62,7 +62,7 @@ export async function runShellSeed(
     events,
     hash: record.trace.value,
     coveragePoints: record.coveragePoints,
-    injected: record.injected,
+    injected: record.injectedFaults,
     faultEffectCounts: { ...network.effects },
     ...(record.violation === undefined ? {} : { violation: record.violation }),
   };
@@ -74,7 +74,7 @@ async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void>
   const faults = new FaultInjector(record, programs);
   for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) programs.start(nodeIndex);
   for (const operation of plan.operations) world.clock.after(operation.atMs, () => operations.run(operation));
-  for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.inject(fault));
+  for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.injectFault(fault));
   await world.runFor(plan.restAtMs);
   faults.endAll();
   await world.runFor(SHELL_QUIESCENCE_WAIT_MS + NETWORK_HOPS_PER_REPAIR * record.networkDelayMs);

@@ -8,14 +8,14 @@ const SECOND_SCOPE_NAME = "aside";
 
 /** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
 export class SecondScopeOperations {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
-  readonly #monitors: MonitorChecker;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
+  readonly #monitorChecker: MonitorChecker;
 
   constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
-    this.#record = record;
-    this.#programs = programs;
-    this.#monitors = monitors;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
+    this.#monitorChecker = monitors;
   }
 
   run(program: NodeProgram, { process, as, of }: Extract<Operation, { kind: "aside" }>): void {
@@ -23,7 +23,7 @@ export class SecondScopeOperations {
     const self = processes[process];
     if (secondScope === undefined || self === undefined || self.signal.aborted) return;
     const holder = secondScope.names.whereis(of)?.pid;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#programs;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
     switch (as) {
       case "member":
         secondScope.groups.join(of, self);
@@ -47,7 +47,7 @@ export class SecondScopeOperations {
           {
             result: () => {
               if (!delivery.wasDelivered(numbered, holder))
-                this.#record.fail("a call is answered by its target", `${numbered.number} to ${holder}`);
+                this.#runRecord.fail("a call is answered by its target", `${numbered.number} to ${holder}`);
             },
           },
         );
@@ -62,21 +62,25 @@ export class SecondScopeOperations {
           result: ({ replies, failures }) => {
             const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
             if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
-              this.#record.fail(
+              this.#runRecord.fail(
                 "a multicall has an outcome per target",
                 `${outcomes.join()} of ${members.join()}, in a scope`,
               );
             if (handlerThrowsOn(numbered.number) && replies.length > 0)
-              this.#record.fail("a call returns its handler's result", `${numbered.number} in a scope`);
+              this.#runRecord.fail("a call returns its handler's result", `${numbered.number} in a scope`);
           },
         });
         break;
       }
       case "watcher":
         if (holder === undefined) return;
-        this.#monitors.watch(program, { pid: holder }, node.monitor({ name: of, scope: SECOND_SCOPE_NAME }));
+        this.#monitorChecker.watch(
+          program,
+          { pid: holder },
+          node.monitor({ name: of, scope: SECOND_SCOPE_NAME }),
+        );
         break;
     }
-    this.#record.recordCoverage(`second scope: ${as}`);
+    this.#runRecord.recordCoverage(`second scope: ${as}`);
   }
 }

@@ -17,7 +17,7 @@ interface CallCheckerPrograms {
   isRunning(pid: Pid): boolean;
   endedAtMs(pid: Pid): number | undefined;
   readonly concurrencyChecker: ConcurrencyChecker;
-  drainOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined;
+  drainPeriodOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined;
 }
 
 interface TimedCall {
@@ -68,35 +68,35 @@ const MAX_HEARTBEAT_INTERVAL_MS = 1_500;
  * replies that are too large for the bus.
  */
 export class TimedCallChecker {
-  readonly #record: RunRecord;
-  readonly #programs: CallCheckerPrograms;
-  readonly #calls: TimedCall[] = [];
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: CallCheckerPrograms;
+  readonly #timedCalls: TimedCall[] = [];
   /** The start times of each process's call handlers. */
   readonly #startedAtMs = new Map<Pid, number[]>();
 
   constructor(record: RunRecord, programs: CallCheckerPrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   call({ node, member, processes }: NodeProgram, operation: CallOperation): void {
     const from = processes[operation.process];
-    const callee = this.#programs.programAt(operation.to.owner)?.processes[operation.to.process]?.pid;
+    const callee = this.#nodePrograms.programAt(operation.to.owner)?.processes[operation.to.process]?.pid;
     if (from === undefined || from.signal.aborted || callee === undefined) return;
     // A process with a concurrency of 1 would deadlock by calling itself.
-    if (callee === from.pid && this.#programs.concurrencyChecker.limitOf(callee) === 1) return;
-    const { nowMs } = this.#record.world;
+    if (callee === from.pid && this.#nodePrograms.concurrencyChecker.limitOf(callee) === 1) return;
+    const { nowMs } = this.#runRecord.world;
     const call: TimedCall = {
       ...{
         operation,
         caller: member,
         callee,
         atMs: nowMs,
-        callerRanConcurrently: this.#programs.concurrencyChecker.activeCount(from.pid) > 1,
+        callerRanConcurrently: this.#nodePrograms.concurrencyChecker.activeCount(from.pid) > 1,
       },
       ...{ settledAtMs: undefined, isCancelled: false, failure: undefined, hasStarted: false },
     };
-    const index = this.#calls.push(call) - 1;
+    const index = this.#timedCalls.push(call) - 1;
     const { answerBytes, withinMs, by } = operation;
     const controller = new AbortController();
     const abortReason = new TimeoutError("a program's patience", withinMs);
@@ -106,19 +106,19 @@ export class TimedCallChecker {
     const outcome = reply.catch((error: unknown) => {
       if (!(error instanceof TimeoutError)) throw error;
       call.isCancelled = true;
-      this.#record.recordCoverage(`a call is abandoned, by ${by}`);
+      this.#runRecord.recordCoverage(`a call is abandoned, by ${by}`);
     });
-    this.#programs.promiseTracker.trackPromise(
+    this.#nodePrograms.promiseTracker.trackPromise(
       member,
       `ask ${index}`,
       outcome.finally(() => {
-        call.settledAtMs = this.#record.world.nowMs;
+        call.settledAtMs = this.#runRecord.world.nowMs;
         if (by === "time" && call.isCancelled) this.#checkTimedOutOnTime(index, call);
       }),
       {
         result: (value) => {
           if (!call.isCancelled && (typeof value !== "string" || value.length !== answerBytes))
-            this.#record.fail("a call returns its handler's result", `ask ${index}`);
+            this.#runRecord.fail("a call returns its handler's result", `ask ${index}`);
         },
         error: (error) => {
           call.failure = error.code;
@@ -130,8 +130,8 @@ export class TimedCallChecker {
 
   /** Handles a call on the callee's side. */
   async handleCall(callee: Pid, { index }: TimedCallRequest): Promise<string> {
-    const record = this.#record;
-    const call = this.#calls[index];
+    const record = this.#runRecord;
+    const call = this.#timedCalls[index];
     if (call === undefined || call.callee !== callee) {
       record.fail("messages arrive unchanged", `ask ${index} to ${callee}`);
       return "";
@@ -150,7 +150,7 @@ export class TimedCallChecker {
         "an expired or cancelled call is not started",
         `ask ${index} was over at ${call.settledAtMs.toFixed(1)} ms; ${callee} begins at ${nowMs.toFixed(1)}`,
       );
-    this.#programs.concurrencyChecker.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
+    this.#nodePrograms.concurrencyChecker.checkNotDelayed(callee, `ask ${index}`, call.caller, call.atMs);
     const { holdMs, answerBytes } = call.operation;
     const owner = record.members.get(nodeOfPid(callee));
     if (holdMs > 0) await new Promise<void>((resolve) => owner?.clock.after(holdMs, resolve));
@@ -159,14 +159,14 @@ export class TimedCallChecker {
 
   /** Checks that pending calls to a node fail as soon as it is declared down, whatever their timeouts. */
   recordNodeDown(caller: NodeInstance, node: NodeId): void {
-    const waiting = this.#calls.filter(
+    const waiting = this.#timedCalls.filter(
       (call) => call.caller === caller && nodeOfPid(call.callee) === node && call.settledAtMs === undefined,
     );
-    if (waiting.length > 1) this.#record.recordCoverage("several calls fail when a node goes down");
+    if (waiting.length > 1) this.#runRecord.recordCoverage("several calls fail when a node goes down");
     caller.clock.after(1, () => {
       const stillPending = waiting.find(({ settledAtMs }) => settledAtMs === undefined);
       if (stillPending !== undefined)
-        this.#record.fail(
+        this.#runRecord.fail(
           "calls fail when the callee's node goes down",
           `one to ${stillPending.callee}, of ${caller.name}`,
         );
@@ -174,16 +174,21 @@ export class TimedCallChecker {
   }
 
   atQuiescence(): void {
-    const record = this.#record;
-    for (const [index, call] of this.#calls.entries()) {
+    const record = this.#runRecord;
+    for (const [index, call] of this.#timedCalls.entries()) {
       this.#checkFailsWithCallee(index, call);
       this.#checkAnsweredBeforeDrain(index, call);
       const { operation, atMs, callee, caller, hasStarted, isCancelled } = call;
-      if (!isCancelled || operation.withinMs < HANDLER_START_DEADLINE_MS || !this.#programs.isRunning(callee))
+      if (
+        !isCancelled ||
+        operation.withinMs < HANDLER_START_DEADLINE_MS ||
+        !this.#nodePrograms.isRunning(callee)
+      )
         continue;
       if (this.wasKeptBusy(callee, atMs, operation.withinMs, call)) continue;
       const names = [caller.name, record.members.get(nodeOfPid(callee))?.name ?? ""];
-      if (record.wasDisturbed(atMs - MAX_FAULT_DETECTION_TIME_MS, atMs + operation.withinMs, names)) continue;
+      if (record.wasAffectedByFault(atMs - MAX_FAULT_DETECTION_TIME_MS, atMs + operation.withinMs, names))
+        continue;
       const rule = hasStarted
         ? "an unanswered call fails with its cause"
         : "a call starts before its timeout";
@@ -193,25 +198,25 @@ export class TimedCallChecker {
 
   /** True if other long calls occupied all handlers of the callee around the time of a call. */
   wasKeptBusy(callee: Pid, atMs: number, withinMs: number, except?: TimedCall): boolean {
-    const others = this.#calls.filter(
+    const others = this.#timedCalls.filter(
       (other) =>
         other !== except &&
         other.callee === callee &&
         other.operation.holdMs >= LONG_HANDLER_THRESHOLD_MS &&
         Math.abs(other.atMs - atMs) <= HANDLER_START_DEADLINE_MS + withinMs,
     );
-    return others.length >= this.#programs.concurrencyChecker.limitOf(callee);
+    return others.length >= this.#nodePrograms.concurrencyChecker.limitOf(callee);
   }
 
   /** Checks that a call timed out on time. Allows for clocks that run up to 10% slow, and for paused nodes. */
   #checkTimedOutOnTime(index: number, { operation, atMs, caller }: TimedCall): void {
-    const tookMs = this.#record.world.nowMs - atMs;
+    const tookMs = this.#runRecord.world.nowMs - atMs;
     if (
       tookMs <= operation.withinMs * 1.25 + 1 ||
-      this.#record.wasDisturbed(atMs, atMs + tookMs, [caller.name])
+      this.#runRecord.wasAffectedByFault(atMs, atMs + tookMs, [caller.name])
     )
       return;
-    this.#record.fail(
+    this.#runRecord.fail(
       "a caller waits no longer than its timeout",
       `ask ${index}: ${tookMs.toFixed(1)} ms, not ${operation.withinMs}`,
     );
@@ -219,8 +224,8 @@ export class TimedCallChecker {
 
   /** Checks that a call fails when its callee exits, whether or not the handler has started. */
   #checkFailsWithCallee(index: number, { operation, atMs, callee, caller, isCancelled }: TimedCall): void {
-    const endedAtMs = this.#programs.endedAtMs(callee);
-    const record = this.#record;
+    const endedAtMs = this.#nodePrograms.endedAtMs(callee);
+    const record = this.#runRecord;
     if (
       endedAtMs === undefined ||
       endedAtMs < atMs ||
@@ -234,12 +239,13 @@ export class TimedCallChecker {
 
   /** Checks that a draining node answers the calls it has already received before it stops. */
   #checkAnsweredBeforeDrain(index: number, { atMs, callee, caller, failure }: TimedCall): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const member = record.members.get(nodeOfPid(callee));
-    const drain = member && this.#programs.drainOf(member);
-    if (member === undefined || drain === undefined || this.#programs.endedAtMs(callee) !== undefined) return;
+    const drain = member && this.#nodePrograms.drainPeriodOf(member);
+    if (member === undefined || drain === undefined || this.#nodePrograms.endedAtMs(callee) !== undefined)
+      return;
     // The call may have arrived after the drain ended.
-    if (atMs + (caller === member ? 0 : this.#record.maxDeliveryMs) >= drain.endedMs) return;
+    if (atMs + (caller === member ? 0 : this.#runRecord.maxDeliveryMs) >= drain.endedMs) return;
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, drain.endedMs)) return;
     // This coverage point is too rare to require in 1,000 runs.
     record.recordCoverage("a node drains with a call pending");
@@ -249,32 +255,32 @@ export class TimedCallChecker {
 
   /** True if a fault could have separated caller and callee in this period. On the same node, they can only be paused. */
   #mayHaveBeenSeparated(caller: NodeInstance, callee: Pid, fromMs: number, untilMs: number): boolean {
-    const record = this.#record;
+    const record = this.#runRecord;
     const other = record.members.get(nodeOfPid(callee));
     if (other === undefined) return true;
     const sinceMs = other === caller ? fromMs : fromMs - FAULT_RECOVERY_PERIOD_MS;
-    return record.wasDisturbed(sinceMs, untilMs, [caller.name, other.name]);
+    return record.wasAffectedByFault(sinceMs, untilMs, [caller.name, other.name]);
   }
 
   #checkCallError(index: number, call: TimedCall, error: Error): void {
     if (error instanceof CallCircleError) this.#checkCallCycle(index, call);
     if (!(error instanceof CallFailedError)) return;
     const { operation, hasStarted } = call;
-    const { network } = this.#record.world;
+    const { network } = this.#runRecord.world;
     if (hasStarted && operation.answerBytes >= network.maxPayload / 2)
-      this.#record.recordCoverage("an answer is too large for the bus");
-    else this.#record.fail("a call fails only if its handler throws", `ask ${index}: ${error.message}`);
+      this.#runRecord.recordCoverage("an answer is too large for the bus");
+    else this.#runRecord.fail("a call fails only if its handler throws", `ask ${index}: ${error.message}`);
   }
 
   /** Checks that a call cycle error is justified. There is no cycle once the callee has moved on to another message. */
   #checkCallCycle(index: number, { atMs, callee, caller, callerRanConcurrently }: TimedCall): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     record.recordCoverage("a call is rejected as a cycle");
     if (callerRanConcurrently)
       record.fail("concurrent calls are not mistaken for a cycle", `ask ${index} to ${callee}`);
     // A bus outage may have delayed the error.
     if (this.#mayHaveBeenSeparated(caller, callee, atMs, record.world.nowMs)) return;
-    const rejectedAtMs = record.world.nowMs - this.#record.maxDeliveryMs;
+    const rejectedAtMs = record.world.nowMs - this.#runRecord.maxDeliveryMs;
     const movedOnAtMs = this.#startedAtMs
       .get(callee)
       ?.find((startedAtMs) => startedAtMs > atMs && startedAtMs < rejectedAtMs);
@@ -287,7 +293,7 @@ export class TimedCallChecker {
 
   /** True if a fault may have hidden the call's cancellation from the callee. The cancellation is sent only once. */
   #mayHaveLostCancellation({ operation, atMs }: TimedCall, settledAtMs: number): boolean {
-    const { plan, networkDelayMs: networkMs } = this.#record;
+    const { plan, networkDelayMs: networkMs } = this.#runRecord;
     const isLostBetween = (fromMs: number, untilMs: number): boolean =>
       plan.faults.some(
         (fault) =>
@@ -307,7 +313,7 @@ export class TimedCallChecker {
   /** The longest time that the callee may need to notice that a call was cancelled. */
   #cancelDelayMs({ operation, isCancelled }: TimedCall): number {
     // Only a cancelled call needs an allowance for clock drift. Other failures do not depend on a deadline.
-    return this.#record.maxDeliveryMs + (isCancelled ? 0.2 * operation.withinMs : 0);
+    return this.#runRecord.maxDeliveryMs + (isCancelled ? 0.2 * operation.withinMs : 0);
   }
 }
 

@@ -23,12 +23,12 @@ export class ShellTracer {
   readonly #onTraceLine: Tracer;
   readonly #nowMs: () => number;
   /** The names, groups and topics that a trace line can be tagged with, besides pids. */
-  readonly #knownSubjects: ReadonlySet<string>;
+  readonly #knownNatsSubjects: ReadonlySet<string>;
 
   constructor(plan: Plan, onTraceLine: Tracer, nowMs: () => number) {
     this.#onTraceLine = onTraceLine;
     this.#nowMs = nowMs;
-    this.#knownSubjects = new Set(
+    this.#knownNatsSubjects = new Set(
       plan.operations.flatMap((each) => [
         ...("name" in each ? [each.name] : []),
         ...("group" in each ? [each.group] : []),
@@ -45,7 +45,7 @@ export class ShellTracer {
     const isProcess = PID_PATTERN.test(source);
     const about = what
       .split(/[\s:,;"'{}[\]()]+/)
-      .filter((word) => this.#knownSubjects.has(word) || PID_PATTERN.test(word));
+      .filter((word) => this.#knownNatsSubjects.has(word) || PID_PATTERN.test(word));
     this.#onTraceLine({
       atMs: this.#nowMs(),
       laneIndex: nodeIndexOf(isProcess ? nameOfNode(nodeOfPid(source as Pid)) : source),

@@ -33,14 +33,14 @@ interface SnapshotCounts {
 
 /** Checks the limits on how much data nodes send to each other. */
 export class TrafficChecker {
-  readonly #record: TrafficRecord;
+  readonly #runRecord: TrafficRecord;
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
   readonly #fetchedSnapshots = new Map<string, SnapshotCounts>();
   /** The traffic by sender and receiver. Undefined until the cluster is idle. */
   #idleTraffic: Map<string, { frames: number; bytes: number }> | undefined;
 
   constructor(record: TrafficRecord) {
-    this.#record = record;
+    this.#runRecord = record;
   }
 
   recordFrame(observed: ObservedFrame): void {
@@ -55,10 +55,10 @@ export class TrafficChecker {
   /** Runs the quiescent cluster for `IDLE_MEASUREMENT_PERIOD_MS`, and checks that it sends little traffic. */
   async checkIdle(): Promise<void> {
     this.#idleTraffic = new Map();
-    await this.#record.world.runFor(IDLE_MEASUREMENT_PERIOD_MS);
+    await this.#runRecord.world.runFor(IDLE_MEASUREMENT_PERIOD_MS);
     for (const [pair, { frames, bytes }] of this.#idleTraffic) {
       if (frames > MAX_IDLE_TRAFFIC.frames || bytes > MAX_IDLE_TRAFFIC.bytes)
-        this.#record.fail(
+        this.#runRecord.fail(
           "an idle cluster goes quiet",
           `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_MEASUREMENT_PERIOD_MS} ms`,
         );
@@ -69,7 +69,7 @@ export class TrafficChecker {
   #countSnapshots({ from, to, data }: ObservedFrame): void {
     const frame = readFrame(data);
     if (typeof frame === "string") return;
-    const record = this.#record;
+    const record = this.#runRecord;
     const { nowMs } = record.world;
     for (const { family, content } of readSegments(frame.body) ?? []) {
       if (family !== STATE_FAMILY) continue;

@@ -32,7 +32,7 @@ export interface WatchViewsOptions {
 }
 
 /** More resyncs than this at one instant of virtual time count as an endless loop. */
-const MAX_RESYNCS = 100;
+const MAX_WATCH_RESYNCS = 100;
 
 /** The name and group that filtered watches use. */
 const WATCH_FILTER = { name: "x", group: "g" } as const;
@@ -44,12 +44,12 @@ export class WatchViews {
   readonly nodes = new Map<string, string>();
   /** The watched presences, by topic and `phx_ref`. */
   readonly presences = new Map<string, string>();
-  readonly #record: RunRecord;
-  readonly #member: NodeInstance;
+  readonly #runRecord: RunRecord;
+  readonly #nodeInstance: NodeInstance;
   readonly #exitReasons: ExitReasonChecker;
-  readonly #filter: typeof WATCH_FILTER | undefined;
+  readonly #watchFilter: typeof WATCH_FILTER | undefined;
   readonly #readDelayMs: number;
-  readonly #watches: WatchIterator<unknown>[] = [];
+  readonly #watchIterators: WatchIterator<unknown>[] = [];
   #readAtMs = 0;
 
   constructor(
@@ -60,15 +60,15 @@ export class WatchViews {
   ) {
     const { exitReasons, onNode, readDelayMs: paceMs = 0, signal } = options;
     const isFiltered = options.watchesOne ?? record.plan.watchingOne?.includes(nodeIndexOf(member.name));
-    this.#record = record;
-    this.#member = member;
+    this.#runRecord = record;
+    this.#nodeInstance = member;
     this.#exitReasons = exitReasons;
     this.#readDelayMs = paceMs;
-    this.#filter = isFiltered === true ? WATCH_FILTER : undefined;
-    this.#readEvents("names", node.names.watch(this.#filter?.name, { signal }), (event) =>
+    this.#watchFilter = isFiltered === true ? WATCH_FILTER : undefined;
+    this.#readEvents("names", node.names.watch(this.#watchFilter?.name, { signal }), (event) =>
       this.#applyNameEvent(event),
     );
-    this.#readEvents("groups", node.groups.watch(this.#filter?.group, { signal }), (event) =>
+    this.#readEvents("groups", node.groups.watch(this.#watchFilter?.group, { signal }), (event) =>
       this.#applyGroupEvent(event),
     );
     this.#readEvents("nodes", node.watchNodes({ signal }), (event) => {
@@ -83,23 +83,24 @@ export class WatchViews {
 
   /** The number of watches that were opened. */
   get size(): number {
-    return this.#watches.length;
+    return this.#watchIterators.length;
   }
 
   /** True if a slow reader may still have unread events. */
   get isReading(): boolean {
-    return this.#readDelayMs > 0 && this.#record.world.nowMs <= this.#readAtMs + this.#readDelayMs;
+    return this.#readDelayMs > 0 && this.#runRecord.world.nowMs <= this.#readAtMs + this.#readDelayMs;
   }
 
   /** Closes the first `count` watches. */
   end(count = this.size): void {
-    for (const watch of this.#watches.slice(0, count)) void watch.return();
+    for (const watch of this.#watchIterators.slice(0, count)) void watch.return();
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
   compareWithTables(targets: WatchTargets): void {
     const difference = this.differenceFromTables(targets);
-    if (difference !== undefined) this.#record.fail("watch events add up to the node's tables", difference);
+    if (difference !== undefined)
+      this.#runRecord.fail("watch events add up to the node's tables", difference);
   }
 
   /** Describes the first difference between the state rebuilt from watch events and the node's tables. */
@@ -112,9 +113,10 @@ export class WatchViews {
     ) => {
       const found = firstDifference(actual, seen);
       first ??=
-        found && `${what} on ${this.#member.name}: ${found.key} is ${found.left}, watched as ${found.right}`;
+        found &&
+        `${what} on ${this.#nodeInstance.name}: ${found.key} is ${found.left}, watched as ${found.right}`;
     };
-    const only = this.#filter;
+    const only = this.#watchFilter;
     const names = new Map(
       [...node.names.list()].filter(({ name }) => only === undefined || name === only.name).map(toNameEntry),
     );
@@ -148,38 +150,41 @@ export class WatchViews {
     events: WatchIterator<E>,
     apply: (event: E) => void,
   ): void {
-    const record = this.#record;
-    this.#watches.push(events);
+    const record = this.#runRecord;
+    this.#watchIterators.push(events);
     const read = async (): Promise<void> => {
       let isFirst = true;
       let resyncs = { atMs: 0, count: 0 };
       for await (const event of events) {
         if (isFirst !== (event.kind === "state"))
-          record.fail("a watch starts with a snapshot", `${what} on ${this.#member.name}: ${event.kind}`);
+          record.fail(
+            "a watch starts with a snapshot",
+            `${what} on ${this.#nodeInstance.name}: ${event.kind}`,
+          );
         isFirst = false;
         if (event.kind === "resync") {
           record.recordCoverage("a watcher falls behind");
           const { nowMs } = record.world;
           resyncs = { atMs: nowMs, count: resyncs.atMs === nowMs ? resyncs.count + 1 : 1 };
           // Stop reading, because an endless series of resyncs would block the simulation.
-          if (resyncs.count > MAX_RESYNCS) {
-            record.fail("a slow watcher gets a single resync", `${what} on ${this.#member.name}`);
+          if (resyncs.count > MAX_WATCH_RESYNCS) {
+            record.fail("a slow watcher gets a single resync", `${what} on ${this.#nodeInstance.name}`);
             return;
           }
         }
         record.recordObservation(
-          this.#member.name,
+          this.#nodeInstance.name,
           `sees ${formatEvent(event)}`,
           what === "nodes" ? "nodeEvent" : "seen",
         );
         apply(event);
         this.#readAtMs = record.world.nowMs;
         if (this.#readDelayMs > 0)
-          await new Promise<void>((resolve) => this.#member.clock.after(this.#readDelayMs, resolve));
+          await new Promise<void>((resolve) => this.#nodeInstance.clock.after(this.#readDelayMs, resolve));
       }
     };
     read().catch((error: unknown) => {
-      record.recordObservation(this.#member.name, `${what}: the watch ends with ${String(error)}`);
+      record.recordObservation(this.#nodeInstance.name, `${what}: the watch ends with ${String(error)}`);
     });
   }
 
@@ -196,28 +201,28 @@ export class WatchViews {
         const before = this.names.get(name);
         const isHeld = before?.startsWith(`${event.registration.pid} `) === true;
         if (event.kind === "updated" ? !isHeld : before !== undefined)
-          this.#record.fail(
+          this.#runRecord.fail(
             "a name is free, then registered, then updated",
-            `${event.kind} ${entry} on ${this.#member.name}, where ${name} was ${before}`,
+            `${event.kind} ${entry} on ${this.#nodeInstance.name}, where ${name} was ${before}`,
           );
         this.names.set(name, entry);
         return;
       }
       case "unregistered": {
-        this.#record.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
-        this.#exitReasons.checkReported(this.#member.name, event.registration.pid, event.reason);
+        this.#runRecord.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
+        this.#exitReasons.checkReported(this.#nodeInstance.name, event.registration.pid, event.reason);
         const [name, entry] = toNameEntry(event.registration);
         const before = this.names.get(name);
         if (before !== entry)
-          this.#record.fail(
+          this.#runRecord.fail(
             "only what was registered is unregistered",
-            `${name} of ${entry} on ${this.#member.name}, where it was ${before}`,
+            `${name} of ${entry} on ${this.#nodeInstance.name}, where it was ${before}`,
           );
         this.names.delete(name);
         return;
       }
       case "clash":
-        this.#record.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
+        this.#runRecord.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
         return;
     }
   }
@@ -235,9 +240,12 @@ export class WatchViews {
         this.groups.set(...toGroupEntry(event.group, event.member));
         return;
       case "left":
-        this.#exitReasons.checkReported(this.#member.name, event.member.pid, event.reason);
+        this.#exitReasons.checkReported(this.#nodeInstance.name, event.member.pid, event.reason);
         if (!this.groups.delete(toGroupEntry(event.group, event.member)[0]))
-          this.#record.fail("only a member leaves a group", `${event.group} on ${this.#member.name}`);
+          this.#runRecord.fail(
+            "only a member leaves a group",
+            `${event.group} on ${this.#nodeInstance.name}`,
+          );
         return;
     }
   }
@@ -251,16 +259,19 @@ export class WatchViews {
     }
     const joins = toPresenceEntries(topic, event.joins);
     const leaves = toPresenceEntries(topic, event.leaves);
-    if (joins.length > 0 && leaves.length > 0) this.#record.recordCoverage("a diff of joins and leaves");
-    if (leaves.length > 1) this.#record.recordCoverage("a diff of several leaves");
+    if (joins.length > 0 && leaves.length > 0) this.#runRecord.recordCoverage("a diff of joins and leaves");
+    if (leaves.length > 1) this.#runRecord.recordCoverage("a diff of several leaves");
     for (const [key, entry] of joins) {
       if (this.presences.has(key))
-        this.#record.fail("an existing presence does not join again", `${entry} on ${this.#member.name}`);
+        this.#runRecord.fail(
+          "an existing presence does not join again",
+          `${entry} on ${this.#nodeInstance.name}`,
+        );
       this.presences.set(key, entry);
     }
     for (const [key, entry] of leaves) {
       if (!this.presences.delete(key))
-        this.#record.fail("only an existing presence leaves", `${entry} on ${this.#member.name}`);
+        this.#runRecord.fail("only an existing presence leaves", `${entry} on ${this.#nodeInstance.name}`);
     }
   }
 

@@ -20,22 +20,22 @@ type NameAndGroupTables = Pick<Scope, "names" | "groups">;
 
 /** The registration that a node saw when it asked to unregister the name. */
 interface NameRelease {
-  readonly seen: Registration;
+  readonly seenRegistration: Registration;
   isDone: boolean;
 }
 
 /** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
 export class WriteVisibilityChecker {
-  readonly #record: RunRecord;
-  readonly #programs: NodePrograms;
+  readonly #runRecord: RunRecord;
+  readonly #nodePrograms: NodePrograms;
   /** The registrations that each node made for processes on other nodes. */
   readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
-  readonly #releases = new Map<NodeInstance, NameRelease[]>();
+  readonly #nameReleasesByNode = new Map<NodeInstance, NameRelease[]>();
   #waitCount = 0;
 
   constructor(record: RunRecord, programs: NodePrograms) {
-    this.#record = record;
-    this.#programs = programs;
+    this.#runRecord = record;
+    this.#nodePrograms = programs;
   }
 
   /** Records that a node registered a name for a process on another node. */
@@ -50,10 +50,13 @@ export class WriteVisibilityChecker {
    *
    * @returns a callback for the result of the request
    */
-  recordRelease(member: NodeInstance, seen: Registration | undefined): (isReleased: boolean) => void {
-    if (seen === undefined) return () => {};
-    const release: NameRelease = { seen, isDone: false };
-    this.#releases.set(member, [...(this.#releases.get(member) ?? []), release]);
+  recordRelease(
+    member: NodeInstance,
+    seenRegistration: Registration | undefined,
+  ): (isReleased: boolean) => void {
+    if (seenRegistration === undefined) return () => {};
+    const release: NameRelease = { seenRegistration, isDone: false };
+    this.#nameReleasesByNode.set(member, [...(this.#nameReleasesByNode.get(member) ?? []), release]);
     return (isReleased) => {
       release.isDone = isReleased;
     };
@@ -67,7 +70,7 @@ export class WriteVisibilityChecker {
         : this.#prepareFlushedCheck(program, thenDies === true);
     this.#waitCount += 1;
     if (thenDies === true || this.#waitCount % 4 !== 3)
-      this.#programs.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
+      this.#nodePrograms.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
     else this.#waitWithShortTimeout(program, what, result);
   }
 
@@ -77,7 +80,7 @@ export class WriteVisibilityChecker {
     what: "settled" | "flushed",
     result: () => void,
   ): void {
-    const record = this.#record;
+    const record = this.#runRecord;
     const atMs = record.world.nowMs;
     const outcome = node[what]({ timeoutMs: SHORT_TIMEOUT_MS }).then(
       () => true,
@@ -87,13 +90,13 @@ export class WriteVisibilityChecker {
         return false;
       },
     );
-    this.#programs.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
+    this.#nodePrograms.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
       result: (isDone) => {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
         if (
           tookMs > SHORT_TIMEOUT_MS * 1.25 + 1 &&
-          !record.wasDisturbed(atMs, record.world.nowMs, [member.name], member.name)
+          !record.wasAffectedByFault(atMs, record.world.nowMs, [member.name], member.name)
         )
           record.fail("a caller waits no longer than its timeout", `${what} on ${member.name}: ${tookMs} ms`);
         if (isDone) result();
@@ -103,8 +106,8 @@ export class WriteVisibilityChecker {
 
   /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
   #prepareFlushedCheck({ node, member }: NodeProgram, thenDies: boolean): () => void {
-    const record = this.#record;
-    const expectDeliveryAfterCrash = this.#programs.deliveryChecker.expectDeliveryAfterCrash(node.id);
+    const record = this.#runRecord;
+    const expectDeliveryAfterCrash = this.#nodePrograms.deliveryChecker.expectDeliveryAfterCrash(node.id);
     return () => {
       record.recordCoverage("flushed() resolves");
       if (!thenDies || member.state !== "running") return;
@@ -123,15 +126,15 @@ export class WriteVisibilityChecker {
    */
   #prepareSettledCheck(program: NodeProgram): () => void {
     const { node, member, secondScope } = program;
-    const begunMs = this.#record.world.nowMs;
+    const begunMs = this.#runRecord.world.nowMs;
     const remoteRegistrations = [...(this.#remoteRegistrations.get(member) ?? [])];
-    const releases = this.#releases.get(member) ?? [];
+    const releases = this.#nameReleasesByNode.get(member) ?? [];
     const tables = [
       this.#captureEntries(node, node.id),
       secondScope && this.#captureEntries(secondScope, node.id),
     ];
-    const before = this.#programs.promiseTracker.pendingNameRequests(member);
-    const record = this.#record;
+    const before = this.#nodePrograms.promiseTracker.pendingNameRequests(member);
+    const record = this.#runRecord;
     return () => {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
@@ -142,7 +145,7 @@ export class WriteVisibilityChecker {
         if (open !== undefined && member.state === "running")
           record.fail("settled() waits for earlier requests", `${open.description} on ${member.name}`);
       });
-      for (const other of this.#programs.allPrograms) {
+      for (const other of this.#nodePrograms.allPrograms) {
         if (
           other.node === node ||
           other.member.state !== "running" ||
@@ -150,7 +153,7 @@ export class WriteVisibilityChecker {
         )
           continue;
         // In plans without partitions, a brief frame loss does not justify missing entries.
-        const mayBeSeparated = record.wasDisturbed(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, [
+        const mayBeSeparated = record.wasAffectedByFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, [
           member.name,
           other.member.name,
         ]);
@@ -168,11 +171,13 @@ export class WriteVisibilityChecker {
             .filter(({ name }) => other.node.names.whereis(name) === undefined)
             .map(({ name, pid }) => `${name}, for ${pid}`),
         ];
-        const left = releases.find(({ seen, isDone }) => isDone && isCurrentRegistration(other.node, seen));
+        const left = releases.find(
+          ({ seenRegistration, isDone }) => isDone && isCurrentRegistration(other.node, seenRegistration),
+        );
         if (left !== undefined)
           record.fail(
             "after settled(), released names are gone on all nodes",
-            `${left.seen.name} of ${left.seen.pid}, on ${other.node.id}`,
+            `${left.seenRegistration.name} of ${left.seenRegistration.pid}, on ${other.node.id}`,
           );
         if (missing.length > 0)
           record.fail(
@@ -185,7 +190,7 @@ export class WriteVisibilityChecker {
 
   /** A member that left and joined again during the wait may still be missing on a distant node. */
   #mayHaveLeft(group: string, sinceMs: number): boolean {
-    const { plan, world } = this.#record;
+    const { plan, world } = this.#runRecord;
     return plan.operations.some((each) => {
       if (each.atMs < sinceMs || each.atMs > world.nowMs) return false;
       if (each.kind === "present") return each.how.startsWith("untrack") && group.startsWith("presence:");
@@ -196,7 +201,7 @@ export class WriteVisibilityChecker {
 
   /** True if the name was recently moved or released. Its new holder may have lost it again before other nodes know. */
   #mayHaveMoved(name: string, sinceMs: number): boolean {
-    const { plan, world } = this.#record;
+    const { plan, world } = this.#runRecord;
     return plan.operations.some(
       (each) =>
         (each.kind === "transfer" || each.kind === "takeover" || each.kind === "unregister") &&
@@ -208,7 +213,7 @@ export class WriteVisibilityChecker {
 
   /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
   #isValidOnOwner(registration: Registration): boolean {
-    const owner = this.#programs.allPrograms.find(({ node }) => node.id === registration.node);
+    const owner = this.#nodePrograms.allPrograms.find(({ node }) => node.id === registration.node);
     return owner?.member.state === "running" && isCurrentRegistration(owner.node, registration);
   }
 
@@ -218,7 +223,7 @@ export class WriteVisibilityChecker {
    * @returns a function that lists which of them still exist but are missing on another node
    */
   #captureEntries(here: NameAndGroupTables, self: NodeId): (there: NameAndGroupTables) => readonly string[] {
-    const begunMs = this.#record.world.nowMs;
+    const begunMs = this.#runRecord.world.nowMs;
     const names = [...here.names.list()].filter((each) => each.node === self);
     const groups = here.groups
       .list()

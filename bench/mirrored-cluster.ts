@@ -116,7 +116,7 @@ export class MirroredCluster implements SimNodeEnvironment {
   probeSubscribers(): void {}
 
   /** Each node probes one other, so it is probed as often as it probes. */
-  probe(): void {
+  probeNodeLiveness(): void {
     this.probes += 1;
   }
 

@@ -9,7 +9,7 @@ import type { SimulatedCluster } from "./machine/world.ts";
 
 /** Records which coverage points a run reaches, and checks nothing. `coverage-points.ts` lists the expected ones. */
 export class CoverageRecorder implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /**
    * The first arbiter that each node asked for each name. Asking a different one later means that the first was
    * skipped.
@@ -17,11 +17,11 @@ export class CoverageRecorder implements Invariant {
   readonly #firstArbiters = new Map<string, string>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     switch (input.kind) {
       case "frame":
         for (const message of input.messages) this.#onMessageReceived(message);
@@ -59,16 +59,16 @@ export class CoverageRecorder implements Invariant {
         this.#onMessageSent(node, effect.message, effect.to);
         return;
       case "exit":
-        this.#world.recordCoverage("a clash loser is terminated");
+        this.#cluster.recordCoverage("a clash loser is terminated");
         return;
       case "notify":
-        this.#world.recordCoverage(`a process is notified: ${effect.notice.kind}`);
+        this.#cluster.recordCoverage(`a process is notified: ${effect.notice.kind}`);
         return;
     }
   }
 
   #onAnswer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     const tracked = node.requests.get(request);
     if (tracked === undefined || tracked.answer !== undefined) return;
     const { command } = tracked;
@@ -88,19 +88,19 @@ export class CoverageRecorder implements Invariant {
    * sure.
    */
   #coverSplitBrain(node: SimNode, name: string): void {
-    for (const other of this.#world.presentNodes) {
+    for (const other of this.#cluster.presentNodes) {
       if (other === node || other.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id)
         continue;
-      if (!this.#world.network.canReach(node, other))
-        this.#world.recordCoverage("both sides of a partition register one name");
+      if (!this.#cluster.network.canReach(node, other))
+        this.#cluster.recordCoverage("both sides of a partition register one name");
     }
   }
 
   #onNameEvent(event: NameEvent): void {
     if (event.kind === "unregistered") {
-      this.#world.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
+      this.#cluster.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#world.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
+      this.#cluster.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
     }
   }
 
@@ -112,13 +112,13 @@ export class CoverageRecorder implements Invariant {
     else if (
       first !== to &&
       this.#hasPendingRequest(node) &&
-      this.#world.nodeOf(first as SimNode["id"])?.isPaused === true
+      this.#cluster.nodeOf(first as SimNode["id"])?.isPaused === true
     )
-      this.#world.recordCoverage("a paused arbiter is skipped");
+      this.#cluster.recordCoverage("a paused arbiter is skipped");
   }
 
   #onMessageReceived(message: ClusterMessage): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     switch (message.kind) {
       case "snapshot":
         if (message.index > 0) world.recordCoverage("a snapshot in several parts");
@@ -148,7 +148,7 @@ export class CoverageRecorder implements Invariant {
   }
 
   #hasPendingRequest(node?: SimNode): boolean {
-    return this.#world.requests.some(
+    return this.#cluster.requests.some(
       (tracked) =>
         tracked.answer === undefined && tracked.node.isAlive && (node === undefined || tracked.node === node),
     );

@@ -23,25 +23,25 @@ export function diagramToSvg({
   lanes,
   violation,
 }: Diagram): string {
-  const xOf = (laneIndex: number): number =>
+  const laneXCoordinate = (laneIndex: number): number =>
     LEFT_MARGIN_PX + laneIndexes.indexOf(laneIndex) * DIAGRAM_LANE_WIDTH_PX;
   const textX = LEFT_MARGIN_PX + laneIndexes.length * DIAGRAM_LANE_WIDTH_PX;
   const height = TOP_MARGIN_PX + (rows.length + 2) * ROW_HEIGHT_PX;
   const titles = laneIndexes.map((laneIndex) =>
-    drawSvgText(xOf(laneIndex), TOP_MARGIN_PX - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
+    drawSvgText(laneXCoordinate(laneIndex), TOP_MARGIN_PX - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
   );
   const before =
     omittedRows > 0 ? [drawSvgText(textX, TOP_MARGIN_PX - 14, `… ${omittedRows} rows before these`)] : [];
   const body = rows.map((row, index) => {
     const y = TOP_MARGIN_PX + index * ROW_HEIGHT_PX;
     const pieces = laneIndexes.map((laneIndex) =>
-      drawLaneSegment(xOf(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
+      drawLaneSegment(laneXCoordinate(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
     );
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
     return [
       ...pieces,
       drawSvgText(8, y + 4, row.atMs.toFixed(3)),
-      drawMarker(row, y, xOf, laneIndexes),
+      drawSvgEventMarker(row, y, laneXCoordinate, laneIndexes),
       drawSvgText(textX, y + 4, row.text + times),
     ].join("");
   });
@@ -70,17 +70,17 @@ function drawLaneSegment(x: number, y: number, state: keyof typeof DIAGRAM_LANE_
   return `<line x1="${x}" y1="${y - ROW_HEIGHT_PX / 2}" x2="${x}" y2="${y + ROW_HEIGHT_PX / 2}" ${style}/>`;
 }
 
-function drawMarker(
+function drawSvgEventMarker(
   row: DiagramRow,
   y: number,
-  xOf: (laneIndex: number) => number,
+  laneXCoordinate: (laneIndex: number) => number,
   laneIndexes: readonly number[],
 ): string {
   if (!laneIndexes.includes(row.laneIndex)) return "";
-  const x = xOf(row.laneIndex);
+  const x = laneXCoordinate(row.laneIndex);
   if (row.from === undefined || !laneIndexes.includes(row.from))
     return `<circle cx="${x}" cy="${y}" r="3.5" fill="#333"/>`;
-  const fromX = xOf(row.from);
+  const fromX = laneXCoordinate(row.from);
   if (!row.isLost)
     return `<line x1="${fromX}" y1="${y}" x2="${x}" y2="${y}" stroke="#06c" marker-end="url(#head)"/>`;
   const tipX = x - Math.sign(x - fromX) * 20;

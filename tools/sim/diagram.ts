@@ -81,7 +81,7 @@ export function diagramToText({
   const body = rows.map((row) => {
     const cells = laneIndexes.map((laneIndex) => lanes.stateAt(laneIndex, row.atMs));
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
-    return `${row.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${drawRow(laneIndexes, cells, row)}${row.text}${times}`;
+    return `${row.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${drawTextDiagramRow(laneIndexes, cells, row)}${row.text}${times}`;
   });
   const cut = omittedRows > 0 ? [`${" ".repeat(TIME_COLUMN_WIDTH)}  … ${omittedRows} rows before these`] : [];
   const end = `${violation.atMs.toFixed(3).padStart(TIME_COLUMN_WIDTH)}  ${violation.invariant}: ${violation.seen}`;
@@ -90,7 +90,7 @@ export function diagramToText({
 
 const DIAGRAM_LANE_SYMBOLS = { up: "│", paused: "▒", offline: "┊", absent: " " } as const;
 
-function drawRow(
+function drawTextDiagramRow(
   laneIndexes: readonly number[],
   states: readonly (keyof typeof DIAGRAM_LANE_SYMBOLS)[],
   row: DiagramRow,

@@ -2,8 +2,8 @@ import { SeededRandom } from "../../src/kernel/random.ts";
 import { type Fault, type Operation, type Plan, RESOLVER_BEHAVIOURS } from "./plan.ts";
 import { RandomPicker } from "./random-picker.ts";
 import {
-  generateBriefLosses,
-  generateCrashedWaiter,
+  generateBriefMessageLosses,
+  generateCrashDuringTakeover,
   generateLargeGroup,
   generateLostRegistrations,
   generateLostReply,
@@ -59,8 +59,8 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
   const { nodes, restAtMs } = common;
   const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const timed = { ...common, slowestMs: slowest };
-  const workload = { ...common, isDense: isLossless };
-  const briefLosses = isLossless ? undefined : generateBriefLosses(picker("hiccups"), common);
+  const workload = { ...common, hasManyOperations: isLossless };
+  const briefLosses = isLossless ? undefined : generateBriefMessageLosses(picker("hiccups"), common);
   const succession =
     isLossless || briefLosses !== undefined
       ? undefined
@@ -76,7 +76,10 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
   const gaps = generateSnapshotGaps(picker("gaps"), common);
   const scenarios = [
     ...(isDisruptive
-      ? [generateSplitBrain(picker("split"), common, 0.4), generateCrashedWaiter(picker("waiters"), timed)]
+      ? [
+          generateSplitBrain(picker("split"), common, 0.4),
+          generateCrashDuringTakeover(picker("waiters"), timed),
+        ]
       : []),
     ...(isDisruptive ? [generateLostReply(picker("unanswered"), common), gaps] : []),
     ...(isLossless ? [generateSlowLinkRaces(picker("jams"), faults, common)] : []),
@@ -280,11 +283,11 @@ interface WorkloadDimensions {
   readonly nodes: number;
   readonly processes: number;
   readonly restAtMs: number;
-  readonly isDense: boolean;
+  readonly hasManyOperations: boolean;
 }
 
 function generateOperations(picker: RandomPicker, workload: WorkloadDimensions): Operation[] {
-  const count = picker.between(15, workload.isDense ? 80 : 60);
+  const count = picker.between(15, workload.hasManyOperations ? 80 : 60);
   const names = ["x", "y", "z", "w"].slice(0, picker.between(1, 4));
   const groups = ["g", "h"].slice(0, picker.between(1, 2));
   return Array.from({ length: count }, () => generateOperation(picker, workload, names, groups));
@@ -302,7 +305,7 @@ function generateRegistrationRaces(
     processes,
     restAtMs,
     slowestMs,
-  }: Omit<WorkloadDimensions, "isDense"> & { readonly slowestMs: number },
+  }: Omit<WorkloadDimensions, "hasManyOperations"> & { readonly slowestMs: number },
 ): Operation[] {
   const operations: Operation[] = [];
   for (const [index, fault] of faults.entries()) {

@@ -1,6 +1,6 @@
 import { LOSSLESS_FAULTS } from "./generate.ts";
 import type { Plan } from "./plan.ts";
-import { MAX_BRIEF_LOSS_DURATION_MS } from "./scenarios.ts";
+import { MAX_BRIEF_MESSAGE_LOSS_MS } from "./scenarios.ts";
 
 /** True if the plan never partitions, pauses or crashes nodes, and loses no messages. Names never clash in such a plan. */
 export function isLosslessPlan(plan: Plan): boolean {
@@ -37,7 +37,7 @@ export function isPartitionFreePlan(plan: Plan): boolean {
   const others = plan.faults.filter(({ kind }) => kind !== "deaf");
   if (others.some(({ kind }) => kind === "restart" || kind === "depart")) return false;
   const lostMs = plan.faults.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  return lostMs <= MAX_BRIEF_LOSS_DURATION_MS && isLosslessPlan({ ...plan, faults: others });
+  return lostMs <= MAX_BRIEF_MESSAGE_LOSS_MS && isLosslessPlan({ ...plan, faults: others });
 }
 
 /** The longest time that a graceful shutdown takes, plus a margin. */

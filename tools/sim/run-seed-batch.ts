@@ -17,7 +17,7 @@ export interface SeedBatchOptions<P extends AnySimulationPlan> {
   readonly clock: Clock;
   readonly onProgress?: ((summary: SimulationSummary) => void) | undefined;
   /** Stops early. The summary then covers the seeds that have run. */
-  readonly signal?: AbortSignal | undefined;
+  readonly abortSignal?: AbortSignal | undefined;
 }
 
 /** Returns the name of the seed with this number, such as `s42`. */
@@ -29,12 +29,12 @@ export function formatSeedName(number: number): string {
 export async function runSeedBatch<P extends AnySimulationPlan>(
   options: SeedBatchOptions<P>,
 ): Promise<SimulationSummary> {
-  const { from, seeds, stride = 1, tier, clock, onProgress, signal } = options;
+  const { from, seeds, stride = 1, tier, clock, onProgress, abortSignal } = options;
   const { run, generate, expectedCoveragePoints } = tier;
   const builder = new SummaryBuilder(expectedCoveragePoints);
   const startedMs = clock.now().monotonicMs;
   let lastYieldMs = startedMs;
-  for (let index = 0; index < seeds && signal?.aborted !== true; index += stride) {
+  for (let index = 0; index < seeds && abortSignal?.aborted !== true; index += stride) {
     builder.add(await run(generate(formatSeedName(from + index))));
     const nowMs = clock.now().monotonicMs;
     if (nowMs - lastYieldMs < YIELD_INTERVAL_MS) continue;

@@ -34,9 +34,9 @@ export interface RunResult {
   readonly hash: string;
   readonly coveragePoints: readonly string[];
   /** How often each kind of fault was injected. */
-  readonly injected: ReadonlyMap<string, number>;
+  readonly injectedFaults: ReadonlyMap<string, number>;
   /** The kinds of fault that had an observable effect. */
-  readonly effective: ReadonlySet<string>;
+  readonly effectiveFaults: ReadonlySet<string>;
   readonly violation: ViolationData | undefined;
 }
 
@@ -86,8 +86,8 @@ function runStateMachines(plan: Plan, options: RunOptions): RunResult {
     events: world.eventCount,
     hash: world.trace.value,
     coveragePoints: [...world.coveragePoints],
-    injected: world.injectedFaults,
-    effective: world.effectiveFaults,
+    injectedFaults: world.injectedFaults,
+    effectiveFaults: world.effectiveFaults,
     violation,
   };
 }

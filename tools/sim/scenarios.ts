@@ -147,7 +147,7 @@ export function generateSlowLinkRaces(
  * One node claims names and pauses before it can register them. A second node queues takeovers of them and crashes. The
  * arbiter must not keep the names reserved for the crashed node.
  */
-export function generateCrashedWaiter(
+export function generateCrashDuringTakeover(
   picker: RandomPicker,
   { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
@@ -207,7 +207,7 @@ export function generateLostReply(
  * A link briefly drops messages just as its sender registers a name, and the receiver then registers the same name.
  * This must not cause a clash. These plans have no other disruptive faults.
  */
-export function generateBriefLosses(
+export function generateBriefMessageLosses(
   picker: RandomPicker,
   { nodes, processes, restAtMs }: PlanDimensions,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
@@ -237,7 +237,7 @@ export function generateBriefLosses(
 }
 
 /** The longest total message loss that neither gets a node declared down nor makes an arbiter time out. */
-export const MAX_BRIEF_LOSS_DURATION_MS = 2_000;
+export const MAX_BRIEF_MESSAGE_LOSS_MS = 2_000;
 
 /**
  * A node is granted names, but its broadcast of the registrations is lost. Other nodes then request the same names,
@@ -249,7 +249,7 @@ export function generateLostRegistrations(
   { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
-  const forMs = Math.min(200, Math.floor((MAX_BRIEF_LOSS_DURATION_MS - lostMs) / (nodes - 1)));
+  const forMs = Math.min(200, Math.floor((MAX_BRIEF_MESSAGE_LOSS_MS - lostMs) / (nodes - 1)));
   if (briefLosses.length === 0 || nodes < 3 || forMs < 50) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
   const others = Array.from({ length: nodes - 1 }, (_, index) => (from + index + 1) % nodes);
@@ -367,7 +367,7 @@ export function varyMonitors(
       const fault = lost.find(({ atMs }) => atMs > operation.atMs);
       return fault === undefined || picker.withProbability(0.3)
         ? varied
-        : { ...varied, ...cancelDuringLoss(picker, varied, fault) };
+        : { ...varied, ...cancelMonitorDuringMessageLoss(picker, varied, fault) };
     }
     if (operation.kind !== "monitorNode" || picker.withProbability(0.5)) return operation;
     return { ...operation, forMs: picker.between(1, 5_000) };
@@ -375,7 +375,7 @@ export function varyMonitors(
 }
 
 /** Times a monitor's cancellation so that the fault drops its message. */
-function cancelDuringLoss(
+function cancelMonitorDuringMessageLoss(
   picker: RandomPicker,
   { atMs, owner }: { readonly atMs: number; readonly owner: number },
   fault: Extract<Fault, { kind: "deaf" | "disconnect" }>,

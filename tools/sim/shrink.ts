@@ -60,7 +60,7 @@ export async function shrinkFailingPlan<P extends AnySimulationPlan>(
 /** Holds the smallest failing plan found so far, and tries to shrink it further. */
 class PlanShrinker<P extends AnySimulationPlan> {
   runs = 1;
-  readonly #invariant: string;
+  readonly #violatedInvariant: string;
   readonly #runPlan: PlanRunner<P>;
   readonly #maxRuns: number;
 
@@ -70,7 +70,7 @@ class PlanShrinker<P extends AnySimulationPlan> {
     run: PlanRunner<P>,
     maxRuns: number,
   ) {
-    this.#invariant = result.violation?.invariant ?? "";
+    this.#violatedInvariant = result.violation?.invariant ?? "";
     this.#runPlan = run;
     this.#maxRuns = maxRuns;
   }
@@ -85,7 +85,7 @@ class PlanShrinker<P extends AnySimulationPlan> {
     if (smaller === undefined || !this.hasRunsLeft) return false;
     this.runs += 1;
     const result = await this.#runPlan(smaller);
-    if (result.violation?.invariant !== this.#invariant) return false;
+    if (result.violation?.invariant !== this.#violatedInvariant) return false;
     this.plan = smaller;
     this.result = result;
     return true;

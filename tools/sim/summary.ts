@@ -35,11 +35,11 @@ export interface FaultCount {
 export class SummaryBuilder {
   #seedCount = 0;
   #eventCount = 0;
-  readonly #faults = new Map<string, FaultCount>();
+  readonly #faultCountsByKind = new Map<string, FaultCount>();
   readonly #expectedCoveragePoints: readonly string[];
   readonly #coverageCounts = new Map<string, number>();
-  readonly #failures = new Map<string, number>();
-  readonly #violations: FailedSeed[] = [];
+  readonly #failureCountsByInvariant = new Map<string, number>();
+  readonly #failedSeeds: FailedSeed[] = [];
 
   get seeds(): number {
     return this.#seedCount;
@@ -47,7 +47,7 @@ export class SummaryBuilder {
 
   get failed(): number {
     let failed = 0;
-    for (const count of this.#failures.values()) failed += count;
+    for (const count of this.#failureCountsByInvariant.values()) failed += count;
     return failed;
   }
 
@@ -56,13 +56,13 @@ export class SummaryBuilder {
     this.#expectedCoveragePoints = expected;
   }
 
-  add({ seed, events, injected, effective, coveragePoints, violation }: RunResult): void {
+  add({ seed, events, injectedFaults, effectiveFaults, coveragePoints, violation }: RunResult): void {
     this.#seedCount += 1;
     this.#eventCount += events;
-    for (const [kind, count] of injected)
-      this.#addFault(kind, { injected: count, runs: 1, effective: effective.has(kind) ? 1 : 0 });
+    for (const [kind, count] of injectedFaults)
+      this.#addFault(kind, { injected: count, runs: 1, effective: effectiveFaults.has(kind) ? 1 : 0 });
     // A fault can act as another kind: a graceful shutdown of a paused node is a crash.
-    for (const kind of effective) if (!injected.has(kind)) this.#addFault(kind, ZERO_FAULT_COUNT);
+    for (const kind of effectiveFaults) if (!injectedFaults.has(kind)) this.#addFault(kind, ZERO_FAULT_COUNT);
     for (const point of coveragePoints) incrementCount(this.#coverageCounts, point, 1);
     if (violation !== undefined) this.#addViolation({ seed, ...violation });
   }
@@ -75,7 +75,7 @@ export class SummaryBuilder {
     for (const [point, count] of Object.entries(summary.marks))
       incrementCount(this.#coverageCounts, point, count);
     for (const [invariant, count] of Object.entries(summary.failures))
-      incrementCount(this.#failures, invariant, count);
+      incrementCount(this.#failureCountsByInvariant, invariant, count);
     for (const violation of summary.violations) this.#keepViolation(violation);
   }
 
@@ -85,19 +85,19 @@ export class SummaryBuilder {
       events: this.#eventCount,
       elapsedMs: Math.round(elapsedMs),
       seedsPerSecond: elapsedMs > 0 ? Math.round((this.#seedCount * 10_000) / elapsedMs) / 10 : 0,
-      faults: Object.fromEntries([...this.#faults].sort(sortByKey)),
+      faults: Object.fromEntries([...this.#faultCountsByKind].sort(sortByKey)),
       marks: Object.fromEntries([...this.#coverageCounts].sort(sortByKey)),
       unreached: this.#expectedCoveragePoints.filter((point) => !this.#coverageCounts.has(point)),
-      failures: Object.fromEntries([...this.#failures].sort(sortByKey)),
-      violations: [...this.#violations],
+      failures: Object.fromEntries([...this.#failureCountsByInvariant].sort(sortByKey)),
+      violations: [...this.#failedSeeds],
     };
   }
 
   #addFault(kind: string, { injected, runs, effective }: FaultCount): void {
-    let count = this.#faults.get(kind);
+    let count = this.#faultCountsByKind.get(kind);
     if (count === undefined) {
       count = { injected: 0, runs: 0, effective: 0 };
-      this.#faults.set(kind, count);
+      this.#faultCountsByKind.set(kind, count);
     }
     count.injected += injected;
     count.runs += runs;
@@ -105,12 +105,12 @@ export class SummaryBuilder {
   }
 
   #addViolation(violation: FailedSeed): void {
-    incrementCount(this.#failures, violation.invariant, 1);
+    incrementCount(this.#failureCountsByInvariant, violation.invariant, 1);
     this.#keepViolation(violation);
   }
 
   #keepViolation(violation: FailedSeed): void {
-    if (this.#violations.length < MAX_VIOLATIONS_KEPT) this.#violations.push(violation);
+    if (this.#failedSeeds.length < MAX_VIOLATIONS_KEPT) this.#failedSeeds.push(violation);
   }
 }
 

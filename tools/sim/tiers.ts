@@ -155,8 +155,8 @@ async function runShellTier(plan: Plan, tracer?: Tracer): Promise<RunResult> {
     events,
     hash,
     coveragePoints: [...coveragePoints],
-    injected,
-    effective: new Set(effectiveKinds),
+    injectedFaults: injected,
+    effectiveFaults: new Set(effectiveKinds),
     violation:
       violation === undefined
         ? undefined

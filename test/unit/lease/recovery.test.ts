@@ -32,7 +32,7 @@ describe("recovery from server data loss", () => {
       const world = new LeaseScenario();
       const [a, b] = [world.node(0), world.node(1)];
       world.cutLink(a, 2);
-      world.servers[0]?.save();
+      world.servers[0]?.saveSnapshot();
       const grant = world.take(a, "x");
       world.restartServer(0, data);
       // The holder has the votes of servers 0 and 1. Server 0 has restarted, and servers 0 and 2 would be a majority

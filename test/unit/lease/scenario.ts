@@ -1,7 +1,7 @@
 import type { LeaseEffect, Refusal } from "../../../src/lease/quorum/types.ts";
 import type { Vote } from "../../../src/lease/requests.ts";
 import type { SimLeaseNode } from "../../../tools/sim/leases/node.ts";
-import { LeaseWorld, type LeaseWorldOptions } from "../../../tools/sim/leases/world.ts";
+import { type LeaseClusterOptions, SimulatedLeaseCluster } from "../../../tools/sim/leases/world.ts";
 
 export interface Grant {
   readonly name: string;
@@ -27,12 +27,12 @@ export class PendingCommand {
 }
 
 /** A simulated lease cluster that records all effects, for tests that follow one scenario. */
-export class LeaseScenario extends LeaseWorld {
+export class LeaseScenario extends SimulatedLeaseCluster {
   readonly effects: { readonly atMs: number; readonly node: SimLeaseNode; readonly effect: LeaseEffect }[] =
     [];
   readonly #asked = new Map<string, PendingCommand>();
 
-  constructor(options: LeaseWorldOptions = {}) {
+  constructor(options: LeaseClusterOptions = {}) {
     super(options);
     this.onEffect = (node, effect) => {
       this.effects.push({ atMs: this.nowMs, node, effect });

@@ -188,15 +188,15 @@ describe("fault statistics of the lease simulation", () => {
         effectiveFault.kind === "deaf"
           ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }]
           : [];
-      const { effective, injected } = runLeasePlan({
+      const { effectiveFaults, injectedFaults } = runLeasePlan({
         ...FAULT_FREE_PLAN,
         faults: [...faults, effectiveFault],
       });
-      expect(injected.get(effectiveFault.kind)).toBe(1);
-      expect(effective.has(effectiveFault.kind)).toBe(true);
+      expect(injectedFaults.get(effectiveFault.kind)).toBe(1);
+      expect(effectiveFaults.has(effectiveFault.kind)).toBe(true);
       const other = runLeasePlan({ ...FAULT_FREE_PLAN, faults: [ineffectiveFault] });
-      expect(other.injected.get(effectiveFault.kind)).toBe(1);
-      expect(other.effective.has(effectiveFault.kind)).toBe(false);
+      expect(other.injectedFaults.get(effectiveFault.kind)).toBe(1);
+      expect(other.effectiveFaults.has(effectiveFault.kind)).toBe(false);
     },
   );
 });

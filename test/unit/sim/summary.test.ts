@@ -50,7 +50,7 @@ test("a batch of simulations runs no seeds when its abort signal has already fir
     seeds: 5,
     tier: SIMULATION_TIERS.machine,
     clock,
-    signal: ended.signal,
+    abortSignal: ended.signal,
   });
   expect(summary.seeds).toBe(0);
 });
@@ -67,7 +67,7 @@ test.each(Object.values(SIMULATION_TIERS))(
 
 test("simulator counts an injected fault only if it affects the run", () => {
   const of = (faults: Plan["faults"]) =>
-    runSeed({ ...generateClusterPlan("felt"), ...QUIET, faults }).effective;
+    runSeed({ ...generateClusterPlan("felt"), ...QUIET, faults }).effectiveFaults;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);
   expect(of([{ kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 5 }]).has("clog")).toBe(true);

@@ -53,18 +53,18 @@ async function runAllSeeds<P extends AnySimulationPlan>(
 ): Promise<number> {
   const interrupted = new AbortController();
   process.once("SIGINT", () => interrupted.abort());
-  const { signal } = interrupted;
+  const abortSignal = interrupted.signal;
   const runOptions = {
     ...options,
     tier,
     clock: realClock,
     onProgress: createProgressReporter(options.seeds),
-    signal,
+    abortSignal,
   };
   const summary = await (options.jobs > 1 ? runInWorkers(runOptions) : runSeedBatch(runOptions));
   if (process.stderr.isTTY) process.stderr.write("\r\x1b[K");
   process.stdout.write(`${options.json ? JSON.stringify(summary, null, 2) : formatSummary(summary, tier)}\n`);
-  if (signal.aborted) return exitCodeOfSignal("SIGINT");
+  if (abortSignal.aborted) return exitCodeOfSignal("SIGINT");
   return isFailure(summary, tier) ? 1 : 0;
 }
 

@@ -25,12 +25,12 @@ interface WorkerPoolOptions {
   readonly tier: SimulationTierInfo;
   readonly clock: Clock;
   readonly onProgress: (summary: SimulationSummary) => void;
-  readonly signal: AbortSignal;
+  readonly abortSignal: AbortSignal;
 }
 
 /** Runs the seeds in worker processes. Seeds are assigned round-robin, because some plans take longer than others. */
 export async function runInWorkers(options: WorkerPoolOptions): Promise<SimulationSummary> {
-  const { jobs, from, seeds, tier, clock, onProgress, signal } = options;
+  const { jobs, from, seeds, tier, clock, onProgress, abortSignal } = options;
   const startedMs = clock.now().monotonicMs;
   const latest = new Map<number, SimulationSummary>();
   const mergedSummary = (): SimulationSummary => {
@@ -40,7 +40,7 @@ export async function runInWorkers(options: WorkerPoolOptions): Promise<Simulati
   };
   const workers = Array.from({ length: Math.min(jobs, seeds) }, (_, index) => {
     const range: SeedRange = { from: from + index, seeds: seeds - index, stride: Math.min(jobs, seeds) };
-    return runWorker(range, tier, signal, (summary) => {
+    return runWorker(range, tier, abortSignal, (summary) => {
       latest.set(index, summary);
       onProgress(mergedSummary());
     });
@@ -52,7 +52,7 @@ export async function runInWorkers(options: WorkerPoolOptions): Promise<Simulati
 function runWorker(
   range: SeedRange,
   { options }: SimulationTierInfo,
-  signal: AbortSignal,
+  abortSignal: AbortSignal,
   onSummary: (summary: SimulationSummary) => void,
 ): Promise<void> {
   const program = process.argv[1] ?? "";
@@ -61,7 +61,7 @@ function runWorker(
   const stop = (): void => {
     if (child.connected) child.send("stop");
   };
-  signal.addEventListener("abort", stop);
+  abortSignal.addEventListener("abort", stop);
   child.send(range);
   return new Promise<void>((resolve, reject) => {
     child.on("message", (message: WorkerMessage) => {
@@ -69,7 +69,7 @@ function runWorker(
       if (message.kind === "done") resolve();
     });
     child.on("exit", (code) => reject(new Error(`A worker process exited with code ${code}.`)));
-  }).finally(() => disconnectWorker(child, () => signal.removeEventListener("abort", stop)));
+  }).finally(() => disconnectWorker(child, () => abortSignal.removeEventListener("abort", stop)));
 }
 
 function disconnectWorker(child: ChildProcess, removeListener: () => void): void {
@@ -93,7 +93,7 @@ export async function serveAsWorker<P extends AnySimulationPlan>(
     if (process.connected) process.send?.({ kind, summary } satisfies WorkerMessage);
   };
   const onProgress = (summary: SimulationSummary): void => report("progress", summary);
-  const summary = await runSeedBatch({ ...range, tier, clock, onProgress, signal: ended.signal }).catch(
+  const summary = await runSeedBatch({ ...range, tier, clock, onProgress, abortSignal: ended.signal }).catch(
     (error) => {
       // An open IPC channel would keep the worker alive, and the parent would wait forever.
       process.disconnect();

@@ -11,34 +11,36 @@ const DELIVERY_DEADLINE_MS = 1_100;
 
 /** When no messages are lost, arbiters drop the state of finished claims promptly, without needing a timeout. */
 export class ArbitersReleaseGrants implements Invariant {
-  readonly #world: SimulatedCluster;
-  #failure: string | undefined;
+  readonly #cluster: SimulatedCluster;
+  #failureMessage: string | undefined;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     if (isLosslessPlan(world.plan))
       world.clock.after(world.plan.restAtMs + ARBITER_ANSWER_DEADLINE_MS, () => this.#scheduleCheck());
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined)
-      this.#world.failInvariant("arbiters drop finished grants", this.#failure);
+    if (this.#failureMessage !== undefined)
+      this.#cluster.failInvariant("arbiters drop finished grants", this.#failureMessage);
   }
 
   #scheduleCheck(): void {
-    const allNodes = this.#world.presentNodes;
+    const allNodes = this.#cluster.presentNodes;
     const isAnswered = allNodes.every((node) =>
       [...node.requests.values()].every(({ answer }) => answer !== undefined),
     );
     if (isAnswered)
-      this.#world.clock.after(DELIVERY_DEADLINE_MS - ARBITER_ANSWER_DEADLINE_MS, () => this.#checkNoGrants());
+      this.#cluster.clock.after(DELIVERY_DEADLINE_MS - ARBITER_ANSWER_DEADLINE_MS, () =>
+        this.#checkNoGrants(),
+      );
   }
 
   #checkNoGrants(): void {
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       const { counters } = node;
       const left = (counters["tables.dockets"] ?? 0) + (counters["tables.claims"] ?? 0);
-      if (left > 0) this.#failure ??= `${left} on ${node.id}`;
+      if (left > 0) this.#failureMessage ??= `${left} on ${node.id}`;
     }
   }
 }

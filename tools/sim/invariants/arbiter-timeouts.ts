@@ -15,17 +15,17 @@ interface WithdrawnClaim {
   readonly from: NodeId;
   /** When the claim was first sent to the arbiter `from`. */
   readonly askedAtMs: number;
-  arbiters: number;
+  arbiterCount: number;
 }
 
 /** A node sends claims only to arbiters that are up, and does not skip an arbiter before its timeout. */
 export class ArbitersGetFullTimeout implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /** When each claim was first sent to each arbiter, keyed by claim number and arbiter. */
   readonly #askedAtMs = new Map<SimNode, Map<string, number>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -43,9 +43,9 @@ export class ArbitersGetFullTimeout implements Invariant {
         withdrawn ??= new Map();
         const known = withdrawn.get(message.name);
         const askedAtMs = this.#askedAtMs.get(node)?.get(`${message.claim} ${to}`);
-        if (known !== undefined) known.arbiters += 1;
+        if (known !== undefined) known.arbiterCount += 1;
         else if (askedAtMs !== undefined && !effects.some(isRefusal))
-          withdrawn.set(message.name, { from: to, askedAtMs, arbiters: 1 });
+          withdrawn.set(message.name, { from: to, askedAtMs, arbiterCount: 1 });
       }
     }
   }
@@ -54,7 +54,7 @@ export class ArbitersGetFullTimeout implements Invariant {
     const sentAt = this.#askedAtMs.get(node) ?? new Map<string, number>();
     this.#askedAtMs.set(node, sentAt);
     const key = `${claim} ${to}`;
-    if (!sentAt.has(key)) sentAt.set(key, this.#world.nowMs);
+    if (!sentAt.has(key)) sentAt.set(key, this.#cluster.nowMs);
   }
 
   #checkArbiterTimeout(
@@ -64,12 +64,12 @@ export class ArbitersGetFullTimeout implements Invariant {
     withdrawn: WithdrawnClaim | undefined,
   ): void {
     if (!node.stateMachine.isUp(to))
-      this.#world.failInvariant("claims go only to arbiters that are up", `${name}: ${to}, by ${node.id}`);
+      this.#cluster.failInvariant("claims go only to arbiters that are up", `${name}: ${to}, by ${node.id}`);
     // While an arbiter joins or leaves, a claim goes to several, and is withdrawn from all if one refuses.
-    if (withdrawn === undefined || withdrawn.arbiters > 1 || withdrawn.from === to) return;
-    const waitedMs = this.#world.nowMs - withdrawn.askedAtMs;
+    if (withdrawn === undefined || withdrawn.arbiterCount > 1 || withdrawn.from === to) return;
+    const waitedMs = this.#cluster.nowMs - withdrawn.askedAtMs;
     if (waitedMs < ARBITER_TIMEOUT_MS * FASTEST_CLOCK_FACTOR)
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "no arbiter is skipped before its timeout",
         `${name}: ${withdrawn.from} by ${node.id}, after ${waitedMs.toFixed(1)} ms`,
       );

@@ -22,10 +22,10 @@ const INVARIANT_NAME = "built-in resolvers pick the documented winner";
  * clash, and on a copy with more contenders.
  */
 export class BuiltInResolversMatchDocs implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -43,7 +43,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
     const newest = pids.at(-1);
     if (oldest === undefined || second === undefined || newest === undefined) return;
     if (clash.contenders.some(({ pid }, index) => pid !== pids[index]))
-      this.#world.failInvariant("a clash is shown oldest first", `${clash.name}: ${pids.join()}`);
+      this.#cluster.failInvariant("a clash is shown oldest first", `${clash.name}: ${pids.join()}`);
     this.#expectWinner("keepOldest", keepOldest, clash, oldest);
     this.#expectWinner("keepNewest", keepNewest, clash, newest);
     for (const best of pids) {
@@ -65,7 +65,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
   #checkRandomResolvers(clash: Clash, pids: readonly Pid[]): void {
     const { keep } = randomExit(clash);
     if (keep === "none" || !pids.includes(keep))
-      this.#world.failInvariant(INVARIANT_NAME, `randomExit: ${keep}`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `randomExit: ${keep}`);
     const { contenders } = clash;
     const others = contenders
       .filter(({ pid }) => pid !== keep)
@@ -90,7 +90,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
   #expectVerdict(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
     for (const verdict of [resolver(clash), checkVerdict(resolver(clash), clash)]) {
       if (formatVerdict(verdict) !== formatVerdict(expected))
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           INVARIANT_NAME,
           `${name}: ${formatVerdict(verdict)}, not ${formatVerdict(expected)}`,
         );

@@ -18,18 +18,18 @@ interface ReportedClash {
  * still holds the name.
  */
 export class WatchersSeeEachClashOnce implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #watchingSinceMs = new Map<SimNode, number>();
   readonly #reportedClashes = new Map<SimNode, Set<string>>();
   /** The latest clash for each name whose winner still holds it, according to the winner's node. */
   readonly #currentWinners = new Map<string, ReportedClash>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "watching") this.#watchingSinceMs.set(node, this.#world.nowMs);
+    if (input.kind === "watching") this.#watchingSinceMs.set(node, this.#cluster.nowMs);
     for (const effect of effects) {
       if (effect.kind !== "nameEvent") continue;
       const { event } = effect;
@@ -40,7 +40,7 @@ export class WatchersSeeEachClashOnce implements Invariant {
   }
 
   atQuiescence(): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     for (const [name, { key, winner, atMs }] of this.#currentWinners) {
       if (!world.presentNodes.some((node) => node.isRunning(winner))) continue;
       for (const node of world.presentNodes) {
@@ -57,11 +57,11 @@ export class WatchersSeeEachClashOnce implements Invariant {
   #onClash(node: SimNode, { name, contenders, verdict }: ClashEvent): void {
     const key = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
     const reported = this.#reportedClashes.get(node) ?? new Set();
-    if (reported.has(key)) this.#world.failInvariant("a clash is reported once", `${key}, on ${node.id}`);
+    if (reported.has(key)) this.#cluster.failInvariant("a clash is reported once", `${key}, on ${node.id}`);
     this.#reportedClashes.set(node, reported.add(key));
     if (verdict.keep === "none") this.#currentWinners.delete(name);
     else if (nodeOfPid(verdict.keep) === node.id)
-      this.#currentWinners.set(name, { key, winner: verdict.keep, atMs: this.#world.nowMs });
-    else this.#world.recordCoverage("a clash is reported on a node other than the winner's");
+      this.#currentWinners.set(name, { key, winner: verdict.keep, atMs: this.#cluster.nowMs });
+    else this.#cluster.recordCoverage("a clash is reported on a node other than the winner's");
   }
 }

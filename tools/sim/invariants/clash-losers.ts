@@ -11,11 +11,11 @@ interface ClashLoser {
 
 /** A process that loses its name in a clash is terminated or notified, unless the verdict says not to notify. */
 export class ClashLosersAreNotified implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #unnotifiedLosers = new Map<string, ClashLoser>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -30,12 +30,12 @@ export class ClashLosersAreNotified implements Invariant {
   }
 
   atQuiescence(): void {
-    const { resolver } = this.#world.plan;
+    const { resolver } = this.#cluster.plan;
     if (resolver === "none" || resolver === "moody") return;
     for (const { node, name, pid } of this.#unnotifiedLosers.values()) {
       const runs = [...node.processes].some(([one, end]) => one === pid && end === undefined);
       // The registration may have been rolled back before the clash was resolved.
-      const wasCancelled = this.#world.requests.some(
+      const wasCancelled = this.#cluster.requests.some(
         ({ command, answer }) =>
           command.kind === "register" &&
           command.name === name &&
@@ -43,12 +43,12 @@ export class ClashLosersAreNotified implements Invariant {
           (answer === "cancelled" || answer?.kind !== "registration"),
       );
       // The name may also have been released, or taken over by a process that has since exited.
-      const mayBeReleased = this.#world.requests.some(
+      const mayBeReleased = this.#cluster.requests.some(
         ({ command }) =>
           "name" in command && command.name === name && (command.kind !== "register" || command.takeover),
       );
       if (node.isAlive && runs && !wasCancelled && !mayBeReleased)
-        this.#world.failInvariant("a clash loser is notified", `${pid} has lost ${name}`);
+        this.#cluster.failInvariant("a clash loser is notified", `${pid} has lost ${name}`);
     }
   }
 

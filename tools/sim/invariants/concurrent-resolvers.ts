@@ -20,11 +20,11 @@ interface RunningResolver {
  * ignored.
  */
 export class OneResolverPerClash implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #runningResolvers = new Map<string, RunningResolver>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -37,7 +37,7 @@ export class OneResolverPerClash implements Invariant {
       const contenders = effect.details.contenders.map(({ pid, registeredAt }) => `${pid} ${registeredAt}`);
       for (const other of this.#runningResolvers.values())
         this.#checkResolverOverlap(effect.details.name, node, contenders, other);
-      this.#runningResolvers.set(effect.clash, { node, contenders, sinceMs: this.#world.nowMs });
+      this.#runningResolvers.set(effect.clash, { node, contenders, sinceMs: this.#cluster.nowMs });
     }
   }
 
@@ -47,14 +47,14 @@ export class OneResolverPerClash implements Invariant {
     running: RunningResolver | undefined,
     effects: readonly NodeEffect[],
   ): void {
-    const { disturbances, nowMs } = this.#world;
+    const { faultPeriods, nowMs } = this.#cluster;
     if (running === undefined || nowMs - running.sinceMs < MAX_VERDICT_AGE_MS) return;
     // A paused node reads the verdict before it notices that the timeout has expired.
-    if (disturbances.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
-    this.#world.recordCoverage("a resolver answers too late");
+    if (faultPeriods.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
+    this.#cluster.recordCoverage("a resolver answers too late");
     const visible = effects.find(({ kind }) => kind === "nameEvent" || kind === "exit" || kind === "notify");
     if (visible !== undefined)
-      this.#world.failInvariant("a late verdict is ignored", `${visible.kind} on ${node.id}`);
+      this.#cluster.failInvariant("a late verdict is ignored", `${visible.kind} on ${node.id}`);
   }
 
   #checkResolverOverlap(
@@ -63,11 +63,11 @@ export class OneResolverPerClash implements Invariant {
     contenders: readonly string[],
     other: RunningResolver,
   ): void {
-    const { nowMs } = this.#world;
+    const { nowMs } = this.#cluster;
     if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > MIN_RESOLVER_TIMEOUT_MS) return;
     if (!contenders.some((one) => other.contenders.includes(one))) return;
-    if (!this.#world.wasDisturbed(other.sinceMs, nowMs))
-      this.#world.failInvariant(
+    if (!this.#cluster.wasDisturbed(other.sinceMs, nowMs))
+      this.#cluster.failInvariant(
         "a contender is in one running resolver at a time",
         `${name}: ${other.node.id} and ${node.id}`,
       );

@@ -7,16 +7,16 @@ import { firstDifference } from "../map-difference.ts";
 
 /** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
 export class NodesConverge implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   atQuiescence(): void {
-    const nodes = this.#world.presentNodes;
+    const nodes = this.#cluster.presentNodes;
     for (const node of nodes) {
-      if (!node.isReady) this.#world.failInvariant("every node joins", `${node.id} has not`);
+      if (!node.isReady) this.#cluster.failInvariant("every node joins", `${node.id} has not`);
     }
     const [first, ...others] = nodes;
     if (first === undefined) return;
@@ -28,7 +28,7 @@ export class NodesConverge implements Invariant {
     }
     for (const { name, pid } of first.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
       if (!this.#isRunning(pid))
-        this.#world.failInvariant("no dead process holds a name", `${name} by ${pid}`);
+        this.#cluster.failInvariant("no dead process holds a name", `${name} by ${pid}`);
     }
     this.#checkGroupsMatchLocalMembers(nodes, groups);
     for (const scope of EXTRA_SCOPES.values()) this.#checkExtraScope(scope, nodes);
@@ -37,7 +37,7 @@ export class NodesConverge implements Invariant {
   #checkExtraScope(scope: string, nodes: readonly SimNode[]): void {
     const [first, ...others] = nodes.filter((node) => node.stateMachine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
-    this.#world.recordCoverage("several nodes have an extra scope open");
+    this.#cluster.recordCoverage("several nodes have an extra scope open");
     const groups = snapshotGroups(first, scope);
     for (const other of others)
       this.#expectEqual(
@@ -55,17 +55,17 @@ export class NodesConverge implements Invariant {
       const views = node.stateMachine.nodes();
       const seen = views.map(({ id, state }) => (state === "up" ? id : `${id} (${state})`)).sort();
       if (seen.join() !== ids.join())
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "all nodes find each other",
           `${node.id} sees ${seen.join()}, of ${ids.join()}`,
         );
       for (const { id, scopes } of views) {
-        const open = this.#world
+        const open = this.#cluster
           .nodeOf(id)
           ?.stateMachine.nodes()
           .find((one) => one.id === id)?.scopes;
         if (open?.join() !== scopes.join())
-          this.#world.failInvariant(
+          this.#cluster.failInvariant(
             "all nodes agree on each node's open scopes",
             `${id}, on ${node.id}: ${scopes.join()}`,
           );
@@ -83,11 +83,11 @@ export class NodesConverge implements Invariant {
     const differing = firstDifference(expected, found);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.failInvariant(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
+    this.#cluster.failInvariant(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
   }
 
   #isRunning(pid: string): boolean {
-    return this.#world.presentNodes.some((node) =>
+    return this.#cluster.presentNodes.some((node) =>
       [...node.processes].some(([one, end]) => one === pid && end === undefined),
     );
   }
@@ -100,14 +100,14 @@ export class NodesConverge implements Invariant {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
           if (!this.#isRunning(pid))
-            this.#world.failInvariant("no group contains a dead process", `${pid} in ${group}`);
+            this.#cluster.failInvariant("no group contains a dead process", `${pid} in ${group}`);
         }
       }
     }
     const differing = firstDifference(seen, truth);
     if (differing === undefined) return;
     const { key, left, right } = differing;
-    this.#world.failInvariant(
+    this.#cluster.failInvariant(
       "groups are the union of each node's local members",
       `${key}: ${left}, expected ${right}`,
     );

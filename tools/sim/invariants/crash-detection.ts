@@ -12,11 +12,11 @@ const FAULT_FREE_PERIOD_MS = 3_000;
 
 /** The other nodes quickly detect an isolated crash, however many nodes crashed earlier. */
 export class CrashesAreDetected implements Invariant {
-  readonly #world: SimulatedCluster;
-  #failure: string | undefined;
+  readonly #cluster: SimulatedCluster;
+  #failureMessage: string | undefined;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     for (const { atMs, kind, ...fault } of world.plan.faults)
       if (kind === "crash" && "node" in fault)
         world.clock.after(atMs + CRASH_DETECTION_DEADLINE_MS, () =>
@@ -25,15 +25,15 @@ export class CrashesAreDetected implements Invariant {
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined)
-      this.#world.failInvariant("an isolated crash is detected quickly", this.#failure);
+    if (this.#failureMessage !== undefined)
+      this.#cluster.failInvariant("an isolated crash is detected quickly", this.#failureMessage);
   }
 
   #checkCrashDetected(nodeIndex: number, atMs: number): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     const crashed = world.allNodes.find((node) => node.nodeIndex === nodeIndex && node.endedAtMs === atMs);
     if (crashed === undefined || crashed.startedAtMs > atMs - FAULT_FREE_PERIOD_MS) return;
-    const recentFaults = world.disturbances.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_PERIOD_MS);
+    const recentFaults = world.faultPeriods.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_PERIOD_MS);
     if (recentFaults.length > 1) return;
     world.recordCoverage("a node crashes with no other fault active");
     for (const node of world.presentNodes) {
@@ -43,7 +43,7 @@ export class CrashesAreDetected implements Invariant {
         (other) => other.serverId === crashed.serverId && other.startedAtMs <= atMs - FAULT_FREE_PERIOD_MS,
       );
       if (!hasWitness) continue;
-      this.#failure ??= `${crashed.id} is up on ${node.id}`;
+      this.#failureMessage ??= `${crashed.id} is up on ${node.id}`;
     }
   }
 }

@@ -15,19 +15,19 @@ const DOWNTIME_TOLERANCE_MS = 1_000;
  * to be declared down: it shuts down if its replacement is still running.
  */
 export class NodeNamesAreUnique implements Invariant {
-  readonly #world: SimulatedCluster;
-  #failure: string | undefined;
+  readonly #cluster: SimulatedCluster;
+  #failureMessage: string | undefined;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
-      const other = this.#world.nodeOf(effect.error.other);
+      const other = this.#cluster.nodeOf(effect.error.other);
       if (other === undefined || nameOfNode(other.id) !== nameOfNode(node.id))
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "a duplicate node error names a node of the same name",
           `${node.id} for ${effect.error.other}`,
         );
@@ -36,14 +36,14 @@ export class NodeNamesAreUnique implements Invariant {
   }
 
   atQuiescence(): void {
-    if (this.#failure !== undefined)
-      this.#world.failInvariant("a returning node is rediscovered quickly", this.#failure);
+    if (this.#failureMessage !== undefined)
+      this.#cluster.failInvariant("a returning node is rediscovered quickly", this.#failureMessage);
     const names = new Map<string, SimNode>();
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       const name = nameOfNode(node.id);
       const other = names.get(name);
       if (other !== undefined)
-        this.#world.failInvariant("node names are unique", `${other.id} and ${node.id}`);
+        this.#cluster.failInvariant("node names are unique", `${other.id} and ${node.id}`);
       names.set(name, node);
     }
   }
@@ -55,14 +55,14 @@ export class NodeNamesAreUnique implements Invariant {
     const seen = `${node.id} for ${other.id}, after ${outageMs} ms`;
     if (isEarlier) {
       if (outageMs < DEFAULT_TIMES.deadAfterMs - DOWNTIME_TOLERANCE_MS)
-        this.#world.failInvariant("a briefly absent node keeps its node name", seen);
+        this.#cluster.failInvariant("a briefly absent node keeps its node name", seen);
       if (outage !== undefined && (other.endedAtMs ?? Number.POSITIVE_INFINITY) < outage.untilMs)
-        this.#world.failInvariant("no node yields to a dead replacement", seen);
-      this.#world.recordCoverage("a long-absent node yields to its replacement");
+        this.#cluster.failInvariant("no node yields to a dead replacement", seen);
+      this.#cluster.recordCoverage("a long-absent node yields to its replacement");
     } else {
       if (outageMs > DEFAULT_TIMES.deadAfterMs + DOWNTIME_TOLERANCE_MS)
-        this.#world.failInvariant("a long-absent node yields to its replacement", seen);
-      this.#world.recordCoverage("a replacement node shuts down when the original returns");
+        this.#cluster.failInvariant("a long-absent node yields to its replacement", seen);
+      this.#cluster.recordCoverage("a replacement node shuts down when the original returns");
       this.#expectRediscovery(other);
     }
   }
@@ -72,27 +72,27 @@ export class NodeNamesAreUnique implements Invariant {
    * heartbeat.
    */
   #expectRediscovery(node: SimNode): void {
-    const { clock, plan } = this.#world;
-    const begunMs = this.#world.nowMs;
+    const { clock, plan } = this.#cluster;
+    const begunMs = this.#cluster.nowMs;
     const withinMs = rediscoveryDeadlineMs(plan);
     clock.after(withinMs, () => {
-      for (const other of this.#world.presentNodes) {
+      for (const other of this.#cluster.presentNodes) {
         if (
           other === node ||
-          this.#world.wasDisturbed(begunMs - MAX_FAULT_DETECTION_TIME_MS, begunMs + withinMs, [
+          this.#cluster.wasDisturbed(begunMs - MAX_FAULT_DETECTION_TIME_MS, begunMs + withinMs, [
             other.nodeIndex,
           ])
         )
           continue;
         if (node.isAlive && !other.stateMachine.isUp(node.id))
-          this.#failure ??= `${node.id} on ${other.id}, ${withinMs} ms after its duplicate shut down`;
+          this.#failureMessage ??= `${node.id} on ${other.id}, ${withinMs} ms after its duplicate shut down`;
       }
     });
   }
 
   /** Returns the node's most recent disconnect or pause. */
   #lastOutage({ nodeIndex }: SimNode): FaultPeriod | undefined {
-    return this.#world.disturbances.findLast(
+    return this.#cluster.faultPeriods.findLast(
       ({ kind, nodeIndexes }) =>
         (kind === "disconnect" || kind === "pause") && nodeIndexes?.includes(nodeIndex),
     );

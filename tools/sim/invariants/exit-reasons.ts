@@ -12,7 +12,7 @@ type GroupLeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event
 
 /** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
 export class ExitReasonsAreAccurate implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
   /** For each node, the cause with which it declared each peer down. */
   readonly #exitCauses = new Map<SimNode, Map<NodeId, string>>();
@@ -20,7 +20,7 @@ export class ExitReasonsAreAccurate implements Invariant {
   readonly #leavingNodes = new Set<string>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
@@ -60,12 +60,15 @@ export class ExitReasonsAreAccurate implements Invariant {
     }
     const cause = event.reason.kind === "nodeDown" ? event.reason.cause : event.reason.kind;
     causes.set(id, cause);
-    const peer = this.#world.nodeOf(id);
+    const peer = this.#cluster.nodeOf(id);
     if (cause === "left" && peer?.isAlive === true)
-      this.#world.failInvariant("exit reasons are accurate", `${id} has left, says ${node.id}, and it runs`);
+      this.#cluster.failInvariant(
+        "exit reasons are accurate",
+        `${id} has left, says ${node.id}, and it runs`,
+      );
     // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
     if (cause !== "left" && cause !== "replaced" && this.#isLossless && peer?.isLeaving === true)
-      this.#world.failInvariant("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
+      this.#cluster.failInvariant("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
   }
 
   #onDown(node: SimNode, { pid, node: owner, reason }: Down): void {
@@ -103,7 +106,7 @@ export class ExitReasonsAreAccurate implements Invariant {
     if (reason.kind === "nameClash" && subject !== "down") return;
     const owner = nodeOfPid(pid);
     if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason as ExitReason, subject);
-    else if (this.#world.nodeOf(owner)?.processes.get(pid)?.kind !== reason.kind)
+    else if (this.#cluster.nodeOf(owner)?.processes.get(pid)?.kind !== reason.kind)
       this.#failWrongReason(node, `${subject}, ${pid}`, reason);
   }
 
@@ -117,6 +120,6 @@ export class ExitReasonsAreAccurate implements Invariant {
   }
 
   #failWrongReason(node: SimNode, subject: string, { kind }: { readonly kind: string }): never {
-    this.#world.failInvariant("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
+    this.#cluster.failInvariant("exit reasons are accurate", `${subject}, on ${node.id}: ${kind}`);
   }
 }

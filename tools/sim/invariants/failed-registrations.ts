@@ -5,24 +5,24 @@ import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A registration that failed or was cancelled does not end up holding the name. */
 export class FailedRegistrationsAreUndone implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   atQuiescence(): void {
-    const [first] = this.#world.presentNodes;
+    const [first] = this.#cluster.presentNodes;
     for (const { name, pid } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      const wanted = this.#world.requests.filter(
+      const wanted = this.#cluster.requests.filter(
         ({ command }) =>
           (command.kind === "register" && command.name === name && command.pid === pid) ||
           (command.kind === "transfer" && command.name === name && command.to === pid),
       );
       if (wanted.length === 0)
-        this.#world.failInvariant("every registration was requested", `${name} of ${pid}`);
+        this.#cluster.failInvariant("every registration was requested", `${name} of ${pid}`);
       if (wanted.every(hasFailed))
-        this.#world.failInvariant("a cancelled registration is rolled back", `${name} of ${pid}`);
+        this.#cluster.failInvariant("a cancelled registration is rolled back", `${name} of ${pid}`);
     }
   }
 }

@@ -16,12 +16,12 @@ interface GroupMembership {
  * is in no group.
  */
 export class MembershipsMatchJoins implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /** The expected memberships of each process, keyed by group. */
-  readonly #memberships = new Map<Pid, Map<string, GroupMembership>>();
+  readonly #groupMemberships = new Map<Pid, Map<string, GroupMembership>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterEffects(node: SimNode, input: NodeInput): void {
@@ -36,27 +36,27 @@ export class MembershipsMatchJoins implements Invariant {
         this.#compareMemberships(node, input.group, input.pids);
         return;
       case "updateMember": {
-        const membership = this.#memberships.get(input.pid)?.get(input.group);
+        const membership = this.#groupMemberships.get(input.pid)?.get(input.group);
         if (membership !== undefined) membership.meta = input.meta.get();
         this.#compareMemberships(node, input.group, [input.pid]);
         return;
       }
       case "exited":
         for (const group of node.stateMachine.groups(DEFAULT_SCOPE)?.groupsOf(input.pid) ?? [])
-          this.#world.failInvariant(
+          this.#cluster.failInvariant(
             "no group contains a dead process",
             `${input.pid} in ${group}, on ${node.id}`,
           );
-        this.#memberships.delete(input.pid);
+        this.#groupMemberships.delete(input.pid);
         return;
     }
   }
 
   #onJoined(group: string, pid: Pid, meta: Value | undefined): void {
-    let groups = this.#memberships.get(pid);
+    let groups = this.#groupMemberships.get(pid);
     if (groups === undefined) {
       groups = new Map();
-      this.#memberships.set(pid, groups);
+      this.#groupMemberships.set(pid, groups);
     }
     const membership = groups.get(group);
     if (membership === undefined) {
@@ -65,11 +65,11 @@ export class MembershipsMatchJoins implements Invariant {
     }
     membership.joins += 1;
     if (meta !== undefined) membership.meta = meta.get();
-    this.#world.recordCoverage("a process joined a group more than once");
+    this.#cluster.recordCoverage("a process joined a group more than once");
   }
 
   #onLeft(group: string, pid: Pid): void {
-    const groups = this.#memberships.get(pid);
+    const groups = this.#groupMemberships.get(pid);
     const membership = groups?.get(group);
     if (membership === undefined) return;
     membership.joins -= 1;
@@ -80,16 +80,16 @@ export class MembershipsMatchJoins implements Invariant {
     const reader = node.stateMachine.groups(DEFAULT_SCOPE);
     const members = reader?.localMembers(group) ?? [];
     for (const pid of pids) {
-      const expected = this.#memberships.get(pid)?.get(group);
+      const expected = this.#groupMemberships.get(pid)?.get(group);
       const member = members.find((each) => each.pid === pid);
       const seen = `${group} ${pid}`;
       if (member?.joins !== expected?.joins)
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "joins are counted",
           `${seen}: ${member?.joins}, expected ${expected?.joins}`,
         );
       if (member?.meta !== expected?.meta)
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "a member has its latest metadata",
           `${seen}: ${member?.meta}, expected ${expected?.meta}`,
         );

@@ -17,7 +17,7 @@ const INVARIANT_NAME = "no false leave or release is reported";
  * for a node that catches up from a snapshot.
  */
 export class NoFalseLeaveEvents implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /** How many leaves and releases each process's own node reported, keyed by group or name, and pid. */
   readonly #actualLeaves = new Map<string, number>();
   /** When each holder's own node reported it as registered. */
@@ -25,7 +25,7 @@ export class NoFalseLeaveEvents implements Invariant {
   readonly #reportedLeaves = new Map<SimNode, Map<string, number>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -45,14 +45,14 @@ export class NoFalseLeaveEvents implements Invariant {
     if (reason.kind !== "released") return;
     const times = this.#countReportedLeave(node, key);
     if (times > actualLeaves)
-      this.#world.failInvariant(INVARIANT_NAME, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `${key}, on ${node.id}: ${times}, not ${actualLeaves}`);
   }
 
   #onNameEvent(node: SimNode, event: NameEvent): void {
     if (event.kind === "unregistered") this.#onUnregistered(node, event);
     if (event.kind !== "registered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
-    this.#heldSinceMs.set(`name ${name} ${pid}`, this.#world.nowMs);
+    this.#heldSinceMs.set(`name ${name} ${pid}`, this.#cluster.nowMs);
   }
 
   #onUnregistered(
@@ -67,16 +67,16 @@ export class NoFalseLeaveEvents implements Invariant {
     }
     if (reason.kind !== "released") return;
     const sinceMs = this.#heldSinceMs.get(key) ?? 0;
-    const holder = this.#world.nodeOf(owner)?.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
+    const holder = this.#cluster.nodeOf(owner)?.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
     // During a clash, even a holder's own node may hide the holder, and so not report its release.
-    const hasClashed = this.#world.resolverCalls.some(
+    const hasClashed = this.#cluster.resolverCalls.some(
       ({ atMs, clash }) =>
         atMs >= sinceMs && clash.name === name && clash.contenders.some((each) => each.pid === pid),
     );
     if (hasClashed || this.#wasReleasedByAnother(name, pid, sinceMs)) return;
     if (this.#countReportedLeave(node, key) > (this.#actualLeaves.get(key) ?? 0))
-      this.#world.failInvariant(INVARIANT_NAME, `${name} of ${pid}, on ${node.id}`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `${name} of ${pid}, on ${node.id}`);
   }
 
   /**
@@ -85,7 +85,7 @@ export class NoFalseLeaveEvents implements Invariant {
    * 2. n3 reports the name as free before n1 learns of the takeover.
    */
   #wasReleasedByAnother(name: string, pid: Pid, sinceMs: number): boolean {
-    const requests = this.#world.allNodes
+    const requests = this.#cluster.allNodes
       .flatMap((node) => [...node.requests.values()])
       .filter(({ command }) => "name" in command && command.name === name);
     return requests.some((taken) => {

@@ -6,18 +6,18 @@ import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A name's metadata is always a value that a registration or an update of that name supplied. */
 export class NameMetadataMatchesWrites implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /** All metadata values that registrations and updates supplied, keyed by name. */
-  readonly #suppliedMetas = new Map<string, Set<unknown>>();
+  readonly #suppliedMetadata = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
   readonly #revisionsAtUnregister = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
   readonly #updatedRevisions = new Set<string>();
   /** The metadata of each revision. */
-  readonly #metas = new Map<string, unknown>();
+  readonly #metadataByRevision = new Map<string, unknown>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -26,14 +26,14 @@ export class NameMetadataMatchesWrites implements Invariant {
     for (const effect of effects) {
       if (effect.kind === "answer") this.#onAnswer(node, effect);
       if (effect.kind === "nameEvent" && "registration" in effect.event)
-        this.#metas.set(effect.event.registration.revision, effect.event.registration.meta);
+        this.#metadataByRevision.set(effect.event.registration.revision, effect.event.registration.meta);
     }
     if (input.kind === "unregister") this.#recordRevision(node, input.request, input.name);
   }
 
   atQuiescence(): void {
     // Checking one node is enough: another invariant checks that all nodes agree.
-    const [first] = this.#world.presentNodes;
+    const [first] = this.#cluster.presentNodes;
     for (const { name, meta } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
       this.#checkMetadata(name, meta);
   }
@@ -45,22 +45,26 @@ export class NameMetadataMatchesWrites implements Invariant {
       // The reply to a transfer has no metadata if the name moved on before the reply was sent.
       if (command?.kind !== "transfer") this.#checkMetadata(name, meta);
       if (command?.kind === "updateName" && command.revision === revision && command.meta.get() !== meta)
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "a successful update is applied",
           `${name} still has ${meta}, on ${node.id}`,
         );
       // An update to the same value writes nothing. If its reply is late, it may carry the revision of another update.
       const isWritten =
-        command?.kind === "updateName" && command.meta.get() !== this.#metas.get(command.revision);
+        command?.kind === "updateName" &&
+        command.meta.get() !== this.#metadataByRevision.get(command.revision);
       if (isWritten && command.revision !== revision) {
         if (this.#updatedRevisions.has(command.revision))
-          this.#world.failInvariant("only one update per revision succeeds", `${name}, ${command.revision}`);
+          this.#cluster.failInvariant(
+            "only one update per revision succeeds",
+            `${name}, ${command.revision}`,
+          );
         this.#updatedRevisions.add(command.revision);
       }
     } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
       if (shown !== undefined && shown.revision === this.#revisionsAtUnregister.get(`${node.id} ${request}`))
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "an unregistered name is gone for its caller",
           `${command.name} of ${shown.pid}, on ${node.id}`,
         );
@@ -74,13 +78,13 @@ export class NameMetadataMatchesWrites implements Invariant {
   }
 
   #recordSuppliedMeta(name: string, meta: unknown): void {
-    const suppliedMetas = this.#suppliedMetas.get(name);
-    if (suppliedMetas === undefined) this.#suppliedMetas.set(name, new Set([meta]));
+    const suppliedMetas = this.#suppliedMetadata.get(name);
+    if (suppliedMetas === undefined) this.#suppliedMetadata.set(name, new Set([meta]));
     else suppliedMetas.add(meta);
   }
 
   #checkMetadata(name: string, meta: unknown): void {
-    if (this.#suppliedMetas.get(name)?.has(meta) !== true)
-      this.#world.failInvariant("a name has metadata that a caller supplied", `${name} has ${meta}`);
+    if (this.#suppliedMetadata.get(name)?.has(meta) !== true)
+      this.#cluster.failInvariant("a name has metadata that a caller supplied", `${name} has ${meta}`);
   }
 }

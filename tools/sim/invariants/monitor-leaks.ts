@@ -13,7 +13,7 @@ const RESYNC_DEADLINE_MS = 10_000;
  * monitors need.
  */
 export class MonitorsDoNotLeak implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
   /** The target of each active monitor, keyed by monitor number. */
   readonly #openMonitors = new Map<SimNode, Map<number, Pid | undefined>>();
@@ -22,7 +22,7 @@ export class MonitorsDoNotLeak implements Invariant {
   readonly #repairCounts = new Map<SimNode, number>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
     world.clock.after(world.plan.restAtMs + RESYNC_DEADLINE_MS, () => {
       for (const node of world.presentNodes) this.#repairCounts.set(node, countRepairs(node));
@@ -39,21 +39,21 @@ export class MonitorsDoNotLeak implements Invariant {
 
   atQuiescence(): void {
     for (const [node, repairs] of this.#repairCounts) {
-      if (countRepairs(node) > repairs + this.#world.presentNodes.length)
-        this.#world.failInvariant(
+      if (countRepairs(node) > repairs + this.#cluster.presentNodes.length)
+        this.#cluster.failInvariant(
           "watch lists stop needing repairs",
           `${countRepairs(node)} repairs on ${node.id}`,
         );
     }
     const needed = new Map<NodeId, number>();
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       const open = this.#openMonitorsOf(node);
       this.#checkCounter(node, "monitors", open.size);
       const watched = new Set<Pid>();
       for (const pid of open.values()) if (pid !== undefined && nodeOfPid(pid) !== node.id) watched.add(pid);
       for (const pid of watched) needed.set(nodeOfPid(pid), (needed.get(nodeOfPid(pid)) ?? 0) + 1);
     }
-    for (const node of this.#world.presentNodes)
+    for (const node of this.#cluster.presentNodes)
       this.#checkCounter(node, "watchesHeld", needed.get(node.id) ?? 0);
   }
 
@@ -63,7 +63,7 @@ export class MonitorsDoNotLeak implements Invariant {
     // ends.
     const mayBeRepairedLater = counter === "watchesHeld" && kept > expected && !this.#isLossless;
     if (kept !== expected && !mayBeRepairedLater)
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "no monitor or watch leaks",
         `${kept} ${counter} on ${node.id}, not ${expected}`,
       );

@@ -14,11 +14,11 @@ interface TrackedMonitor {
 
 /** Each monitor fires exactly once, only for its own target, and never without a cause. */
 export class MonitorsFire implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #monitorsByNode = new Map<SimNode, Map<number, TrackedMonitor>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -40,7 +40,7 @@ export class MonitorsFire implements Invariant {
       if (!node.isAlive) continue;
       for (const [monitor, watch] of watches) {
         if (watch.state === "open" && this.#isTargetDead(watch)) {
-          this.#world.failInvariant("every monitor fires", `${monitor} of ${node.id}, on ${nameOf(watch)}`);
+          this.#cluster.failInvariant("every monitor fires", `${monitor} of ${node.id}, on ${nameOf(watch)}`);
         }
       }
     }
@@ -48,7 +48,7 @@ export class MonitorsFire implements Invariant {
 
   #onDown(node: SimNode, monitor: number, down: Down): void {
     const watch = this.#monitorsOf(node).get(monitor);
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     if (watch === undefined)
       world.failInvariant("a down event belongs to a monitor", `${monitor} on ${node.id}`);
     if (watch.state !== "open")
@@ -85,14 +85,14 @@ export class MonitorsFire implements Invariant {
     const names = node.stateMachine.names(DEFAULT_SCOPE)?.namesOf(pid) ?? [];
     const groups = node.stateMachine.groups(DEFAULT_SCOPE)?.groupsOf(pid) ?? [];
     if (names.length + groups.length > 0)
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "a process that is down has no names or groups",
         `${[...names, ...groups].join()} of ${pid} on ${node.id}`,
       );
   }
 
   #isTargetDead({ target }: TrackedMonitor): boolean {
-    const node = this.#world.nodeOf("pid" in target ? nodeOfPid(target.pid) : target.node);
+    const node = this.#cluster.nodeOf("pid" in target ? nodeOfPid(target.pid) : target.node);
     if (node === undefined || !node.isAlive) return true;
     return "pid" in target && !node.isRunning(target.pid);
   }

@@ -11,14 +11,14 @@ import { isPartitionFreePlan } from "../plan-predicates.ts";
  * occur only after a partition or a crash.
  */
 export class ClashesAreResolvedOnce implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isPartitionFree: boolean;
-  readonly #contenders = new Set<Pid>();
+  readonly #clashContenders = new Set<Pid>();
   readonly #resolvedClashes = new Map<string, ResolverCall>();
-  #checkedCalls = 0;
+  #checkedResolverCalls = 0;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isPartitionFree = isPartitionFreePlan(world.plan);
   }
 
@@ -29,25 +29,31 @@ export class ClashesAreResolvedOnce implements Invariant {
   }
 
   afterEffects(): void {
-    const { resolverCalls } = this.#world;
-    for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1)
-      this.#checkResolverCall(resolverCalls[this.#checkedCalls] as ResolverCall);
+    const { resolverCalls } = this.#cluster;
+    for (; this.#checkedResolverCalls < resolverCalls.length; this.#checkedResolverCalls += 1)
+      this.#checkResolverCall(resolverCalls[this.#checkedResolverCalls] as ResolverCall);
   }
 
   #onExit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
     if (reason.kind !== "nameClash")
-      this.#world.failInvariant("only a clash terminates a process", `${pid} on ${node.id}: ${reason.kind}`);
-    if (!this.#contenders.has(pid))
-      this.#world.failInvariant("only contenders shown to a resolver are terminated", `${pid} on ${node.id}`);
+      this.#cluster.failInvariant(
+        "only a clash terminates a process",
+        `${pid} on ${node.id}: ${reason.kind}`,
+      );
+    if (!this.#clashContenders.has(pid))
+      this.#cluster.failInvariant(
+        "only contenders shown to a resolver are terminated",
+        `${pid} on ${node.id}`,
+      );
     const { name, winner } = reason;
     if (winner === undefined || node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name) !== undefined) return;
     // The verdict still applies if the winner unregisters the name before the loser is notified.
-    const { clock, plan } = this.#world;
+    const { clock, plan } = this.#cluster;
     const nowMs = clock.now().monotonicMs;
     if (plan.operations.some((one) => one.kind === "unregister" && one.name === name && one.atMs <= nowMs))
       return;
-    if (this.#world.allNodes.some((one) => one.isRunning(winner)))
-      this.#world.failInvariant(
+    if (this.#cluster.allNodes.some((one) => one.isRunning(winner)))
+      this.#cluster.failInvariant(
         "no contender loses to one that has lost",
         `${name} of ${pid}, to ${winner}, on ${node.id}`,
       );
@@ -55,11 +61,11 @@ export class ClashesAreResolvedOnce implements Invariant {
 
   #checkResolverCall(resolverCall: ResolverCall): void {
     const { clash, node, atMs } = resolverCall;
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     if (this.#isPartitionFree)
       world.failInvariant("no clash without partition or crash", `${clash.name}, decided by ${node.id}`);
     if (clash.contenders.length < 2) world.failInvariant("a clash has two contenders", `${clash.name}`);
-    for (const { pid } of clash.contenders) this.#contenders.add(pid);
+    for (const { pid } of clash.contenders) this.#clashContenders.add(pid);
     world.recordCoverage(`a clash of ${Math.min(clash.contenders.length, 3)}`);
     const [oldest, second] = clash.contenders;
     if (oldest?.registeredAt === second?.registeredAt)

@@ -12,7 +12,7 @@ const MAX_REPLICATION_LAG_MS = 1_000;
 
 interface ReportedNames {
   /** The last revision of each registration that this node reported as unregistered. */
-  readonly ended: Map<string, number>;
+  readonly unregisteredRevisions: Map<string, number>;
   /** Every registration that this node has reported. */
   readonly visibleNames: Set<string>;
   /** When each name last changed on this node. */
@@ -24,12 +24,12 @@ interface ReportedNames {
  * registrations.
  */
 export class NameEventsAreConsistent implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
   readonly #reportedNamesByNode = new Map<SimNode, ReportedNames>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
@@ -46,7 +46,7 @@ export class NameEventsAreConsistent implements Invariant {
     }
     for (const owner of owners) {
       if (!node.stateMachine.isUp(owner))
-        this.#world.failInvariant("only nodes that are up own names or members", `${owner} on ${node.id}`);
+        this.#cluster.failInvariant("only nodes that are up own names or members", `${owner} on ${node.id}`);
     }
   }
 
@@ -54,18 +54,22 @@ export class NameEventsAreConsistent implements Invariant {
     if (event.kind !== "registered" && event.kind !== "unregistered" && event.kind !== "updated") return;
     const { name, pid, node: owner, revision } = event.registration;
     const seen = this.#reportedNamesOf(node);
-    seen.changedAtMs.set(name, this.#world.nowMs);
+    seen.changedAtMs.set(name, this.#cluster.nowMs);
     const key = `${name} ${owner}`;
     const sequence = Number(revision.slice(revision.lastIndexOf(":") + 1));
     if (event.kind === "unregistered") {
-      seen.ended.set(key, sequence);
+      seen.unregisteredRevisions.set(key, sequence);
       return;
     }
     owners.add(owner);
     seen.visibleNames.add(`${name} ${pid}`);
     // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
-    if (this.#isLossless && sequence <= (seen.ended.get(key) ?? 0) && !this.#hasNodeJustExited())
-      this.#world.failInvariant(
+    if (
+      this.#isLossless &&
+      sequence <= (seen.unregisteredRevisions.get(key) ?? 0) &&
+      !this.#hasNodeJustExited()
+    )
+      this.#cluster.failInvariant(
         "an ended registration does not reappear",
         `${name} of ${pid}, on ${node.id}`,
       );
@@ -80,24 +84,24 @@ export class NameEventsAreConsistent implements Invariant {
     const tracked = node.requests.get(request);
     if (tracked?.command.kind !== "register" || tracked.command.takeover) return;
     const owner = nodeOfPid(tracked.command.pid);
-    if (this.#world.nodeOf(owner)?.isRunning(tracked.command.pid) !== true) return;
+    if (this.#cluster.nodeOf(owner)?.isRunning(tracked.command.pid) !== true) return;
     // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
     if (owner === node.id || !node.stateMachine.isUp(owner)) return;
     // The name may have been released or handed over before the registration replicated to this node.
     if (!this.#isOnlyRegistered(name)) return;
     // The registration may have lost a clash on another node before it replicated to this node.
-    if (this.#world.resolverCalls.some(({ clash }) => clash.name === name)) return;
+    if (this.#cluster.resolverCalls.some(({ clash }) => clash.name === name)) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
     // After a partition, the registration may lose a clash before the caller gets the reply.
     if (shown === pid || (shown !== undefined && !this.#isLossless)) return;
     const seen = this.#reportedNamesOf(node);
     const changedAtMs = seen.changedAtMs.get(name) ?? Number.NEGATIVE_INFINITY;
     if (!seen.visibleNames.has(`${name} ${pid}`) && changedAtMs < tracked.askedAtMs)
-      this.#world.failInvariant("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
+      this.#cluster.failInvariant("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
   }
 
   #isOnlyRegistered(name: string): boolean {
-    return this.#world.requests.every(
+    return this.#cluster.requests.every(
       ({ command }) =>
         !("name" in command) || command.name !== name || (command.kind === "register" && !command.takeover),
     );
@@ -108,14 +112,14 @@ export class NameEventsAreConsistent implements Invariant {
    * former holder then shows that holder again until it catches up.
    */
   #hasNodeJustExited(): boolean {
-    const sinceMs = this.#world.nowMs - MAX_REPLICATION_LAG_MS;
-    return this.#world.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
+    const sinceMs = this.#cluster.nowMs - MAX_REPLICATION_LAG_MS;
+    return this.#cluster.allNodes.some(({ endedAtMs }) => endedAtMs !== undefined && endedAtMs >= sinceMs);
   }
 
   #reportedNamesOf(node: SimNode): ReportedNames {
     let seen = this.#reportedNamesByNode.get(node);
     if (seen === undefined) {
-      seen = { ended: new Map(), visibleNames: new Set(), changedAtMs: new Map() };
+      seen = { unregisteredRevisions: new Map(), visibleNames: new Set(), changedAtMs: new Map() };
       this.#reportedNamesByNode.set(node, seen);
     }
     return seen;

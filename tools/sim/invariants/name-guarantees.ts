@@ -12,14 +12,14 @@ import { isLosslessPlan } from "../plan-predicates.ts";
  * request.
  */
 export class NameGuaranteesHold implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
   readonly #isNeverHandedOver: (name: string) => boolean;
   readonly #releaseRequests = new Map<string, Set<string>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
     const handedOver = new Set(
       world.plan.operations.flatMap((each) =>
@@ -47,14 +47,14 @@ export class NameGuaranteesHold implements Invariant {
     }
     // During a handover, readers never see the name without a holder, unless the new holder has already exited.
     if (this.#isLossless && before?.kind === "unregistered" && this.#isHandover(before))
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "a name always has a holder during a handover",
         `${before.registration.name} on ${node.id}`,
       );
   }
 
   #onEvent(node: SimNode, event: NameEvent): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     if (event.kind !== "unregistered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
     switch (event.reason.kind) {
@@ -77,7 +77,7 @@ export class NameGuaranteesHold implements Invariant {
   }
 
   #onRegistered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     world.recordCoverage("a registration");
     if (!this.#isLossless || !this.#isNeverHandedOver(name)) return;
     // The process may have exited before its registration was answered.
@@ -103,7 +103,7 @@ export class NameGuaranteesHold implements Invariant {
    * later.
    */
   #hasFailedRegistration(name: string): boolean {
-    return this.#world.requests.some(
+    return this.#cluster.requests.some(
       ({ node, command, answer }) =>
         command.kind === "register" &&
         command.name === name &&
@@ -116,7 +116,7 @@ export class NameGuaranteesHold implements Invariant {
    * be for an earlier registration.
    */
   #wasAcknowledged(name: string, pid: Pid): boolean {
-    const { requests, resolverCalls } = this.#world;
+    const { requests, resolverCalls } = this.#cluster;
     const isAnswered = requests.some(
       ({ node, command, answer }) =>
         command.kind === "register" &&
@@ -131,7 +131,7 @@ export class NameGuaranteesHold implements Invariant {
   }
 
   #isHandover({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
-    return reason.kind === "takenOver" && this.#world.allNodes.some((node) => node.isRunning(reason.by));
+    return reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isRunning(reason.by));
   }
 
   #recordRequest(name: string, kind: string): void {

@@ -13,11 +13,11 @@ type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
  * another.
  */
 export class ReleasesWereRequested implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
@@ -32,7 +32,7 @@ export class ReleasesWereRequested implements Invariant {
   #onUnregistered(node: SimNode, { registration: { name, pid }, reason }: UnregisteredEvent): void {
     if (reason.kind !== "released" || nodeOfPid(pid) !== node.id) return;
     // Do not use `world.requests`: a request may be executed before it is recorded there.
-    const requests = this.#world.allNodes
+    const requests = this.#cluster.allNodes
       .flatMap((one) => [...one.requests.values()])
       .filter(({ command }) => "name" in command && command.name === name);
     const wasRequested = requests.some(
@@ -49,8 +49,8 @@ export class ReleasesWereRequested implements Invariant {
       if (command.kind === "transfer") return nodeOfPid(command.to) !== node.id;
       return command.kind === "register" && command.takeover && nodeOfPid(command.pid) !== node.id;
     });
-    if (wasRequested) this.#world.recordCoverage("a release has a pending request");
+    if (wasRequested) this.#cluster.recordCoverage("a release has a pending request");
     else if (!movedToOtherNode)
-      this.#world.failInvariant("a release matches a pending request", `${name} of ${pid}`);
+      this.#cluster.failInvariant("a release matches a pending request", `${name} of ${pid}`);
   }
 }

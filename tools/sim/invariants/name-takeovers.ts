@@ -8,11 +8,11 @@ import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** A process whose name is taken over is notified in the same step in which it loses the name. */
 export class FormerHoldersAreNotified implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #isLossless: boolean;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
     this.#isLossless = isLosslessPlan(world.plan);
   }
 
@@ -34,7 +34,7 @@ export class FormerHoldersAreNotified implements Invariant {
           other.notice.name === name,
       );
       if (mustBeNotified && !isNotified)
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "a former holder is notified of a takeover",
           `${name} of ${pid}: ${reason.kind}`,
         );
@@ -51,7 +51,7 @@ export class FormerHoldersAreNotified implements Invariant {
 
   /** True if a caller unregistered the name, or a registration of it failed or was cancelled. */
   #wasReleasedOrCancelled(name: string): boolean {
-    return this.#world.allNodes
+    return this.#cluster.allNodes
       .flatMap((one) => [...one.requests.values()])
       .some(
         ({ node, command, answer }) =>

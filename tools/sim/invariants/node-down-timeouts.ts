@@ -18,15 +18,15 @@ interface PeerState {
  * that are down.
  */
 export class NodeDownWaitsForTimeout implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #peerStatesByNode = new Map<SimNode, Map<NodeId, PeerState>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    const { nowMs } = this.#world;
+    const { nowMs } = this.#cluster;
     if (input.kind === "frame") this.#peerStatesOf(node, input.from).heardAtMs = nowMs;
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
@@ -37,9 +37,9 @@ export class NodeDownWaitsForTimeout implements Invariant {
   #onEvent(node: SimNode, event: Extract<NodeEffect, { kind: "nodeEvent" }>["event"]): void {
     if (event.kind === "up") {
       const known = this.#peerStatesOf(node, event.node.id);
-      known.heardAtMs = this.#world.nowMs;
+      known.heardAtMs = this.#cluster.nowMs;
       if (known.hasLeft)
-        this.#world.failInvariant(
+        this.#cluster.failInvariant(
           "a node that has left does not come up again",
           `${event.node.id} on ${node.id}`,
         );
@@ -54,16 +54,16 @@ export class NodeDownWaitsForTimeout implements Invariant {
         : cause === "disconnected"
           ? DEFAULT_TIMES.disconnectGraceMs
           : 0;
-    const silentMs = this.#world.nowMs - known.heardAtMs;
+    const silentMs = this.#cluster.nowMs - known.heardAtMs;
     if (silentMs < timeoutMs * FASTEST_CLOCK_FACTOR) {
       const detail = `${event.node.id} by ${node.id}: ${cause} for ${silentMs.toFixed(1)} ms`;
-      this.#world.failInvariant("a node is declared down only after its timeout", detail);
+      this.#cluster.failInvariant("a node is declared down only after its timeout", detail);
     }
   }
 
   #onDown(node: SimNode, reason: Extract<NodeEffect, { kind: "down" }>["down"]["reason"]): void {
     if (reason.kind === "nodeDown" && node.stateMachine.isUp(reason.node))
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "monitors report nodeDown only for nodes that are down",
         `${reason.node} on ${node.id}`,
       );

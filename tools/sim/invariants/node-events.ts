@@ -8,18 +8,18 @@ import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 
 /** No healthy node is declared down, and a node's `down` event always follows its `up` event. */
 export class NodeEventsAreValid implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #reportedPeersByNode = new Map<SimNode, Set<NodeId>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
-        this.#world.failInvariant("no node has a fatal error", `${node.id}: ${effect.error.message}`);
+        this.#cluster.failInvariant("no node has a fatal error", `${node.id}: ${effect.error.message}`);
     }
   }
 
@@ -28,7 +28,7 @@ export class NodeEventsAreValid implements Invariant {
     if (event.kind !== "down") return;
     const seen = this.#reportedPeersOf(node);
     const { id } = event.node;
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     if (!seen.delete(id)) world.failInvariant("a node goes down only after it was up", `${id} on ${node.id}`);
     const peer = world.nodeOf(id);
     if (peer === undefined || !peer.isAlive) {

@@ -18,20 +18,20 @@ const INVARIANT_NAME = "while a clash is open all show the same holder";
  * the same way.
  */
 export class OpenClashesShowSameHolder implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   /** The first holder that any node showed, keyed by the set of contenders. */
   readonly #shownHolders = new Map<string, Pid | undefined>();
-  #checkedCalls = 0;
+  #checkedResolverCalls = 0;
   #decidedAtMs = Number.NEGATIVE_INFINITY;
   #lastNodeEventMs = Number.NEGATIVE_INFINITY;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "resolved") this.#decidedAtMs = this.#world.nowMs;
-    if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastNodeEventMs = this.#world.nowMs;
+    if (input.kind === "resolved") this.#decidedAtMs = this.#cluster.nowMs;
+    if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastNodeEventMs = this.#cluster.nowMs;
     if (input.kind !== "frame") return;
     for (const message of input.messages)
       for (const operation of extractOperations(message))
@@ -53,22 +53,22 @@ export class OpenClashesShowSameHolder implements Invariant {
     const first = this.#shownHolders.get(known) ?? pid;
     this.#shownHolders.set(known, first);
     if (pid !== first)
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         INVARIANT_NAME,
         `${name}: ${pid} on ${node.id}, and ${first} before, of ${known}`,
       );
   }
 
   afterEffects(): void {
-    const { clock, resolverCalls } = this.#world;
-    for (; this.#checkedCalls < resolverCalls.length; this.#checkedCalls += 1) {
-      const resolverCall = resolverCalls[this.#checkedCalls] as ResolverCall;
+    const { clock, resolverCalls } = this.#cluster;
+    for (; this.#checkedResolverCalls < resolverCalls.length; this.#checkedResolverCalls += 1) {
+      const resolverCall = resolverCalls[this.#checkedResolverCalls] as ResolverCall;
       clock.after(MAX_REPLICATION_DELAY_MS, () => this.#checkAllNodes(resolverCall));
     }
   }
 
   #checkAllNodes({ clash, atMs }: ResolverCall): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     const { nowMs, plan } = world;
     const isTouched = plan.operations.some(
       (each) =>

@@ -8,14 +8,14 @@ const REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as
 
 /** At quiescence, every request is answered and no work is unfinished. Without message loss, no repair has run. */
 export class NoWorkLeftAtQuiescence implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   atQuiescence(): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     for (const tracked of world.requests) {
       if (tracked.answer === undefined && tracked.node.isAlive)
         world.failInvariant(

@@ -10,18 +10,18 @@ import type { SimulatedCluster } from "../machine/world.ts";
 const LARGE_GROUP_SIZE = 8;
 
 /** A partition causes many `down` events. Checking after each would cost more than all other invariants together. */
-const DOWN_EVENTS_PER_CHECK = 4;
+const NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK = 4;
 
 /**
  * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
  * each process exit, after some `down` events, and at the end.
  */
 export class ReadMethodsAgree implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   #downEventCount = 0;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -29,14 +29,14 @@ export class ReadMethodsAgree implements Invariant {
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
       this.#downEventCount += 1;
-      isDue ||= this.#downEventCount % DOWN_EVENTS_PER_CHECK === 1;
+      isDue ||= this.#downEventCount % NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK === 1;
       this.#checkEntriesRemoved(effect.event.node.id, node);
     }
     if (isDue) this.#checkReads(node);
   }
 
   atQuiescence(): void {
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       let members = this.#checkReads(node);
       const { counters } = node;
       let groups = node.stateMachine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
@@ -99,7 +99,7 @@ export class ReadMethodsAgree implements Invariant {
         if (joins < 1) this.#reportMismatch(node, `joins of ${pid} in ${group}`, joins, "1 or more");
         if (!reader.has(group, pid)) this.#reportMismatch(node, `has(${group}, ${pid})`, false, true);
       }
-      if (members.length > LARGE_GROUP_SIZE) this.#world.recordCoverage("a large group");
+      if (members.length > LARGE_GROUP_SIZE) this.#cluster.recordCoverage("a large group");
       if (members.length === 0) this.#reportMismatch(node, "list()", group, "no group without members");
       this.#checkCounts(node, reader, group, members.length, perNode);
     }
@@ -146,13 +146,16 @@ export class ReadMethodsAgree implements Invariant {
       ...(group === undefined ? [] : [`members of group ${group}`]),
     ];
     if (left.length > 0)
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         "a node that is down has no names or members",
         `${node.id} has declared ${gone} down, but still shows ${left.join(" and ")} there`,
       );
   }
 
   #reportMismatch(node: SimNode, read: string, seen: unknown, expected: unknown): never {
-    this.#world.failInvariant("all read methods agree", `${read} is ${seen} on ${node.id}, not ${expected}`);
+    this.#cluster.failInvariant(
+      "all read methods agree",
+      `${read} is ${seen} on ${node.id}, not ${expected}`,
+    );
   }
 }

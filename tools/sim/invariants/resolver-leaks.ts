@@ -6,11 +6,11 @@ import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A clash resolver that was passed to `register` is dropped when its registration ends. */
 export class ResolversDoNotLeak implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #forgottenResolvers = new Map<SimNode, Set<number>>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -23,13 +23,13 @@ export class ResolversDoNotLeak implements Invariant {
 
   atQuiescence(): void {
     const kept = new Set<string>();
-    for (const { node, command } of this.#world.requests) {
+    for (const { node, command } of this.#cluster.requests) {
       if (command.kind !== "register" || command.resolver === 0 || !node.isAlive) continue;
       if (this.#forgottenResolvers.get(node)?.has(command.resolver) === true) continue;
       const key = `${command.name} on ${node.id}`;
       const isHeld = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
       if (!isHeld || kept.has(key))
-        this.#world.failInvariant("a resolver is forgotten with its registration", key);
+        this.#cluster.failInvariant("a resolver is forgotten with its registration", key);
       kept.add(key);
     }
   }

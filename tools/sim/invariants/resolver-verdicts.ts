@@ -11,10 +11,10 @@ const MIN_RESOLVER_TIMEOUT_MS = 4_000;
 
 /** Clash events report the resolver's verdict. If the resolver failed, the oldest contender keeps the name. */
 export class VerdictsAreApplied implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -24,7 +24,7 @@ export class VerdictsAreApplied implements Invariant {
   }
 
   #checkVerdict(node: SimNode, { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>): void {
-    const world = this.#world;
+    const world = this.#cluster;
     const shown = keyOf(contenders);
     const mayBeLate = world.plan.resolverMs[1] > MIN_RESOLVER_TIMEOUT_MS;
     const allowed = new Set<Pid | "none" | undefined>();

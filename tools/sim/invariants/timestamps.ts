@@ -8,11 +8,11 @@ const WALL_CLOCK_DIGITS = 9;
 
 /** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
 export class TimestampsAreCausal implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #latestTimestamps = new Map<SimNode, Stamp>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterStep(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
@@ -24,7 +24,7 @@ export class TimestampsAreCausal implements Invariant {
   afterSend(node: SimNode, stamp: Stamp): void {
     const latest = this.#latestTimestamps.get(node);
     if (latest !== undefined && stamp <= latest)
-      this.#world.failInvariant("timestamps respect causality", `${stamp} after ${latest} on ${node.id}`);
+      this.#cluster.failInvariant("timestamps respect causality", `${stamp} after ${latest} on ${node.id}`);
     this.#recordTimestamp(node, stamp);
   }
 

@@ -18,11 +18,11 @@ interface TablesBuiltFromEvents {
 
 /** Applying all watch events in order reproduces the node's tables, and no event is a duplicate. */
 export class WatchEventsMatchTables implements Invariant {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
   readonly #eventTablesByNode = new Map<SimNode, TablesBuiltFromEvents>();
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
@@ -36,7 +36,7 @@ export class WatchEventsMatchTables implements Invariant {
   }
 
   atQuiescence(): void {
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       const view = this.#eventTablesByNode.get(node);
       if (view !== undefined) this.#compareWithTables(node, view);
     }
@@ -57,9 +57,9 @@ export class WatchEventsMatchTables implements Invariant {
     const before = names.get(name)?.pid;
     const expected = event.kind === "registered" ? undefined : pid;
     if (before !== expected)
-      this.#world.failInvariant(INVARIANT_NAME, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `${name} ${event.kind} on ${node.id}: it was ${before}'s`);
     if (event.kind === "updated" && names.get(name)?.meta === event.registration.meta)
-      this.#world.failInvariant(INVARIANT_NAME, `${name} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `${name} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "unregistered") names.delete(name);
     else names.set(name, event.registration);
   }
@@ -68,19 +68,19 @@ export class WatchEventsMatchTables implements Invariant {
     if (event.kind !== "joined" && event.kind !== "updated" && event.kind !== "left") return;
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
-      this.#world.failInvariant(
+      this.#cluster.failInvariant(
         INVARIANT_NAME,
         `${key} ${event.kind} on ${node.id}: a duplicate event, or one for an unknown member`,
       );
     const known = members.get(key);
     if (event.kind === "updated" && known?.joins === event.member.joins && known.meta === event.member.meta)
-      this.#world.failInvariant(INVARIANT_NAME, `${key} updated on ${node.id}: nothing of it has changed`);
+      this.#cluster.failInvariant(INVARIANT_NAME, `${key} updated on ${node.id}: nothing of it has changed`);
     if (event.kind === "left") members.delete(key);
     else members.set(key, event.member);
   }
 
   #compareWithTables(node: SimNode, view: TablesBuiltFromEvents): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     const names = node.stateMachine.names(DEFAULT_SCOPE);
     let shown = 0;
     for (const { name, pid, meta } of names?.list() ?? []) {

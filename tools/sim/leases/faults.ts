@@ -1,7 +1,7 @@
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeasePlan } from "./plan.ts";
 import { describeLeaseFault, diagramLaneOfFault, diagramLaneOfServer } from "./trace-lines.ts";
-import type { LeaseWorld } from "./world.ts";
+import type { SimulatedLeaseCluster } from "./world.ts";
 
 type ServerFault = Extract<LeaseFault, { readonly kind: "restart" | "serverPause" | "serverStep" }>;
 type NodeFault = Exclude<LeaseFault, ServerFault>;
@@ -9,33 +9,33 @@ type LinkFault = Extract<NodeFault, { readonly server: number }>;
 
 export interface LeaseFaultInjectorOptions {
   readonly plan: LeasePlan;
-  readonly world: LeaseWorld;
-  crash(node: SimLeaseNode): void;
-  cover(point: string): void;
+  readonly world: SimulatedLeaseCluster;
+  crashNode(node: SimLeaseNode): void;
+  recordCoverage(point: string): void;
 }
 
 /** Injects a plan's faults into the lease simulation, and ends them on schedule. */
 export class LeaseFaultInjector {
   /** How many faults of each kind were injected. */
-  readonly injected = new Map<LeaseFault["kind"], number>();
+  readonly injectedFaults = new Map<LeaseFault["kind"], number>();
   readonly #plan: LeasePlan;
-  readonly #world: LeaseWorld;
+  readonly #cluster: SimulatedLeaseCluster;
   readonly #options: LeaseFaultInjectorOptions;
 
   constructor(options: LeaseFaultInjectorOptions) {
     this.#plan = options.plan;
-    this.#world = options.world;
+    this.#cluster = options.world;
     this.#options = options;
   }
 
   inject(fault: LeaseFault): void {
-    this.injected.set(fault.kind, (this.injected.get(fault.kind) ?? 0) + 1);
-    this.#world.traceWriter?.traceLine(diagramLaneOfFault(fault), "fault", describeLeaseFault(fault));
+    this.injectedFaults.set(fault.kind, (this.injectedFaults.get(fault.kind) ?? 0) + 1);
+    this.#cluster.traceWriter?.traceLine(diagramLaneOfFault(fault), "fault", describeLeaseFault(fault));
     if (!("node" in fault)) {
       this.#injectServerFault(fault);
       return;
     }
-    const node = this.#world.nodeAt(fault.node);
+    const node = this.#cluster.nodeAt(fault.node);
     if (node === undefined) return;
     if ("server" in fault) this.#injectLinkFault(node, fault);
     else this.#injectNodeFault(node, fault);
@@ -43,7 +43,7 @@ export class LeaseFaultInjector {
 
   /** Ends all faults. Clock drift within the configured bound is left in place. */
   endAll(): void {
-    const world = this.#world;
+    const world = this.#cluster;
     for (const node of world.nodes) {
       // A node with a very slow clock renews so rarely that otherwise idle lease servers would conclude that they had
       // stalled.
@@ -60,18 +60,18 @@ export class LeaseFaultInjector {
   }
 
   #whenFaultEnds(fault: LeaseFault, run: () => void): void {
-    this.#world.clock.after(fault.forMs, run);
+    this.#cluster.clock.after(fault.forMs, run);
   }
 
   #injectServerFault(fault: ServerFault): void {
-    const world = this.#world;
+    const world = this.#cluster;
     const server = world.servers[fault.server];
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
         if (!this.#mayLoseData()) return;
-        world.effective.add(fault.kind);
-        this.#options.cover(`server data after a fault: ${fault.data}`);
+        world.effectiveFaults.add(fault.kind);
+        this.#options.recordCoverage(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
         else world.restartServer(fault.server, fault.data);
         return;
@@ -81,20 +81,20 @@ export class LeaseFaultInjector {
         this.#tracePause(diagramLaneOfServer(fault.server), fault);
         return;
       case "serverStep":
-        server.step(fault.byMs);
+        server.jumpWallClock(fault.byMs);
         return;
     }
   }
 
   /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
   #mayLoseData(): boolean {
-    const { servers } = this.#world;
+    const { servers } = this.#cluster;
     const recovering = servers.filter(({ isReady }) => !isReady).length;
     return recovering + 1 <= (servers.length - 1) / 2;
   }
 
   #injectLinkFault(node: SimLeaseNode, fault: LinkFault): void {
-    const world = this.#world;
+    const world = this.#cluster;
     const { forMs, server } = fault;
     const link = world.linkBetween(node, server);
     switch (fault.kind) {
@@ -124,14 +124,14 @@ export class LeaseFaultInjector {
         });
         return;
       case "break":
-        if (link.isUp) world.effective.add(fault.kind);
+        if (link.isUp) world.effectiveFaults.add(fault.kind);
         world.breakConnection(node, server);
         return;
     }
   }
 
   #injectNodeFault(node: SimLeaseNode, fault: Exclude<NodeFault, LinkFault>): void {
-    const world = this.#world;
+    const world = this.#cluster;
     switch (fault.kind) {
       case "pause":
         node.pause();
@@ -139,7 +139,7 @@ export class LeaseFaultInjector {
         this.#tracePause(node.nodeIndex, fault);
         return;
       case "crash": {
-        this.#options.crash(node);
+        this.#options.crashNode(node);
         const next = world.start(node.nodeIndex);
         world.traceWriter?.traceNodeStart(next);
         return;
@@ -160,7 +160,7 @@ export class LeaseFaultInjector {
         // Let the node read its clock now: it could not detect a wall-clock step that a later suspend cancels out.
         if (!node.isSuspended) node.clock.stepWall(fault.byMs);
         node.stateMachine.quorum(node.now());
-        if (!node.isSuspended && fault.byMs !== 0) world.effective.add(fault.kind);
+        if (!node.isSuspended && fault.byMs !== 0) world.effectiveFaults.add(fault.kind);
         return;
       case "drift":
         if (!node.isSuspended) node.clock.setRate(fault.rate);
@@ -171,7 +171,7 @@ export class LeaseFaultInjector {
 
   /** Shows the pause in the trace. If two pauses overlap, the trace shows a resume when the first one ends. */
   #tracePause(lane: number, fault: LeaseFault): void {
-    const { traceWriter } = this.#world;
+    const { traceWriter } = this.#cluster;
     traceWriter?.traceLine(lane, "standstill", "stands still", [], "paused");
     this.#whenFaultEnds(fault, () => traceWriter?.traceLine(lane, "standstill", "goes on", [], "up"));
   }

@@ -12,7 +12,7 @@ interface GrantRecord {
 
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
-  readonly #operations = new Map<string, NameOperation[]>();
+  readonly #operationsByName = new Map<string, NameOperation[]>();
   readonly #registeredGrants = new Map<string, GrantRecord[]>();
   readonly #releasedGrants = new Map<
     string,
@@ -20,7 +20,7 @@ export class LeaseHistory {
   >();
 
   add(name: string, operation: NameOperation): void {
-    this.#getOrCreateList(this.#operations, name).push(operation);
+    this.#getOrCreateList(this.#operationsByName, name).push(operation);
   }
 
   /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
@@ -46,7 +46,7 @@ export class LeaseHistory {
 
   /** Yields each name whose history is not linearizable, with the operations that cannot be ordered. */
   *linearizabilityViolations(): Iterable<readonly [string, string]> {
-    for (const name of this.#operations.keys()) {
+    for (const name of this.#operationsByName.keys()) {
       try {
         const unexplained = findLinearizabilityViolation(this.#completedOperations(name));
         if (unexplained === undefined) continue;
@@ -62,7 +62,7 @@ export class LeaseHistory {
   }
 
   #completedOperations(name: string): readonly NameOperation[] {
-    const operations = [...this.#getOrCreateList(this.#operations, name)];
+    const operations = [...this.#getOrCreateList(this.#operationsByName, name)];
     const granted = new Set(this.#getOrCreateList(this.#registeredGrants, name).map(({ token }) => token));
     const known = new Set<number>();
     for (const [token, span] of this.#releasedGrants.get(name) ?? [])

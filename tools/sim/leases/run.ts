@@ -16,7 +16,7 @@ import {
 import type { SimLeaseNode } from "./node.ts";
 import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
 import { describeLeaseEffect, describeLeaseOperation, LeaseTraceWriter } from "./trace-lines.ts";
-import { LeaseWorld } from "./world.ts";
+import { SimulatedLeaseCluster } from "./world.ts";
 
 /** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
 const SETTLE_PERIOD_MS = 12_000;
@@ -35,14 +35,14 @@ export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
   return withDeterminismGuard(() => {
     const run = new LeaseSimulationRun(plan, tracer);
     const violation = runAndCatchViolation(run);
-    const { events, injected } = run;
+    const { events, injectedFaults } = run;
     return {
       seed: plan.seed,
       events,
-      hash: run.trace.value,
-      coveragePoints: [...run.coverage].sort(),
-      injected,
-      effective: run.effective,
+      hash: run.traceHash.value,
+      coveragePoints: [...run.coveragePoints].sort(),
+      injectedFaults,
+      effectiveFaults: run.effectiveFaults,
       violation,
     };
   });
@@ -69,14 +69,14 @@ interface HeldLease {
 }
 
 class LeaseSimulationRun {
-  readonly coverage = new Set<string>();
-  readonly trace = new TraceHash();
+  readonly coveragePoints = new Set<string>();
+  readonly traceHash = new TraceHash();
   events = 0;
   readonly #plan: LeasePlan;
-  readonly #world: LeaseWorld;
-  readonly #faults: LeaseFaultInjector;
+  readonly #cluster: SimulatedLeaseCluster;
+  readonly #faultInjector: LeaseFaultInjector;
   readonly #traceWriter: LeaseTraceWriter | undefined;
-  readonly #history = new LeaseHistory();
+  readonly #leaseHistory = new LeaseHistory();
   /** Granted leases that are not known to have ended, by name. */
   readonly #heldLeases = new Map<string, Set<HeldLease>>();
   readonly #openCommands = new Map<
@@ -86,46 +86,46 @@ class LeaseSimulationRun {
 
   constructor(plan: LeasePlan, tracer: Tracer | undefined) {
     this.#plan = plan;
-    this.#world = new LeaseWorld(plan);
-    this.#world.onEffect = (node, effect) => this.#onEffect(node, effect);
-    this.#world.onStep = () => this.#checkMutualExclusion();
-    this.#world.onReply = ({ kind }) => {
-      if (COVERED_REPLY_KINDS.has(kind)) this.coverage.add(`answer: ${kind}`);
+    this.#cluster = new SimulatedLeaseCluster(plan);
+    this.#cluster.onEffect = (node, effect) => this.#onEffect(node, effect);
+    this.#cluster.onStep = () => this.#checkMutualExclusion();
+    this.#cluster.onReply = ({ kind }) => {
+      if (COVERED_REPLY_KINDS.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
     };
-    this.#faults = new LeaseFaultInjector({
+    this.#faultInjector = new LeaseFaultInjector({
       plan,
-      world: this.#world,
-      crash: (node) => this.#crashNode(node),
-      cover: (point) => void this.coverage.add(point),
+      world: this.#cluster,
+      crashNode: (node) => this.#crashNode(node),
+      recordCoverage: (point) => void this.coveragePoints.add(point),
     });
     this.#traceWriter = tracer && new LeaseTraceWriter(tracer, () => this.atMs);
-    this.#world.traceWriter = this.#traceWriter;
+    this.#cluster.traceWriter = this.#traceWriter;
   }
 
   /** The current time, relative to the start of the plan. */
   get atMs(): number {
-    return this.#world.nowMs - SERVER_SETUP_PERIOD_MS;
+    return this.#cluster.nowMs - SERVER_SETUP_PERIOD_MS;
   }
 
-  get injected(): ReadonlyMap<LeaseFault["kind"], number> {
-    return this.#faults.injected;
+  get injectedFaults(): ReadonlyMap<LeaseFault["kind"], number> {
+    return this.#faultInjector.injectedFaults;
   }
 
-  get effective(): ReadonlySet<LeaseFault["kind"]> {
-    return this.#world.effective;
+  get effectiveFaults(): ReadonlySet<LeaseFault["kind"]> {
+    return this.#cluster.effectiveFaults;
   }
 
   run(): void {
     const { faults, operations, restAtMs } = this.#plan;
-    const world = this.#world;
+    const world = this.#cluster;
     for (const node of world.nodes) this.#traceWriter?.traceNodeStart(node);
     for (const server of world.servers.keys()) this.#traceWriter?.traceServerStart(server);
     world.run(SERVER_SETUP_PERIOD_MS);
     for (const operation of operations)
       world.clock.after(operation.atMs, () => this.#startOperation(operation));
-    for (const fault of faults) world.clock.after(fault.atMs, () => this.#faults.inject(fault));
+    for (const fault of faults) world.clock.after(fault.atMs, () => this.#faultInjector.inject(fault));
     world.run(restAtMs);
-    this.#faults.endAll();
+    this.#faultInjector.endAll();
     world.run(SETTLE_PERIOD_MS);
     this.#releaseAllLeases();
     world.run(SETTLE_PERIOD_MS);
@@ -133,7 +133,7 @@ class LeaseSimulationRun {
       this.#failInvariant(EVERY_COMMAND_COMPLETES, [...this.#openCommands.keys()].join());
     this.#checkNamesAreAcquirable();
     if (!this.#plan.areClocksSound) return;
-    for (const [name, unexplained] of this.#history.linearizabilityViolations())
+    for (const [name, unexplained] of this.#leaseHistory.linearizabilityViolations())
       this.#failInvariant(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
@@ -142,7 +142,7 @@ class LeaseSimulationRun {
   }
 
   #startOperation(operation: LeaseOperation): void {
-    const node = this.#world.nodeAt(operation.node);
+    const node = this.#cluster.nodeAt(operation.node);
     if (node === undefined) return;
     this.#traceWriter?.traceLine(node.nodeIndex, "input", describeLeaseOperation(operation), [
       operation.name,
@@ -164,16 +164,16 @@ class LeaseSimulationRun {
 
   #onEffect(node: SimLeaseNode, effect: LeaseEffect): void {
     this.events += 1;
-    this.trace.addText(`${node.owner} ${effect.kind} ${this.atMs}`);
+    this.traceHash.addText(`${node.owner} ${effect.kind} ${this.atMs}`);
     if (effect.kind === "send") {
       if (effect.request.kind === "confirm" || effect.request.kind === "attach")
-        this.coverage.add(effect.request.kind);
+        this.coveragePoints.add(effect.request.kind);
       if (effect.request.kind === "recover")
-        this.coverage.add(effect.request.first ? "first use" : "a server is given a token floor");
+        this.coveragePoints.add(effect.request.first ? "first use" : "a server is given a token floor");
       return;
     }
     if (this.#traceWriter !== undefined) this.#traceEffect(this.#traceWriter, node, effect);
-    this.coverage.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
+    this.coveragePoints.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
     if (effect.kind === "lost") this.#onLeaseLost(node, effect.name, effect.claim);
     if (!("command" in effect)) return;
     const key = commandKey(node, effect.command);
@@ -189,11 +189,11 @@ class LeaseSimulationRun {
         return;
       case "refused":
         if (effect.refusal.kind === "taken")
-          this.#history.add(name, { ...span, kind: "taken", tokens: [effect.refusal.vote.token] });
+          this.#leaseHistory.add(name, { ...span, kind: "taken", tokens: [effect.refusal.vote.token] });
         return;
       case "found":
-        if (effect.holder === undefined) this.#history.add(name, { ...span, kind: "free" });
-        else this.#history.add(name, { ...span, kind: "found", token: effect.holder.token });
+        if (effect.holder === undefined) this.#leaseHistory.add(name, { ...span, kind: "free" });
+        else this.#leaseHistory.add(name, { ...span, kind: "found", token: effect.holder.token });
         return;
       case "released":
         return;
@@ -205,7 +205,7 @@ class LeaseSimulationRun {
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     beganMs: number,
   ): void {
-    const broken = this.#history.register(
+    const broken = this.#leaseHistory.register(
       name,
       { beganMs, endedMs: this.atMs, token },
       this.#plan.areClocksSound,
@@ -224,7 +224,7 @@ class LeaseSimulationRun {
     holdMs: number,
   ): void {
     const until = Math.min(holdMs, this.#plan.restAtMs + SETTLE_PERIOD_MS);
-    this.#world.clock.after(until, () => this.#releaseLease(node, name, claim, token));
+    this.#cluster.clock.after(until, () => this.#releaseLease(node, name, claim, token));
   }
 
   #releaseLease(node: SimLeaseNode, name: string, claim: number, token: number): void {
@@ -234,15 +234,15 @@ class LeaseSimulationRun {
     const beganMs = this.atMs;
     const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.token === token);
     if (isHeld && holding !== undefined) this.#heldLeases.get(name)?.delete(holding);
-    const before = this.#world.onEffect;
-    this.#world.onEffect = (from, effect) => {
+    const before = this.#cluster.onEffect;
+    this.#cluster.onEffect = (from, effect) => {
       before?.(from, effect);
       if (from !== node || effect.kind !== "released" || effect.command !== command || !isHeld) return;
       const endedMs = effect.confirmed ? this.atMs : Number.POSITIVE_INFINITY;
-      this.#history.release(name, token, beganMs, endedMs);
+      this.#leaseHistory.release(name, token, beganMs, endedMs);
     };
     node.feedInput({ kind: "release", command, name, claim });
-    if (isHeld) this.#history.release(name, token, beganMs, Number.POSITIVE_INFINITY);
+    if (isHeld) this.#leaseHistory.release(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 
   #onLeaseLost(node: SimLeaseNode, name: string, claim: number): void {
@@ -253,7 +253,7 @@ class LeaseSimulationRun {
 
   #forgetLease(holding: HeldLease): void {
     this.#heldLeases.get(holding.name)?.delete(holding);
-    this.#history.release(holding.name, holding.token, holding.lastHeldMs, Number.POSITIVE_INFINITY);
+    this.#leaseHistory.release(holding.name, holding.token, holding.lastHeldMs, Number.POSITIVE_INFINITY);
   }
 
   /** Asks every node whether it still holds its leases, as application code could, and fails if two hold the same name. */
@@ -270,7 +270,7 @@ class LeaseSimulationRun {
         }
       }
       if (holding.length < 2) continue;
-      this.coverage.add("two nodes hold one name");
+      this.coveragePoints.add("two nodes hold one name");
       if (this.#plan.areClocksSound)
         this.#failInvariant(
           AT_MOST_ONE_HOLDER,
@@ -283,7 +283,7 @@ class LeaseSimulationRun {
     const pending = [...this.#openCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
     const holdings = [...this.#heldLeases.values()].flatMap((each) => [...each]);
     if (pending.length > 0 || holdings.some((holding) => holding.node === node))
-      this.#world.effective.add("crash");
+      this.#cluster.effectiveFaults.add("crash");
     for (const key of pending) this.#openCommands.delete(key);
     node.crash();
   }
@@ -305,7 +305,7 @@ class LeaseSimulationRun {
   }
 
   #checkNamesAreAcquirable(): void {
-    const node = this.#world.nodeAt(0);
+    const node = this.#cluster.nodeAt(0);
     for (const name of new Set(this.#plan.operations.map((operation) => operation.name))) {
       if (node === undefined) return;
       const command = node.nextCommand();
@@ -327,7 +327,7 @@ class LeaseSimulationRun {
         timeoutMs: SETTLE_PERIOD_MS,
         value: Buffer.from(node.owner),
       });
-      this.#world.run(SETTLE_PERIOD_MS, () => !this.#openCommands.has(commandKey(node, command)));
+      this.#cluster.run(SETTLE_PERIOD_MS, () => !this.#openCommands.has(commandKey(node, command)));
       const holdings = [...(this.#heldLeases.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
         this.#failInvariant(FREE_NAME_IS_GRANTED, `${name} is not granted to ${node.owner}`);

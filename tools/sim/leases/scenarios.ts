@@ -25,8 +25,8 @@ const CONTESTED_NAME = "x";
 const MAX_DELIVERY_DELAY_MS = 10;
 
 interface ScenarioRoles {
-  readonly requester: number;
-  readonly other: number;
+  readonly requestingNode: number;
+  readonly competingNode: number;
   /** The lease server that the scenario targets. */
   readonly targetServer: number;
   /** The servers that form a bare majority together with `targetServer`. */
@@ -35,12 +35,16 @@ interface ScenarioRoles {
 }
 
 function pickScenarioRoles(picker: RandomPicker, { nodes, servers }: PlanDimensions): ScenarioRoles {
-  const requester = picker.between(0, nodes - 1);
+  const requestingNode = picker.between(0, nodes - 1);
   const targetServer = picker.between(0, servers - 1);
   const others = Array.from({ length: servers - 1 }, (_, index) => (targetServer + index + 1) % servers);
   const bare = majorityOf(servers) - 1;
   return {
-    ...{ requester, other: (requester + picker.between(1, nodes - 1)) % nodes, targetServer },
+    ...{
+      requestingNode,
+      competingNode: (requestingNode + picker.between(1, nodes - 1)) % nodes,
+      targetServer,
+    },
     ...{ majorityServers: others.slice(0, bare), minorityServers: others.slice(bare) },
   };
 }
@@ -58,7 +62,7 @@ function delayOneMessage(atMs: number, node: number, server: number, byMs: numbe
  * 5. Another node requests the name from that server and from the servers that have not voted.
  */
 export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
     picker,
     dimensions,
   );
@@ -68,12 +72,18 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
   const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 3_000 } as const;
   return {
     operations: [
-      { ...common, atMs, node: requester, wait: true, holdMs: 100_000 },
-      { ...common, atMs, node: other, wait: false, holdMs: picker.between(halfMs + 40, 2 * halfMs - 60) },
+      { ...common, atMs, node: requestingNode, wait: true, holdMs: 100_000 },
+      {
+        ...common,
+        atMs,
+        node: competingNode,
+        wait: false,
+        holdMs: picker.between(halfMs + 40, 2 * halfMs - 60),
+      },
       {
         ...common,
         atMs: arrivesMs + picker.between(1, 200),
-        node: other,
+        node: competingNode,
         wait: picker.withProbability(0.5),
         holdMs: 500,
       },
@@ -82,13 +92,15 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
       // Cut these links early, so that the requester has noticed and does not wait for these servers.
       ...minorityServers.map(
         (server): LeaseFault => ({
-          ...{ kind: "cut", node: requester, server },
+          ...{ kind: "cut", node: requestingNode, server },
           ...{ atMs: atMs - 1_100, forMs: 2_000 + 2 * halfMs },
         }),
       ),
-      ...majorityServers.map((server) => delayOneMessage(atMs, requester, server, picker.between(20, 60))),
-      delayOneMessage(atMs, other, targetServer, picker.between(40, 120)),
-      { kind: "late", atMs: atMs + 1, forMs: 2 * halfMs, node: requester, server: targetServer },
+      ...majorityServers.map((server) =>
+        delayOneMessage(atMs, requestingNode, server, picker.between(20, 60)),
+      ),
+      delayOneMessage(atMs, competingNode, targetServer, picker.between(40, 120)),
+      { kind: "late", atMs: atMs + 1, forMs: 2 * halfMs, node: requestingNode, server: targetServer },
     ],
   };
 };
@@ -102,7 +114,7 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
  * in half of the runs the first node's wall clock is ahead, and the next node has just restarted.
  */
 export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
     picker,
     dimensions,
   );
@@ -112,16 +124,16 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
   const backMs = lostMs + Math.ceil(guardMs + requestMs) + picker.between(20, 200);
   const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 1_000 } as const;
   const ahead: LeaseFault[] = [
-    { kind: "step", atMs: beganMs - 700, forMs: 0, node: requester, byMs: picker.between(2_000, 5_000) },
-    { kind: "crash", atMs: backMs - 1, forMs: 0, node: other },
+    { kind: "step", atMs: beganMs - 700, forMs: 0, node: requestingNode, byMs: picker.between(2_000, 5_000) },
+    { kind: "crash", atMs: backMs - 1, forMs: 0, node: competingNode },
   ];
   return {
     operations: [
-      { ...common, atMs: beganMs, node: requester, wait: false, holdMs: picker.between(50, 700) },
+      { ...common, atMs: beganMs, node: requestingNode, wait: false, holdMs: picker.between(50, 700) },
       {
         ...common,
         atMs: backMs + picker.between(50, 350),
-        node: other,
+        node: competingNode,
         wait: picker.withProbability(0.5),
         holdMs: 50,
       },
@@ -132,12 +144,12 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
       // minimum token.
       ...minorityServers.map(
         (server): LeaseFault => ({
-          ...{ kind: "cut", node: requester, server },
+          ...{ kind: "cut", node: requestingNode, server },
           ...{ atMs: beganMs - 20, forMs: backMs - beganMs + picker.between(0, 500) },
         }),
       ),
       ...majorityServers.map((server) =>
-        delayOneMessage(beganMs, requester, server, picker.between(60, 140)),
+        delayOneMessage(beganMs, requestingNode, server, picker.between(60, 140)),
       ),
       { kind: "restart", atMs: lostMs, forMs: 0, server: targetServer, data: "lost" },
       ...majorityServers.flatMap((server) =>
@@ -156,21 +168,27 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
  * 3. Another node waits for the name, and gets it as soon as the holder's lease expires on the servers.
  */
 export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requester, other } = pickScenarioRoles(picker, dimensions);
+  const { requestingNode, competingNode } = pickScenarioRoles(picker, dimensions);
   const cutMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 3_000 } as const;
   const servers = Array.from({ length: dimensions.servers }, (_, server) => server);
   return {
     operations: [
-      { ...common, atMs: cutMs - picker.between(700, 1_000), node: requester, wait: false, holdMs: 100_000 },
-      { ...common, atMs: cutMs + picker.between(-200, 500), node: other, wait: true, holdMs: 500 },
+      {
+        ...common,
+        atMs: cutMs - picker.between(700, 1_000),
+        node: requestingNode,
+        wait: false,
+        holdMs: 100_000,
+      },
+      { ...common, atMs: cutMs + picker.between(-200, 500), node: competingNode, wait: true, holdMs: 500 },
     ],
     faults: servers.flatMap((server): LeaseFault[] => [
       {
-        ...{ kind: "slow", atMs: cutMs - 600, forMs: 1_000, node: requester, server },
+        ...{ kind: "slow", atMs: cutMs - 600, forMs: 1_000, node: requestingNode, server },
         byMs: picker.between(80, 160),
       },
-      { kind: "cut", atMs: cutMs, forMs: 3_000, node: requester, server },
+      { kind: "cut", atMs: cutMs, forMs: 3_000, node: requestingNode, server },
     ]),
   };
 };
@@ -181,7 +199,7 @@ export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions
  * that have not voted.
  */
 export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
-  const { requester, other, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
     picker,
     dimensions,
   );
@@ -196,16 +214,24 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
   const voted = { atMs: atMs + MAX_DELIVERY_DELAY_MS, forMs: 0, server: targetServer };
   return {
     operations: [
-      { ...common, atMs, node: requester },
-      { ...common, atMs: atMs + picker.between(60, 500), node: other },
+      { ...common, atMs, node: requestingNode },
+      { ...common, atMs: atMs + picker.between(60, 500), node: competingNode },
     ],
     faults: [
       ...minorityServers.map(
-        (server): LeaseFault => ({ kind: "cut", node: requester, server, atMs: atMs - 1_100, forMs: 2_000 }),
+        (server): LeaseFault => ({
+          kind: "cut",
+          node: requestingNode,
+          server,
+          atMs: atMs - 1_100,
+          forMs: 2_000,
+        }),
       ),
-      ...majorityServers.map((server) => delayOneMessage(atMs, requester, server, picker.between(70, 140))),
+      ...majorityServers.map((server) =>
+        delayOneMessage(atMs, requestingNode, server, picker.between(70, 140)),
+      ),
       { kind: "serverStep", ...voted, byMs: picker.between(2 * serverStepMs, 4 * serverStepMs) },
-      { kind: "break", ...voted, node: requester },
+      { kind: "break", ...voted, node: requestingNode },
     ],
   };
 };

@@ -21,10 +21,10 @@ export interface SimLeaseServerOptions {
 export class SimLeaseServer {
   readonly index: number;
   readonly clock: SkewedClock;
-  readonly #server: MemoryLeaseServer;
+  readonly #leaseServer: MemoryLeaseServer;
   #queuedRequests: (() => void)[] | undefined;
   #savedState: ServerData | undefined;
-  #hasStepped = false;
+  #hasClockJumped = false;
   readonly #onFaultEffect: SimLeaseServerOptions["onFaultEffect"];
 
   constructor({ index, clock, settings, onFaultEffect }: SimLeaseServerOptions) {
@@ -32,15 +32,15 @@ export class SimLeaseServer {
     this.clock = new SkewedClock(clock);
     this.#onFaultEffect = onFaultEffect;
     const now = (): number => this.clock.now().wallMs;
-    this.#server = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_UPTIME_MS });
+    this.#leaseServer = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_UPTIME_MS });
   }
 
   /** Executes the request, or queues it while the server is paused. */
   receive(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
     const run = (): void => {
-      if (this.#hasStepped) this.#onFaultEffect("serverStep");
-      this.#hasStepped = false;
-      answer(this.#server.execute(request, configuration));
+      if (this.#hasClockJumped) this.#onFaultEffect("serverStep");
+      this.#hasClockJumped = false;
+      answer(this.#leaseServer.execute(request, configuration));
     };
     if (this.#queuedRequests === undefined) {
       run();
@@ -51,29 +51,29 @@ export class SimLeaseServer {
   }
 
   get isReady(): boolean {
-    return this.#server.isReady;
+    return this.#leaseServer.isReady;
   }
 
   /** Takes the snapshot that a restart with `older` data restores. */
-  save(): void {
-    this.#savedState = this.#server.snapshot();
+  saveSnapshot(): void {
+    this.#savedState = this.#leaseServer.snapshot();
   }
 
   /** Makes the server's wall clock jump by `byMs`. */
-  step(byMs: number): void {
-    this.save();
-    this.#hasStepped = byMs !== 0;
+  jumpWallClock(byMs: number): void {
+    this.saveSnapshot();
+    this.#hasClockJumped = byMs !== 0;
     this.clock.stepWall(byMs);
   }
 
   restart(data: "kept" | "older" | "lost"): void {
-    this.#server.restart(
-      data === "kept" ? this.#server.snapshot() : data === "older" ? this.#savedState : undefined,
+    this.#leaseServer.restart(
+      data === "kept" ? this.#leaseServer.snapshot() : data === "older" ? this.#savedState : undefined,
     );
   }
 
   wipe(): void {
-    this.#server.wipe();
+    this.#leaseServer.wipe();
   }
 
   /** Pauses the server. Incoming requests are queued until it resumes. */

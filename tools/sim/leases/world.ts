@@ -8,7 +8,7 @@ import type { LeaseFault } from "./plan.ts";
 import { SimLeaseServer } from "./server.ts";
 import type { LeaseTraceWriter } from "./trace-lines.ts";
 
-export interface LeaseWorldOptions {
+export interface LeaseClusterOptions {
   readonly servers?: number | undefined;
   readonly nodes?: number | undefined;
   readonly settings?: Partial<LeaseSettings> | undefined;
@@ -36,7 +36,7 @@ const RECONNECT_DELAY_MS = 20;
 const SERVER_CONFIGURATION_ID = "simulated";
 
 /** Simulates lease servers, nodes and the network between them in virtual time. The caller injects all faults. */
-export class LeaseWorld {
+export class SimulatedLeaseCluster {
   readonly clock = new VirtualClock();
   readonly settings: LeaseSettings;
   readonly servers: readonly SimLeaseServer[];
@@ -50,17 +50,17 @@ export class LeaseWorld {
   requestFilter: (node: SimLeaseNode, server: number, effect: LeaseEffect & { kind: "send" }) => boolean =
     () => true;
   /** The fault kinds that have actually affected a node or a server. */
-  readonly effective = new Set<LeaseFault["kind"]>();
+  readonly effectiveFaults = new Set<LeaseFault["kind"]>();
   traceWriter: LeaseTraceWriter | undefined;
   readonly #delayMs: readonly [number, number];
   readonly #random: Random;
-  readonly #links = new Map<SimLeaseNode, ServerLink[]>();
+  readonly #serverLinksByNode = new Map<SimLeaseNode, ServerLink[]>();
   /** Pairs of nodes whose messages to each other are dropped. */
   readonly #blockedPairs = new Set<string>();
 
-  readonly #onFaultEffect = (kind: LeaseFault["kind"]): void => void this.effective.add(kind);
+  readonly #onFaultEffect = (kind: LeaseFault["kind"]): void => void this.effectiveFaults.add(kind);
 
-  constructor(options: LeaseWorldOptions = {}) {
+  constructor(options: LeaseClusterOptions = {}) {
     this.settings = { ...DEFAULT_LEASE_SETTINGS, ...options.settings };
     this.#delayMs = options.delayMs ?? [0.2, 2];
     this.#random = new SeededRandom(options.seed ?? "leases");
@@ -106,7 +106,7 @@ export class LeaseWorld {
       onStepped: (stepped) => this.onStep?.(stepped),
     });
     this.nodes.push(node);
-    this.#links.set(
+    this.#serverLinksByNode.set(
       node,
       this.servers.map(() => ({
         ...{ isUp: false, isCut: false, isDroppingReplies: false, heldRequests: undefined, extraDelayMs: 0 },
@@ -131,7 +131,7 @@ export class LeaseWorld {
   }
 
   linkBetween(node: SimLeaseNode, server: number): ServerLink {
-    const link = this.#links.get(node)?.[server];
+    const link = this.#serverLinksByNode.get(node)?.[server];
     if (link === undefined) throw new Error(`there is no server ${server}`);
     return link;
   }

@@ -7,15 +7,15 @@ import type { SimulatedCluster } from "./world.ts";
 
 /** Injects faults into the simulation, and records how long each one lasts. */
 export class FaultInjector {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   inject(fault: Fault): void {
-    this.#world.injectedFaults.set(fault.kind, (this.#world.injectedFaults.get(fault.kind) ?? 0) + 1);
-    const { network } = this.#world;
+    this.#cluster.injectedFaults.set(fault.kind, (this.#cluster.injectedFaults.get(fault.kind) ?? 0) + 1);
+    const { network } = this.#cluster;
     switch (fault.kind) {
       case "cut":
         this.#applyForDuration(fault, undefined, fault.forMs, (by) =>
@@ -54,33 +54,33 @@ export class FaultInjector {
       { kind: "cut" | "deaf" | "clog" | "busRestart" | "successor" | "repeat" | "narrow" | "stall" | "break" }
     >,
   ): void {
-    const node = this.#world.nodeAt(fault.node);
+    const node = this.#cluster.nodeAt(fault.node);
     if (fault.kind === "restart") {
-      this.#recordDisturbance(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
-      this.#world.startNode(fault.node);
-      this.#world.effectiveFaults.add("restart");
+      this.#recordFaultPeriod(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
+      this.#cluster.startNode(fault.node);
+      this.#cluster.effectiveFaults.add("restart");
       return;
     }
     if (node === undefined) return;
     if ((fault.kind === "crash" || fault.kind === "depart") && node.hasLiveState)
-      this.#world.effectiveFaults.add(fault.kind);
+      this.#cluster.effectiveFaults.add(fault.kind);
     switch (fault.kind) {
       case "disconnect":
       case "slowConsumer": {
-        this.#recordDisturbance(fault.kind, [fault.node], fault.forMs);
+        this.#recordFaultPeriod(fault.kind, [fault.node], fault.forMs);
         node.dropConnection(fault.kind);
         const noticeMs = fault.kind === "disconnect" ? Math.min(fault.noticeMs, fault.forMs) : 0;
-        this.#world.clock.after(noticeMs, () => node.noticeDisconnect());
-        this.#world.clock.after(fault.forMs, () => node.reconnect());
+        this.#cluster.clock.after(noticeMs, () => node.noticeDisconnect());
+        this.#cluster.clock.after(fault.forMs, () => node.reconnect());
         return;
       }
       case "pause":
-        this.#recordDisturbance(fault.kind, [fault.node], fault.forMs);
+        this.#recordFaultPeriod(fault.kind, [fault.node], fault.forMs);
         node.pause();
-        this.#world.clock.after(fault.forMs, () => node.resume());
+        this.#cluster.clock.after(fault.forMs, () => node.resume());
         return;
       case "crash":
-        this.#recordDisturbance(fault.kind, [fault.node], 0);
+        this.#recordFaultPeriod(fault.kind, [fault.node], 0);
         node.kill();
         return;
       case "depart":
@@ -89,7 +89,7 @@ export class FaultInjector {
       case "drift":
         node.clock.setRate(fault.rate);
         node.rescheduleTick();
-        this.#world.clock.after(fault.forMs, () => {
+        this.#cluster.clock.after(fault.forMs, () => {
           node.clock.setRate(1);
           node.rescheduleTick();
         });
@@ -97,7 +97,7 @@ export class FaultInjector {
       case "step":
         node.clock.stepWall(fault.byMs);
         // The jump changes the timestamps of the node's later messages.
-        if (node.isReady && fault.byMs !== 0) this.#world.effectiveFaults.add("step");
+        if (node.isReady && fault.byMs !== 0) this.#cluster.effectiveFaults.add("step");
         return;
     }
   }
@@ -107,16 +107,16 @@ export class FaultInjector {
    * failure timeout.
    */
   #startSuccessor({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
-    const world: SimulatedCluster = this.#world;
+    const world: SimulatedCluster = this.#cluster;
     const former = world.nodeAt(of);
     if (former === undefined) return;
     const silentFromMs = world.nowMs - DEFAULT_TIMES.deadAfterMs;
-    const isSilent = world.disturbances.some(
+    const isSilent = world.faultPeriods.some(
       ({ fromMs, kind: by, nodeIndexes }) =>
         by === "pause" && fromMs <= silentFromMs && nodeIndexes?.includes(of),
     );
     if (former.isConnected && !(former.isPaused && isSilent)) return;
-    this.#recordDisturbance(kind, [node, of], 0);
+    this.#recordFaultPeriod(kind, [node, of], 0);
     world.startNode(node, nameOfNode(former.id));
     world.effectiveFaults.add(kind);
   }
@@ -124,32 +124,32 @@ export class FaultInjector {
   /** Shuts a node down gracefully. Like `stop()`, it first hands over its arbiter role, with the same time limit. */
   #removeNode(node: SimNode): void {
     if (!node.isReady || node.isPaused) {
-      this.#recordDisturbance("crash", [node.nodeIndex], 0);
+      this.#recordFaultPeriod("crash", [node.nodeIndex], 0);
       node.kill();
       return;
     }
     node.isLeaving = true;
     const retiring = node.submitRequest((request) => ({ kind: "retire", request }));
-    const begunMs = this.#world.nowMs;
+    const begunMs = this.#cluster.nowMs;
     const poll = (): void => {
       if (!node.isAlive) return;
-      if (retiring.answer === undefined && this.#world.nowMs - begunMs < 1_000) {
-        this.#world.clock.after(10, poll);
+      if (retiring.answer === undefined && this.#cluster.nowMs - begunMs < 1_000) {
+        this.#cluster.clock.after(10, poll);
         return;
       }
-      if (retiring.answer === undefined) this.#recordDisturbance("depart", [node.nodeIndex], 0);
+      if (retiring.answer === undefined) this.#recordFaultPeriod("depart", [node.nodeIndex], 0);
       node.leaveCluster();
     };
     poll();
   }
 
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
-    this.#recordDisturbance(fault.kind, undefined, fault.forMs + fault.spreadMs);
-    const jitter = this.#world.random.fork(`bus restart:${fault.atMs}`);
-    for (const node of this.#world.presentNodes) {
+    this.#recordFaultPeriod(fault.kind, undefined, fault.forMs + fault.spreadMs);
+    const jitter = this.#cluster.random.fork(`bus restart:${fault.atMs}`);
+    for (const node of this.#cluster.presentNodes) {
       node.dropConnection(fault.kind);
-      this.#world.clock.after(fraction(jitter) * 50, () => node.noticeDisconnect());
-      this.#world.clock.after(fault.forMs + fraction(jitter) * fault.spreadMs, () => node.reconnect());
+      this.#cluster.clock.after(fraction(jitter) * 50, () => node.noticeDisconnect());
+      this.#cluster.clock.after(fault.forMs + fraction(jitter) * fault.spreadMs, () => node.reconnect());
     }
   }
 
@@ -159,26 +159,26 @@ export class FaultInjector {
     forMs: number,
     set: (by: 1 | -1) => void,
   ): void {
-    this.#recordDisturbance(fault.kind, nodeIndexes, forMs);
+    this.#recordFaultPeriod(fault.kind, nodeIndexes, forMs);
     set(1);
-    this.#world.clock.after(forMs, () => {
+    this.#cluster.clock.after(forMs, () => {
       set(-1);
-      this.#world.traceEvent(-1, "fault", `${fault.kind} is over`);
+      this.#cluster.traceEvent(-1, "fault", `${fault.kind} is over`);
     });
   }
 
-  #recordDisturbance(kind: Fault["kind"], nodeIndexes: readonly number[] | undefined, forMs: number): void {
-    this.#world.disturbances.push({
+  #recordFaultPeriod(kind: Fault["kind"], nodeIndexes: readonly number[] | undefined, forMs: number): void {
+    this.#cluster.faultPeriods.push({
       kind,
       nodeIndexes,
-      fromMs: this.#world.nowMs,
-      untilMs: this.#world.nowMs + forMs,
+      fromMs: this.#cluster.nowMs,
+      untilMs: this.#cluster.nowMs + forMs,
     });
   }
 
   /** Ends the faults that are still active. Generated plans end them in time, but handwritten plans may not. */
   endAll(): void {
-    for (const node of this.#world.presentNodes) {
+    for (const node of this.#cluster.presentNodes) {
       if (node.isPaused) node.resume();
       node.reconnect();
     }

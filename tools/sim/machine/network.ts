@@ -35,11 +35,11 @@ export class Network {
   readonly #clock: VirtualClock;
   readonly #random: Random;
   readonly #delayMs: readonly [number, number];
-  readonly #links: DirectedLink[][] = [];
+  readonly #directedLinks: DirectedLink[][] = [];
   /** How many active partitions separate each pair of nodes. */
   readonly #partitionCounts: number[][] = [];
   readonly #effectiveFaults: Set<Fault["kind"]>;
-  #blackHoles = 0;
+  #blackHolePartitionCount = 0;
 
   /** @param effectiveFaults collects the kinds of fault that lost or delayed a frame */
   constructor(
@@ -59,7 +59,7 @@ export class Network {
   }
 
   partitionNodes(sides: readonly (readonly number[])[], by: 1 | -1, blackHole: boolean): void {
-    if (blackHole) this.#blackHoles += by;
+    if (blackHole) this.#blackHolePartitionCount += by;
     for (const [index, side] of sides.entries()) {
       for (const [otherIndex, other] of sides.entries()) {
         if (index === otherIndex) continue;
@@ -111,7 +111,12 @@ export class Network {
   }
 
   /** Probes whether `to` is subscribed. A "no responders" reply arrives only after the last frames that `to` sent. */
-  probe(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number, absent: () => void): void {
+  probeNodeLiveness(
+    from: NetworkEndpoint,
+    to: NetworkEndpoint | undefined,
+    nodeIndex: number,
+    absent: () => void,
+  ): void {
     if (!this.seesSubscriber(from, to, nodeIndex))
       this.reply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
   }
@@ -120,7 +125,7 @@ export class Network {
   seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number): boolean {
     return this.#canReach(from.nodeIndex, nodeIndex)
       ? to?.isAlive === true && to.isConnected
-      : this.#blackHoles > 0;
+      : this.#blackHolePartitionCount > 0;
   }
 
   /** Delivers a reply of the node's own server. */
@@ -154,7 +159,7 @@ export class Network {
 
   /** @param from the sender's index, or -1 for the bus itself */
   #linkBetween(from: number, to: number): DirectedLink {
-    const row = this.#links[from + 1] ?? [];
+    const row = this.#directedLinks[from + 1] ?? [];
     const link = row[to] ?? {
       random: this.#random.fork(`${from}→${to}`),
       lastDeliveryAtMs: 0,
@@ -163,7 +168,7 @@ export class Network {
       lossRandom: this.#random.fork(`losses:${from}→${to}`),
     };
     row[to] = link;
-    this.#links[from + 1] = row;
+    this.#directedLinks[from + 1] = row;
     return link;
   }
 }

@@ -42,7 +42,7 @@ export interface SimNodeEnvironment {
   afterEffects(node: SimNode, input: NodeInput): void;
   onNodeReady(node: SimNode): void;
   onNodeEnded(node: SimNode): void;
-  probe(from: SimNode, to: NodeId): void;
+  probeNodeLiveness(from: SimNode, to: NodeId): void;
   probeSubscribers(from: SimNode): void;
   runResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
   transmitMessages(
@@ -76,10 +76,10 @@ export class SimNode implements NetworkEndpoint {
   readonly startedAtMs: number;
   /** The bus server that this node is connected to. */
   readonly serverId: string;
-  readonly #world: SimNodeEnvironment;
+  readonly #environment: SimNodeEnvironment;
   readonly #random: Random;
   readonly #turnDurationMs: readonly [number, number];
-  #believesConnected = true;
+  #assumesConnected = true;
   #connectionEpoch = 1;
   #lastProcessSerial = 0;
   #lastRequestId = 0;
@@ -90,7 +90,7 @@ export class SimNode implements NetworkEndpoint {
   #isStepping = false;
   #isInTurn = false;
   #hasWrittenInTurn = false;
-  #outbox: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
+  #outgoingMessages: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
   #cachedCounters:
     | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
     | undefined;
@@ -106,7 +106,7 @@ export class SimNode implements NetworkEndpoint {
     readonly nodeIndex: number,
     failureDetection: FailureDetection,
   ) {
-    this.#world = world;
+    this.#environment = world;
     this.#turnDurationMs = world.plan.turnMs;
     this.#random = world.random.fork(`turns:${id}`);
     this.clock = new SkewedClock(world.clock);
@@ -126,7 +126,7 @@ export class SimNode implements NetworkEndpoint {
 
   /** The state machine's counters. They are expensive to compute, so they are cached until the next step. */
   get counters(): Readonly<Record<string, number>> {
-    const { eventCount } = this.#world;
+    const { eventCount } = this.#environment;
     if (this.#cachedCounters?.atEvent !== eventCount)
       this.#cachedCounters = { atEvent: eventCount, counters: this.stateMachine.counters() };
     return this.#cachedCounters.counters;
@@ -152,9 +152,9 @@ export class SimNode implements NetworkEndpoint {
 
   #stepStateMachine(input: NodeInput): void {
     const effects = this.stateMachine.step(input, this.clock.now());
-    this.#world.afterStep(this, input, effects);
+    this.#environment.afterStep(this, input, effects);
     for (const effect of effects) this.#applyEffect(effect);
-    this.#world.afterEffects(this, input);
+    this.#environment.afterEffects(this, input);
   }
 
   spawn(): Pid {
@@ -185,7 +185,7 @@ export class SimNode implements NetworkEndpoint {
       node: this,
       request: this.#lastRequestId,
       command,
-      askedAtMs: this.#world.nowMs,
+      askedAtMs: this.#environment.nowMs,
       answer: undefined,
       doneAtMs: Number.POSITIVE_INFINITY,
     };
@@ -193,8 +193,9 @@ export class SimNode implements NetworkEndpoint {
     this.feedInput(command);
     // Only requests about names get the short timeout. Cutting a shutdown short could grant a name twice.
     const hasShortTimeout = this.#lastRequestId % 3 === 0 && "name" in command;
-    const withinMs = (hasShortTimeout ? this.#world.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
-    if (tracked.answer === undefined) this.#world.clock.after(withinMs, () => this.#cancelRequest(tracked));
+    const withinMs = (hasShortTimeout ? this.#environment.plan.patienceMs : undefined) ?? REQUEST_TIMEOUT_MS;
+    if (tracked.answer === undefined)
+      this.#environment.clock.after(withinMs, () => this.#cancelRequest(tracked));
     return tracked;
   }
 
@@ -212,7 +213,7 @@ export class SimNode implements NetworkEndpoint {
   resume(): void {
     const pausedInputs = this.#pausedInputs;
     this.#pausedInputs = undefined;
-    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#world.effectiveFaults.add("pause");
+    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#environment.effectiveFaults.add("pause");
     for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.feedInput(input);
     this.feedInput({ kind: "tick" });
     for (const run of this.#overdueTimers.splice(0)) run();
@@ -227,8 +228,8 @@ export class SimNode implements NetworkEndpoint {
   }
 
   noticeDisconnect(): void {
-    if (this.isConnected || !this.#believesConnected || !this.isAlive) return;
-    this.#believesConnected = false;
+    if (this.isConnected || !this.#assumesConnected || !this.isAlive) return;
+    this.#assumesConnected = false;
     this.feedInput({ kind: "busDisconnected" });
   }
 
@@ -236,7 +237,7 @@ export class SimNode implements NetworkEndpoint {
     if (this.isConnected || !this.isAlive) return;
     this.noticeDisconnect();
     this.isConnected = true;
-    this.#believesConnected = true;
+    this.#assumesConnected = true;
     this.#connectionEpoch += 1;
     this.feedInput({ kind: "busConnected", epoch: this.#connectionEpoch, serverId: this.serverId });
   }
@@ -263,9 +264,9 @@ export class SimNode implements NetworkEndpoint {
   kill(): void {
     if (!this.isAlive) return;
     this.isAlive = false;
-    this.endedAtMs = this.#world.nowMs;
+    this.endedAtMs = this.#environment.nowMs;
     this.#cancelTick?.();
-    this.#world.onNodeEnded(this);
+    this.#environment.onNodeEnded(this);
   }
 
   receive(
@@ -296,17 +297,18 @@ export class SimNode implements NetworkEndpoint {
     switch (effect.kind) {
       case "send":
         // A node ignores its own frames, so a message to itself would be lost.
-        if (effect.to === this.id) this.#world.failInvariant("no node sends to itself", effect.message.kind);
+        if (effect.to === this.id)
+          this.#environment.failInvariant("no node sends to itself", effect.message.kind);
         this.#appendToOutbox(effect.to, undefined, effect.message);
         return;
       case "broadcast":
         this.#appendToOutbox(undefined, effect.scope, effect.message);
         return;
       case "probe":
-        if (this.#believesConnected) this.#world.probe(this, effect.node);
+        if (this.#assumesConnected) this.#environment.probeNodeLiveness(this, effect.node);
         return;
       case "probeSubscribers":
-        if (this.#believesConnected) this.#world.probeSubscribers(this);
+        if (this.#assumesConnected) this.#environment.probeSubscribers(this);
         return;
       case "subscribe":
         this.isSubscribed = true;
@@ -318,7 +320,7 @@ export class SimNode implements NetworkEndpoint {
         const tracked = this.requests.get(effect.request);
         if (tracked !== undefined && tracked.answer === undefined) {
           tracked.answer = effect.answer;
-          if (effect.answer.kind !== "error") tracked.doneAtMs = this.#world.nowMs;
+          if (effect.answer.kind !== "error") tracked.doneAtMs = this.#environment.nowMs;
         }
         return;
       }
@@ -329,14 +331,14 @@ export class SimNode implements NetworkEndpoint {
         this.#replaceProcess(effect.pid);
         return;
       case "resolve":
-        this.#world.runResolver(this, effect);
+        this.#environment.runResolver(this, effect);
         return;
       case "ready":
         this.isReady = true;
-        this.#world.onNodeReady(this);
+        this.#environment.onNodeReady(this);
         return;
       case "fatal":
-        this.#world.clock.after(0, () => this.leaveCluster());
+        this.#environment.clock.after(0, () => this.leaveCluster());
         return;
       case "notify":
       case "nameEvent":
@@ -366,19 +368,19 @@ export class SimNode implements NetworkEndpoint {
    */
   #appendToOutbox(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
     // As in production, drop messages while the node knows that it is disconnected. Log replication repairs the gap.
-    if (!this.#believesConnected) return;
-    const last = this.#outbox.at(-1);
+    if (!this.#assumesConnected) return;
+    const last = this.#outgoingMessages.at(-1);
     if (last !== undefined && last.to === to && last.scope === scope) last.messages.push(message);
-    else this.#outbox.push({ to, scope, messages: [message] });
+    else this.#outgoingMessages.push({ to, scope, messages: [message] });
   }
 
   #beginTurn(): void {
-    if (this.#isInTurn || (this.#outbox.length === 0 && !this.#hasWrittenInTurn)) return;
+    if (this.#isInTurn || (this.#outgoingMessages.length === 0 && !this.#hasWrittenInTurn)) return;
     this.#isInTurn = true;
     const [min, max] = this.#turnDurationMs;
     if (max === 0) this.#endTurn();
     else
-      this.#world.clock.after(min + fraction(this.#random) * (max - min), () => {
+      this.#environment.clock.after(min + fraction(this.#random) * (max - min), () => {
         if (this.isAlive && !this.isPaused) this.#endTurn();
         else this.#isInTurn = false;
       });
@@ -388,13 +390,13 @@ export class SimNode implements NetworkEndpoint {
     if (this.#hasWrittenInTurn) this.feedInput({ kind: "flush" });
     this.#hasWrittenInTurn = false;
     this.#isInTurn = false;
-    const frames = this.#outbox;
+    const frames = this.#outgoingMessages;
     if (frames.length === 0) return;
-    this.#outbox = [];
-    const { frameMessages = Number.POSITIVE_INFINITY } = this.#world.plan;
+    this.#outgoingMessages = [];
+    const { frameMessages = Number.POSITIVE_INFINITY } = this.#environment.plan;
     for (const { to, scope, messages } of frames) {
       for (let first = 0; first < messages.length; first += frameMessages)
-        this.#world.transmitMessages(this, to, scope, messages.slice(first, first + frameMessages));
+        this.#environment.transmitMessages(this, to, scope, messages.slice(first, first + frameMessages));
     }
   }
 
@@ -404,10 +406,10 @@ export class SimNode implements NetworkEndpoint {
     if (dueMs === undefined || (this.#tickAtMs !== undefined && this.#tickAtMs <= dueMs)) return;
     this.#cancelTick?.();
     this.#tickAtMs = dueMs;
-    this.#cancelTick = this.#world.clock.after(this.clock.globalDelayUntil(dueMs), this.#tick);
+    this.#cancelTick = this.#environment.clock.after(this.clock.globalDelayUntil(dueMs), this.#onTickTimer);
   }
 
-  readonly #tick = (): void => {
+  readonly #onTickTimer = (): void => {
     this.#tickAtMs = undefined;
     const dueMs = this.stateMachine.deadlineMs;
     if (!this.isAlive || dueMs === undefined) return;
@@ -415,7 +417,7 @@ export class SimNode implements NetworkEndpoint {
       this.#scheduleTick();
       return;
     }
-    if (this.clock.isDrifting) this.#world.effectiveFaults.add("drift");
+    if (this.clock.isDrifting) this.#environment.effectiveFaults.add("drift");
     this.feedInput({ kind: "tick" });
   };
 }

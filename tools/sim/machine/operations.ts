@@ -16,14 +16,14 @@ const METADATA_SIZE_LIMIT = { name: "metadataBytes", bytes: 8_192 };
 
 /** Executes the operations of a plan. Operations on a node that is not running are skipped. */
 export class OperationRunner {
-  readonly #world: SimulatedCluster;
+  readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
-    this.#world = world;
+    this.#cluster = world;
   }
 
   execute(operation: Operation): void {
-    const node = this.#world.nodeAt(operation.node);
+    const node = this.#cluster.nodeAt(operation.node);
     // A paused node cannot make requests.
     if (node === undefined || !node.isReady || node.isPaused) return;
     switch (operation.kind) {
@@ -97,7 +97,7 @@ export class OperationRunner {
     node: SimNode,
     { kind, name, owner, process }: Extract<Operation, { kind: "register" | "takeover" | "transfer" }>,
   ): void {
-    const pid = this.#world.nodeAt(owner)?.pids[process];
+    const pid = this.#cluster.nodeAt(owner)?.pids[process];
     // In production, a draining node accepts no new work for its own processes.
     if (pid === undefined || (node.isLeaving && owner === node.nodeIndex)) return;
     if (kind === "transfer") {
@@ -106,7 +106,7 @@ export class OperationRunner {
     }
     const takeover = kind === "takeover";
     // Each registration gets unique metadata, so that mixed-up or invented metadata is detected.
-    const meta = Value.encode(`given ${this.#world.requests.length}`, METADATA_SIZE_LIMIT, "meta");
+    const meta = Value.encode(`given ${this.#cluster.requests.length}`, METADATA_SIZE_LIMIT, "meta");
     this.#submitRequest(node, (request) => ({
       kind: "register",
       request,
@@ -121,7 +121,7 @@ export class OperationRunner {
   }
 
   #unregister(node: SimNode, { name, of }: Extract<Operation, { kind: "unregister" }>): void {
-    const pid = of === undefined ? undefined : this.#world.nodeAt(of.owner)?.pids[of.process];
+    const pid = of === undefined ? undefined : this.#cluster.nodeAt(of.owner)?.pids[of.process];
     if (of !== undefined && pid === undefined) return;
     this.#submitRequest(node, (request) => ({
       kind: "unregister",
@@ -133,7 +133,7 @@ export class OperationRunner {
   }
 
   #submitRequest(node: SimNode, make: (request: number) => Extract<NodeInput, { request: number }>): void {
-    this.#world.requests.push(node.submitRequest(make));
+    this.#cluster.requests.push(node.submitRequest(make));
   }
 
   #joinOrLeave(node: SimNode, operation: Extract<Operation, { kind: "join" | "leave" }>): void {
@@ -170,18 +170,18 @@ export class OperationRunner {
     const { forMs = 0 } = operation;
     let make: (monitor: number) => NodeInput;
     if (operation.kind === "monitorNode") {
-      const watched = this.#world.nodeAt(operation.watched)?.id;
+      const watched = this.#cluster.nodeAt(operation.watched)?.id;
       if (watched === undefined) return;
       make = (monitor) => ({ kind: "monitorNode", monitor, node: watched });
     } else {
-      const owner = this.#world.nodeAt(operation.owner);
+      const owner = this.#cluster.nodeAt(operation.owner);
       const former = operation.former === true ? owner?.formerPids[operation.process] : undefined;
       const pid = former ?? owner?.pids[operation.process];
       if (pid === undefined) return;
       make = (monitor) => ({ kind: "monitor", monitor, pid });
     }
     const monitor = node.monitor(make);
-    if (forMs > 0) this.#world.clock.after(forMs, () => node.feedInput({ kind: "demonitor", monitor }));
+    if (forMs > 0) this.#cluster.clock.after(forMs, () => node.feedInput({ kind: "demonitor", monitor }));
   }
 }
 

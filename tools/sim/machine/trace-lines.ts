@@ -4,7 +4,7 @@ import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Fault } from "../plan.ts";
 import type { SimNode } from "./node.ts";
 
-interface TracedWorld {
+interface TracedCluster {
   readonly nowMs: number;
   nodeOf(id: NodeId): SimNode | undefined;
 }
@@ -30,7 +30,7 @@ export type Tracer = (line: TraceLine) => void;
 
 /** Emits trace lines for the input of a step and for each of its effects. */
 export function traceStep(
-  world: TracedWorld,
+  world: TracedCluster,
   tracer: Tracer,
   node: SimNode,
   input: NodeInput,

@@ -51,7 +51,7 @@ export interface FaultPeriod {
   readonly nodeIndexes: readonly number[] | undefined;
 }
 
-export interface WorldHooks {
+export interface SimulatedClusterOptions {
   readonly invariants: readonly ((world: SimulatedCluster) => Invariant)[];
   /** A clash resolver that overrides the one in the plan. */
   readonly resolver?: ((clash: Clash) => ResolverOutcome) | undefined;
@@ -77,7 +77,7 @@ export class SimulatedCluster {
   /** Every node incarnation that was started, including dead ones. */
   readonly allNodes: SimNode[] = [];
   readonly resolverCalls: ResolverCall[] = [];
-  readonly disturbances: FaultPeriod[] = [];
+  readonly faultPeriods: FaultPeriod[] = [];
   /** Every request, in order. */
   readonly requests: TrackedRequest[] = [];
   /** How often each kind of fault was injected. */
@@ -93,19 +93,19 @@ export class SimulatedCluster {
   readonly #visibleStepHooks: readonly InvariantHook<"afterVisibleStep">[];
   readonly #effectHooks: readonly InvariantHook<"afterEffects">[];
   readonly #sendHooks: readonly InvariantHook<"afterSend">[];
-  readonly #hooks: WorldHooks;
-  readonly #tracer: WorldHooks["tracer"];
+  readonly #clusterOptions: SimulatedClusterOptions;
+  readonly #tracer: SimulatedClusterOptions["tracer"];
   readonly #userRandom: Random;
-  #incarnations = 0;
+  #nodeStartCount = 0;
 
   constructor(
     readonly plan: Plan,
-    hooks: WorldHooks,
+    hooks: SimulatedClusterOptions,
   ) {
     this.random = new SeededRandom(plan.seed);
     this.network = new Network(this.clock, this.random.fork("network"), plan.delayMs, this.effectiveFaults);
     this.#userRandom = this.random.fork("user code");
-    this.#hooks = hooks;
+    this.#clusterOptions = hooks;
     this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
     this.#stepHooks = collectInvariantHooks(this.#invariants, "afterStep");
@@ -152,7 +152,7 @@ export class SimulatedCluster {
   /** Called after a state machine step, before its effects are applied. */
   afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     this.eventCount += 1;
-    if (this.eventCount > (this.#hooks.maxEvents ?? LIVELOCK_EVENT_LIMIT))
+    if (this.eventCount > (this.#clusterOptions.maxEvents ?? LIVELOCK_EVENT_LIMIT))
       this.failInvariant("no livelock", `${this.eventCount} events`);
     const { trace } = this;
     trace.add(Math.round(this.nowMs * 1_000));
@@ -186,16 +186,16 @@ export class SimulatedCluster {
     for (const hook of this.#sendHooks) hook(from, stamp);
     if (to !== undefined) {
       const receiver = this.#nodesById.get(to);
-      if (receiver !== undefined) this.#send(from, receiver, stamp, messages);
+      if (receiver !== undefined) this.#sendToNode(from, receiver, stamp, messages);
       return;
     }
     for (const other of this.#presentNodes.values()) {
       if (other !== from && (scope !== undefined || other.isSubscribed))
-        this.#send(from, other, stamp, messages);
+        this.#sendToNode(from, other, stamp, messages);
     }
   }
 
-  #send(from: SimNode, to: SimNode, stamp: Stamp, messages: readonly ClusterMessage[]): void {
+  #sendToNode(from: SimNode, to: SimNode, stamp: Stamp, messages: readonly ClusterMessage[]): void {
     const tracer = this.#tracer;
     const lost =
       tracer &&
@@ -213,10 +213,12 @@ export class SimulatedCluster {
     this.network.send(from, to, () => to.receive(from, stamp, messages), lost);
   }
 
-  probe(from: SimNode, to: NodeId): void {
+  probeNodeLiveness(from: SimNode, to: NodeId): void {
     const node = this.#nodesById.get(to);
     if (node === undefined) return;
-    this.network.probe(from, node, node.nodeIndex, () => from.feedInput({ kind: "noResponders", node: to }));
+    this.network.probeNodeLiveness(from, node, node.nodeIndex, () =>
+      from.feedInput({ kind: "noResponders", node: to }),
+    );
   }
 
   probeSubscribers(from: SimNode): void {
@@ -250,7 +252,7 @@ export class SimulatedCluster {
     const { resolver, resolverMs } = this.plan;
     const roll = fraction(this.#userRandom);
     const decided =
-      this.#hooks.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
+      this.#clusterOptions.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
     this.recordCoverage(`a resolver runs: ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
     this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
@@ -268,7 +270,7 @@ export class SimulatedCluster {
 
   /** True if a fault affected any of these nodes during this time span. */
   wasDisturbed(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
-    return this.disturbances.some(
+    return this.faultPeriods.some(
       (each) =>
         each.fromMs <= untilMs &&
         each.untilMs >= fromMs &&
@@ -282,15 +284,15 @@ export class SimulatedCluster {
   startNode(nodeIndex: number, name = `n${nodeIndex}`): SimNode {
     const former = this.#presentNodes.get(nodeIndex);
     former?.kill();
-    this.#incarnations += 1;
-    const roll = this.random.fork(`incarnation:${nodeIndex}:${this.#incarnations}`);
-    const wallMs = this.clock.now().wallMs + this.#incarnations;
+    this.#nodeStartCount += 1;
+    const roll = this.random.fork(`incarnation:${nodeIndex}:${this.#nodeStartCount}`);
+    const wallMs = this.clock.now().wallMs + this.#nodeStartCount;
     const id = makeNodeId(name, makeIncarnation(wallMs, [roll.u32(), roll.u32()]));
     const times: FailureDetection = {
       ...DEFAULT_TIMES,
       arbiterTimeoutMs: ARBITER_TIMEOUT_MS,
       probeEveryMs: this.plan.probeEveryMs,
-      ...this.#hooks.timingOverrides,
+      ...this.#clusterOptions.timingOverrides,
     };
     const node = new SimNode(this, id, nodeIndex, times);
     this.#presentNodes.set(nodeIndex, node);

@@ -42,8 +42,8 @@ export async function runObjectSimulation<W extends ObjectSimulation>(
     events: nodes.events,
     hash: trace.value,
     coveragePoints: [...coverage].sort(),
-    injected: injectedFaults,
-    effective: new Set(injectedFaults.keys()),
+    injectedFaults,
+    effectiveFaults: new Set(injectedFaults.keys()),
     violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
   };
 }

@@ -231,3 +231,18 @@ test("an object call that is aborted while it runs has an unknown outcome, whate
   expect(await shells.until(call.catch((thrown) => thrown))).toBe(reason);
   expect(reason).toHaveProperty("outcome", "unknown");
 });
+
+test("an object call that is aborted with another call's error does not keep that call's outcome", async () => {
+  const shells = new Shells("aborted");
+  const node = await shells.start("a");
+  const controller = new AbortController();
+  const add = async () => controller.abort(reason);
+  const Aborting = defineObject("aborting", { state: () => 0, calls: { add } });
+  const unhosted = node.object(Aborting, "ann", { timeoutMs: 100 }).add();
+  const reason: unknown = await shells.until(unhosted.catch((thrown) => thrown));
+  expect(reason).toHaveProperty("outcome", "none");
+  (await shells.start("b")).host(Aborting);
+  const call = node.object(Aborting, "ann", { signal: controller.signal }).add();
+  expect(await shells.until(call.catch((thrown) => thrown))).toBe(reason);
+  expect(reason).toHaveProperty("outcome", "unknown");
+});

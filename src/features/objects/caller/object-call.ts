@@ -9,12 +9,12 @@ import {
   NoSuchProcessError,
   ObjectMovedError,
   type Outcome,
-  RollcallError,
   TimeoutError,
 } from "../../../kernel/errors.ts";
 import type { Pid } from "../../../kernel/ids.ts";
 import { quote } from "../../../kernel/quote.ts";
 import { Value } from "../../../kernel/value.ts";
+import { setOutcome } from "../../../runtime/not-started.ts";
 import { currentOnStopContext } from "../../../runtime/on-stop-context.ts";
 import { isUnsentAnswer } from "../../../runtime/reply.ts";
 import type { Cluster } from "../cluster.ts";
@@ -255,7 +255,7 @@ export class ObjectCall implements RoutedCall {
     // A host that refuses the call does not know about earlier attempts, which may have run.
     const isUnknown = this.#settings.ageMs !== undefined || (outcome === "none" && this.#wasRepeated);
     const value = isUnknown ? "unknown" : outcome;
-    if (error instanceof RollcallError) Reflect.defineProperty(error, "outcome", { value, enumerable: true });
+    setOutcome(error, value);
     this.#cluster.outgoing.failed(error);
     this.#reject(error);
   }
@@ -293,11 +293,8 @@ export class ObjectCall implements RoutedCall {
     this.request = EMPTY_REQUEST;
   }
 
-  readonly #abort = (): void => {
-    this.#end();
-    this.#cluster.outgoing.failed(this.signal?.reason);
-    this.#reject(this.signal?.reason);
-  };
+  /** The outcome is unknown even if this call was not sent, because calls that were may share the reason. */
+  readonly #abort = (): void => this.fail(this.signal?.reason, "unknown");
 
   #expire(): void {
     const { type } = this.#settings;

@@ -5,7 +5,7 @@ import { DEFAULT_TIMES } from "../src/monitor/settings.ts";
 import { VirtualClock } from "../src/testing/virtual-clock.ts";
 import { SEGMENT_BYTES } from "../src/wire/frame.ts";
 import { SimNode, type SimNodeEnvironment } from "../tools/sim/machine/node.ts";
-import type { Plan } from "../tools/sim/plan.ts";
+import type { TestPlan } from "../tools/sim/plan.ts";
 
 const DELAY_MS = [0.1, 5] as const;
 const ARBITER_TIMEOUT_MS = 3_000;
@@ -14,7 +14,7 @@ const ARBITER_TIMEOUT_MS = 3_000;
 const HEADER_BYTES = 38;
 
 /** Nobody does anything. */
-const PLAN: Plan = {
+const PLAN: TestPlan = {
   format: 1,
   seed: "mirrored",
   nodes: 1,
@@ -37,7 +37,7 @@ export class MirroredCluster implements SimNodeEnvironment {
   readonly plan = PLAN;
   readonly random = new SeededRandom(PLAN.seed);
   readonly clock = new VirtualClock();
-  readonly effectiveFaults: SimNodeEnvironment["effectiveFaults"] = new Set();
+  readonly faultsThatHadEffect: SimNodeEnvironment["faultsThatHadEffect"] = new Set();
   eventCount = 0;
   /** What the node has received, in messages of the bus. */
   frames = 0;
@@ -113,24 +113,24 @@ export class MirroredCluster implements SimNodeEnvironment {
     return Object.fromEntries(entries) as T;
   }
 
-  probeSubscribers(): void {}
+  probeBroadcastSubscribers(): void {}
 
   /** Each node probes one other, so it is probed as often as it probes. */
   probeNodeLiveness(): void {
     this.probes += 1;
   }
 
-  afterStep(): void {
+  afterStateTransition(): void {
     this.eventCount += 1;
   }
 
-  afterEffects(): void {}
+  afterSideEffectsApplied(): void {}
 
   onNodeReady(): void {}
 
   onNodeEnded(): void {}
 
-  runResolver(): void {}
+  runConflictResolver(): void {}
 
   failInvariant(invariant: string, seen: string): never {
     throw new Error(`${invariant}: ${seen}`);

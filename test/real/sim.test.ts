@@ -5,8 +5,8 @@ import { afterAll, beforeAll, expect, test } from "vitest";
 import { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import type { AnySimulationPlan } from "../../tools/sim/any-plan.ts";
 import { readOptions } from "../../tools/sim/cli/options.ts";
-import type { LeasePlan } from "../../tools/sim/leases/plan.ts";
-import type { Plan } from "../../tools/sim/plan.ts";
+import type { LeaseTestPlan } from "../../tools/sim/leases/plan.ts";
+import type { TestPlan } from "../../tools/sim/plan.ts";
 import { buildFailureReport, formatReport } from "../../tools/sim/report.ts";
 import { runSeedBatch } from "../../tools/sim/run-seed-batch.ts";
 import type { SimulationSummary } from "../../tools/sim/summary.ts";
@@ -31,7 +31,7 @@ async function run(...words: readonly string[]) {
 }
 
 /** A plan that always fails: no node can detect a crash within 10 ms. */
-const TOO_LATE: Plan = {
+const TOO_LATE: TestPlan = {
   format: 1,
   seed: "too late",
   nodes: 3,
@@ -53,7 +53,7 @@ const TOO_LATE: Plan = {
  * A plan that always fails: the holder's clock is so slow that it still trusts its lease when another node has the
  * name.
  */
-const TOO_SLOW: LeasePlan = {
+const TOO_SLOW: LeaseTestPlan = {
   format: 1,
   workload: "leases",
   seed: "too slow",

@@ -7,10 +7,10 @@ import { keepOldest } from "../../src/resolve/resolvers.ts";
 import type { Clash } from "../../src/resolve/types.ts";
 import type { VirtualClock } from "../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../../tools/sim/invariant.ts";
-import { NodesConverge } from "../../tools/sim/invariants/convergence.ts";
+import { ClusterConvergenceChecker } from "../../tools/sim/invariants/convergence.ts";
 import type { SimNode } from "../../tools/sim/machine/node.ts";
-import { type ResolverCall, SimulatedCluster } from "../../tools/sim/machine/world.ts";
-import type { Plan } from "../../tools/sim/plan.ts";
+import { type ConflictResolverCall, SimulatedCluster } from "../../tools/sim/machine/world.ts";
+import type { TestPlan } from "../../tools/sim/plan.ts";
 import { listUnfinishedWork } from "../../tools/sim/unfinished-work.ts";
 import { InvariantViolation } from "../../tools/sim/violation.ts";
 
@@ -46,7 +46,7 @@ export class MachineCluster {
 
   constructor(options: ClusterOptions) {
     const { seed, delayMs = [0.1, 5], turnMs = [0, 0], resolverMs = [0, 0], resolver, times } = options;
-    const plan: Plan = {
+    const plan: TestPlan = {
       ...EMPTY,
       seed,
       delayMs: [...delayMs],
@@ -71,12 +71,12 @@ export class MachineCluster {
   }
 
   get clashes(): readonly Clash[] {
-    return this.#world.resolverCalls.map(({ clash }) => clash);
+    return this.#world.conflictResolverCalls.map(({ clash }) => clash);
   }
 
   /** The name conflicts, each with the time of the resolver call and its result. */
-  get resolverCalls(): readonly ResolverCall[] {
-    return this.#world.resolverCalls;
+  get resolverCalls(): readonly ConflictResolverCall[] {
+    return this.#world.conflictResolverCalls;
   }
 
   get frames(): number {
@@ -143,12 +143,12 @@ export class MachineCluster {
   /** Describes the first inconsistency or unfinished operation, if any. Read it once the cluster should have converged. */
   get convergenceProblem(): string | undefined {
     try {
-      new NodesConverge(this.#world).atQuiescence();
+      new ClusterConvergenceChecker(this.#world).checkAtEndOfRun();
     } catch (error) {
       if (error instanceof InvariantViolation) return error.message;
       throw error;
     }
-    return this.#world.presentNodes.flatMap(({ id, stateMachine: machine }) =>
+    return this.#world.runningNodes.flatMap(({ id, stateMachine: machine }) =>
       listUnfinishedWork(machine.counters()).map((left) => `${left} on ${id}`),
     )[0];
   }
@@ -161,11 +161,11 @@ export class MachineCluster {
 
   #recorder(): Invariant {
     return {
-      afterStep: (sim, _input, effects) => {
+      afterStateTransition: (sim, _input, effects) => {
         const node = this.#nodeOf(sim);
         for (const effect of effects) node.record(effect);
       },
-      afterEffects: (sim) => this.#nodeOf(sim).afterStep(),
+      afterSideEffectsApplied: (sim) => this.#nodeOf(sim).afterStep(),
     };
   }
 }
@@ -180,7 +180,7 @@ const EMPTY = {
   restAtMs: 0,
   operations: [],
   faults: [],
-} as const satisfies Partial<Plan>;
+} as const satisfies Partial<TestPlan>;
 
 /** A simulated cluster that encodes and decodes every message, and whose nodes run no workload of their own. */
 class TestWorld extends SimulatedCluster {
@@ -194,7 +194,7 @@ class TestWorld extends SimulatedCluster {
     messages: readonly ClusterMessage[],
   ): void {
     const body = Buffer.concat(messages.map((message) => clusterMessages.encode(message)));
-    const receivers = to === undefined ? this.presentNodes.length - 1 : 1;
+    const receivers = to === undefined ? this.runningNodes.length - 1 : 1;
     this.frames += receivers;
     this.bytes += receivers * body.length;
     super.transmitMessages(from, to, scope, clusterMessages.decodeAll(body));

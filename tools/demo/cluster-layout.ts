@@ -1,20 +1,20 @@
 import type { DemoCluster } from "./demo-cluster.ts";
 
 /** Timeout for a demo step that normally takes milliseconds. */
-export const STEP_TIMEOUT_MS = 5_000;
+export const DEMO_STEP_TIMEOUT_MS = 5_000;
 /** Timeout for a demo step that waits for failure detection: `deadAfterMs` is 8,000 by default. */
 export const FAILURE_DETECTION_TIMEOUT_MS = 20_000;
 
 // oslo hosts the embedded bus, so the demo kills another node first.
-export const OSLO_NODE = "oslo";
-export const LIMA_NODE = "lima";
-export const CAIRO_NODE = "cairo";
-export const DELHI_NODE = "delhi";
-export const PERTH_NODE = "perth";
-export const ALL_NODES = [OSLO_NODE, LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE];
+export const OSLO_NODE_NAME = "oslo";
+export const LIMA_NODE_NAME = "lima";
+export const CAIRO_NODE_NAME = "cairo";
+export const DELHI_NODE_NAME = "delhi";
+export const PERTH_NODE_NAME = "perth";
+export const ALL_NODES = [OSLO_NODE_NAME, LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME];
 /** The nodes on each side of the network partition. */
-export const NORTH_PARTITION_NODES = [OSLO_NODE, CAIRO_NODE];
-export const SOUTH_PARTITION_NODES = [DELHI_NODE, PERTH_NODE];
+export const NORTH_PARTITION_NODES = [OSLO_NODE_NAME, CAIRO_NODE_NAME];
+export const SOUTH_PARTITION_NODES = [DELHI_NODE_NAME, PERTH_NODE_NAME];
 /** All nodes except lima, which the demo kills. */
 export const SURVIVING_NODES = [...NORTH_PARTITION_NODES, ...SOUTH_PARTITION_NODES];
 

@@ -1,21 +1,21 @@
 import {
-  CAIRO_NODE,
+  CAIRO_NODE_NAME,
   callService,
-  DELHI_NODE,
+  DELHI_NODE_NAME,
+  DEMO_STEP_TIMEOUT_MS,
   FAILURE_DETECTION_TIMEOUT_MS,
-  LIMA_NODE,
-  OSLO_NODE,
-  PERTH_NODE,
-  STEP_TIMEOUT_MS,
+  LIMA_NODE_NAME,
+  OSLO_NODE_NAME,
+  PERTH_NODE_NAME,
   SURVIVING_NODES,
 } from "./cluster-layout.ts";
 import { type DemoCluster, DemoStepError } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import {
+  checkEventSeenOncePerNode,
   checkGroupMembers,
   checkNameHolder,
   checkNodesUp,
-  checkObservedOnce,
   formatElapsed,
 } from "./view-checks.ts";
 
@@ -25,18 +25,18 @@ const CALL_RETRY_TIMEOUT_MS = 200;
 export async function killOneNode(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("lima is killed with SIGKILL. It cannot say goodbye or clean up.");
-  await demo.node(OSLO_NODE).request("monitor", { name: "billing" });
+  await demo.node(OSLO_NODE_NAME).request("monitor", { name: "billing" });
   printer.printInfo('oslo monitors the process behind "billing"');
   const killedAtMs = demo.now();
-  await demo.node(LIMA_NODE).kill();
-  printer.printFault(`kill -9 ${demo.node(LIMA_NODE).osPid}`);
+  await demo.node(LIMA_NODE_NAME).kill();
+  printer.printFault(`kill -9 ${demo.node(LIMA_NODE_NAME).osPid}`);
   await demo.verify(
     "the four other nodes noticed, and each removed lima's names and members",
-    STEP_TIMEOUT_MS,
+    DEMO_STEP_TIMEOUT_MS,
     (views) => [
       ...checkNodesUp(views, SURVIVING_NODES),
-      ...checkCleanupEvents(demo, killedAtMs),
-      ...checkGroupMembers(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE]),
+      ...checkCleanupAfterCrash(demo, killedAtMs),
+      ...checkGroupMembers(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME]),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {
@@ -47,14 +47,14 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
       }
     },
   );
-  await demo.verify("the monitor fired, once", STEP_TIMEOUT_MS, () => {
+  await demo.verify("the monitor fired, once", DEMO_STEP_TIMEOUT_MS, () => {
     const fired = demo.eventsOfKind("monitorFired", killedAtMs).length;
     return fired === 1 ? [] : [`it to fire once, but it did so ${fired} times`];
   });
   await demo.verify(
     '"billing" failed over: all four nodes see it on delhi',
-    STEP_TIMEOUT_MS,
-    (views) => checkNameHolder(views, "billing", DELHI_NODE),
+    DEMO_STEP_TIMEOUT_MS,
+    (views) => checkNameHolder(views, "billing", DELHI_NODE_NAME),
     () => {
       const moved = demo
         .eventsOfKind("registered", killedAtMs)
@@ -66,49 +66,59 @@ export async function killOneNode(demo: DemoCluster): Promise<void> {
         );
     },
   );
-  await callService(demo, OSLO_NODE, "billing", DELHI_NODE);
+  await callService(demo, OSLO_NODE_NAME, "billing", DELHI_NODE_NAME);
 }
 
-function checkCleanupEvents(demo: DemoCluster, sinceMs: number): string[] {
+function checkCleanupAfterCrash(demo: DemoCluster, sinceMs: number): string[] {
   const down = demo.eventsOfKind("nodeDown", sinceMs);
   const freed = demo.eventsOfKind("unregistered", sinceMs);
   const left = demo.eventsOfKind("left", sinceMs);
   return [
-    ...checkObservedOnce(down, "that lima is down", SURVIVING_NODES, ({ node }) => node === LIMA_NODE),
-    ...checkObservedOnce(
+    ...checkEventSeenOncePerNode(
+      down,
+      "that lima is down",
+      SURVIVING_NODES,
+      ({ node }) => node === LIMA_NODE_NAME,
+    ),
+    ...checkEventSeenOncePerNode(
       freed,
       "that billing is free",
       SURVIVING_NODES,
-      ({ name, node }) => name === "billing" && node === LIMA_NODE,
+      ({ name, node }) => name === "billing" && node === LIMA_NODE_NAME,
     ),
-    ...checkObservedOnce(left, "that lima's member left", SURVIVING_NODES, ({ node }) => node === LIMA_NODE),
+    ...checkEventSeenOncePerNode(
+      left,
+      "that lima's member left",
+      SURVIVING_NODES,
+      ({ node }) => node === LIMA_NODE_NAME,
+    ),
   ];
 }
 
-export async function killBusHost(demo: DemoCluster): Promise<void> {
+export async function killMessageBrokerHost(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("oslo is killed too. It hosted the bus, so another node takes over.");
   const killedAtMs = demo.now();
-  await demo.node(OSLO_NODE).kill();
-  printer.printFault(`kill -9 ${demo.node(OSLO_NODE).osPid}`);
-  await callUntilAnswered(demo, PERTH_NODE, "billing");
+  await demo.node(OSLO_NODE_NAME).kill();
+  printer.printFault(`kill -9 ${demo.node(OSLO_NODE_NAME).osPid}`);
+  await callUntilAnswered(demo, PERTH_NODE_NAME, "billing");
   printer.printInfo(
     `perth calls "billing", over the new bus: answered ${formatElapsed(killedAtMs, demo.now(), "kill")}`,
   );
-  await demo.node(DELHI_NODE).request("serve", { name: "audit" });
+  await demo.node(DELHI_NODE_NAME).request("serve", { name: "audit" });
   printer.printInfo('delhi registers "audit"');
   await demo.verify(
     "the three other nodes lost only oslo, and continue",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE]),
+      ...checkNodesUp(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME]),
       ...demo
         .eventsOfKind("nodeDown", killedAtMs)
-        .filter(({ event }) => event.node !== OSLO_NODE)
+        .filter(({ event }) => event.node !== OSLO_NODE_NAME)
         .map(({ nodeName, event }) => `${nodeName} not to declare ${event.node} down`),
-      ...checkNameHolder(views, "billing", CAIRO_NODE),
-      ...checkNameHolder(views, "search", CAIRO_NODE),
-      ...checkNameHolder(views, "audit", DELHI_NODE),
+      ...checkNameHolder(views, "billing", CAIRO_NODE_NAME),
+      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
+      ...checkNameHolder(views, "audit", DELHI_NODE_NAME),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", killedAtMs)) {

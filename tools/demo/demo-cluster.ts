@@ -1,7 +1,7 @@
 import { type Clock, pause } from "../../src/kernel/clock.ts";
 import { NodeProcess, type TimedEvent } from "./node-process.ts";
 import type { DemoPrinter } from "./printer.ts";
-import type { ClusterView, NodeSetup, ObservedEvent } from "./protocol.ts";
+import type { NodeSetup, ObservedClusterState, ObservedEvent } from "./protocol.ts";
 
 /** How often the nodes are polled while the demo waits for a condition. */
 const POLL_INTERVAL_MS = 25;
@@ -12,7 +12,7 @@ const STOP_TIMEOUT_MS = 5_000;
 export class DemoStepError extends Error {}
 
 /** Each node's view of the cluster, by node name. */
-export type ClusterViews = ReadonlyMap<string, ClusterView>;
+export type ClusterStateByNode = ReadonlyMap<string, ObservedClusterState>;
 
 /** The demo's node processes, with methods to verify what they observe. */
 export class DemoCluster {
@@ -47,11 +47,12 @@ export class DemoCluster {
   }
 
   /** Returns the events of one kind that live nodes observed since `sinceMs`, oldest first. */
-  eventsOfKind<K extends ObservedEvent["kind"]>(kind: K, sinceMs = 0): readonly EventOnNode<K>[] {
+  eventsOfKind<K extends ObservedEvent["kind"]>(kind: K, sinceMs = 0): readonly EventSeenByNode<K>[] {
     return this.alive
       .flatMap((child) => child.events.map((observed) => ({ nodeName: child.name, ...observed })))
       .filter(
-        (observed): observed is EventOnNode<K> => observed.event.kind === kind && observed.atMs >= sinceMs,
+        (observed): observed is EventSeenByNode<K> =>
+          observed.event.kind === kind && observed.atMs >= sinceMs,
       )
       .sort((left, right) => left.atMs - right.atMs);
   }
@@ -66,12 +67,12 @@ export class DemoCluster {
   async verify(
     claim: string,
     withinMs: number,
-    findUnmet: (views: ClusterViews) => readonly string[],
+    findUnmet: (views: ClusterStateByNode) => readonly string[],
     printEvidence: () => void = () => {},
   ): Promise<void> {
     const deadlineMs = this.#clock.now().monotonicMs + withinMs;
     for (;;) {
-      const unmet = findUnmet(await this.#fetchViews());
+      const unmet = findUnmet(await this.#fetchStateFromAllNodes());
       if (unmet.length === 0) {
         printEvidence();
         this.printer.printPassedCheck(claim);
@@ -104,7 +105,7 @@ export class DemoCluster {
     }
   }
 
-  async #fetchViews(): Promise<ClusterViews> {
+  async #fetchStateFromAllNodes(): Promise<ClusterStateByNode> {
     const views = await Promise.all(
       this.alive.map(async (child) => [child.name, await child.request("getView", {})] as const),
     );
@@ -112,7 +113,7 @@ export class DemoCluster {
   }
 }
 
-export interface EventOnNode<K extends ObservedEvent["kind"]> extends TimedEvent {
+export interface EventSeenByNode<K extends ObservedEvent["kind"]> extends TimedEvent {
   /** The name of the node that observed the event. */
   readonly nodeName: string;
   readonly event: Extract<ObservedEvent, { readonly kind: K }>;

@@ -15,13 +15,13 @@ import { nameOfNode } from "../../src/kernel/ids.ts";
 import { realClock } from "../../src/kernel/real-clock.ts";
 import { createPartitionableBus, type PartitionableBus } from "./partitionable-bus.ts";
 import type {
-  ClusterView,
   CommandArgs,
   CommandKind,
   CommandRequest,
   CommandResult,
   MessageToParent,
   NodeSetup,
+  ObservedClusterState,
   ObservedEvent,
   ServiceReply,
 } from "./protocol.ts";
@@ -53,7 +53,7 @@ function reportEvent(event: ObservedEvent): void {
  * An example of a user's conflict resolver. After a partition, the service that has answered the most calls keeps the
  * name, and takes over the call counts of the others.
  */
-const keepBusiestService: Resolver = (clash) => {
+const busiestServiceWinsConflict: Resolver = (clash) => {
   const busiest = keepBy((contender) => parseServiceMeta(contender.meta).orders)(clash);
   if (busiest.keep === "none") return busiest;
   const orders = clash.contenders.reduce(
@@ -82,7 +82,7 @@ class DemoNode {
   readonly handlers: CommandHandlers = {
     serve: ({ name }) => this.#startService(name),
     standBy: ({ name }) => {
-      void this.#standBy(name);
+      void this.#startStandbyService(name);
       return true;
     },
     join: ({ group }) => this.#joinGroup(group),
@@ -99,7 +99,7 @@ class DemoNode {
       this.#partitionableBus.blockNodes(nodes);
       return true;
     },
-    getView: () => this.#currentView(),
+    getView: () => this.#observedClusterState(),
     stop: async (): Promise<true> => {
       await this.#clusterNode.stop();
       return true;
@@ -142,7 +142,7 @@ class DemoNode {
     return service.pid;
   }
 
-  async #standBy(name: string): Promise<void> {
+  async #startStandbyService(name: string): Promise<void> {
     for await (const event of this.#clusterNode.names.watch(name)) {
       // After a takeover or a lost name conflict, another process already holds the name.
       if (event.kind !== "unregistered" || this.#clusterNode.names.whereis(name) !== undefined) continue;
@@ -162,7 +162,7 @@ class DemoNode {
     return member.pid;
   }
 
-  #currentView(): ClusterView {
+  #observedClusterState(): ObservedClusterState {
     const { names, groups } = this.#clusterNode;
     return {
       nodes: Object.fromEntries(this.#clusterNode.nodes().map(({ name, state }) => [name, state])),
@@ -263,7 +263,7 @@ async function startDemoNode(setup: NodeSetup): Promise<void> {
     cluster: setup.cluster,
     name: setup.name,
     bus,
-    resolve: keepBusiestService,
+    resolve: busiestServiceWinsConflict,
     logger: { debug() {}, info() {}, warn: forwardLog("warn"), error: forwardLog("error") },
   });
   const demoNode = new DemoNode(node, bus);

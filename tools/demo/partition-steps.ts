@@ -1,23 +1,23 @@
 import {
-  CAIRO_NODE,
+  CAIRO_NODE_NAME,
   callService,
-  DELHI_NODE,
+  DELHI_NODE_NAME,
+  DEMO_STEP_TIMEOUT_MS,
   FAILURE_DETECTION_TIMEOUT_MS,
   NORTH_PARTITION_NODES,
-  OSLO_NODE,
-  PERTH_NODE,
+  OSLO_NODE_NAME,
+  PERTH_NODE_NAME,
   SOUTH_PARTITION_NODES,
-  STEP_TIMEOUT_MS,
   SURVIVING_NODES,
 } from "./cluster-layout.ts";
-import type { DemoCluster, EventOnNode } from "./demo-cluster.ts";
+import type { DemoCluster, EventSeenByNode } from "./demo-cluster.ts";
 import {
   checkGroupMembers,
   checkNameHolder,
   checkNodesUp,
-  formatContenders,
+  formatConflictingServices,
   formatElapsed,
-  selectNodeViews,
+  selectStatesOfNodes,
 } from "./view-checks.ts";
 
 export async function partitionNetwork(demo: DemoCluster): Promise<void> {
@@ -32,16 +32,16 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     "each side sees only its own nodes, names and members",
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
-      ...checkNodesUp(selectNodeViews(views, NORTH_PARTITION_NODES), NORTH_PARTITION_NODES),
-      ...checkNodesUp(selectNodeViews(views, SOUTH_PARTITION_NODES), SOUTH_PARTITION_NODES),
-      ...checkGroupMembers(selectNodeViews(views, NORTH_PARTITION_NODES), [CAIRO_NODE]),
-      ...checkGroupMembers(selectNodeViews(views, SOUTH_PARTITION_NODES), [
-        DELHI_NODE,
-        PERTH_NODE,
-        PERTH_NODE,
+      ...checkNodesUp(selectStatesOfNodes(views, NORTH_PARTITION_NODES), NORTH_PARTITION_NODES),
+      ...checkNodesUp(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), SOUTH_PARTITION_NODES),
+      ...checkGroupMembers(selectStatesOfNodes(views, NORTH_PARTITION_NODES), [CAIRO_NODE_NAME]),
+      ...checkGroupMembers(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), [
+        DELHI_NODE_NAME,
+        PERTH_NODE_NAME,
+        PERTH_NODE_NAME,
       ]),
-      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", undefined),
-      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "search", undefined),
+      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", undefined),
+      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "search", undefined),
     ],
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("nodeDown", cutAtMs)) {
@@ -53,24 +53,25 @@ export async function partitionNetwork(demo: DemoCluster): Promise<void> {
     },
   );
   printer.printInfo('both sides continue. In the north, "billing" is free, so cairo registers it too');
-  await demo.node(CAIRO_NODE).request("serve", { name: "billing" });
+  await demo.node(CAIRO_NODE_NAME).request("serve", { name: "billing" });
   await demo.verify(
     '"billing" is held twice: by cairo in the north, by delhi in the south',
-    STEP_TIMEOUT_MS,
+    DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE),
-      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE),
+      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE_NAME),
+      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE_NAME),
     ],
   );
-  for (let order = 0; order < 3; order += 1) await demo.node(OSLO_NODE).request("call", { name: "billing" });
-  await demo.node(PERTH_NODE).request("call", { name: "billing" });
+  for (let order = 0; order < 3; order += 1)
+    await demo.node(OSLO_NODE_NAME).request("call", { name: "billing" });
+  await demo.node(PERTH_NODE_NAME).request("call", { name: "billing" });
   printer.printInfo("oslo calls cairo's three times, perth calls delhi's once");
   await demo.verify(
     "each service counts its own orders: 3 for cairo, 2 for delhi",
-    STEP_TIMEOUT_MS,
+    DEMO_STEP_TIMEOUT_MS,
     (views) => [
-      ...checkNameHolder(selectNodeViews(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE, 3),
-      ...checkNameHolder(selectNodeViews(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE, 2),
+      ...checkNameHolder(selectStatesOfNodes(views, NORTH_PARTITION_NODES), "billing", CAIRO_NODE_NAME, 3),
+      ...checkNameHolder(selectStatesOfNodes(views, SOUTH_PARTITION_NODES), "billing", DELHI_NODE_NAME, 2),
     ],
   );
 }
@@ -87,35 +88,35 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
     FAILURE_DETECTION_TIMEOUT_MS,
     (views) => [
       ...checkNodesUp(views, SURVIVING_NODES),
-      ...checkGroupMembers(views, [CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE]),
-      ...checkNameHolder(views, "search", CAIRO_NODE),
+      ...checkGroupMembers(views, [CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME]),
+      ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
     ],
   );
   await demo.verify(
     "the resolver ran once, in the whole cluster",
-    STEP_TIMEOUT_MS,
+    DEMO_STEP_TIMEOUT_MS,
     () => {
       const runs = demo.eventsOfKind("resolving", healedAtMs).map(({ nodeName }) => nodeName);
       return runs.length === 1 ? [] : [`one run, but it ran ${runs.length} times: ${runs.join(", ")}`];
     },
     () => {
       for (const { nodeName, atMs, event } of demo.eventsOfKind("resolving", healedAtMs)) {
-        const clash = `${formatContenders(event.contenders)}: it kept ${event.kept}'s`;
+        const clash = `${formatConflictingServices(event.contenders)}: it kept ${event.kept}'s`;
         printer.printEvent(atMs, `${nodeName} ran it, ${formatElapsed(healedAtMs, atMs, "heal")}. ${clash}`);
       }
     },
   );
   await demo.verify(
     "delhi's service lost, and was told why. No other service ended",
-    STEP_TIMEOUT_MS,
+    DEMO_STEP_TIMEOUT_MS,
     () => {
-      const losers = servicesEndedByClash(demo, healedAtMs)
+      const losers = servicesKilledByNameConflict(demo, healedAtMs)
         .map(({ nodeName, event }) => `${nodeName} to ${event.winner}`)
         .join(", ");
       return losers === "delhi to cairo" ? [] : [`delhi to lose to cairo, but these lost: ${losers}`];
     },
     () => {
-      for (const { nodeName, atMs, event } of servicesEndedByClash(demo, healedAtMs)) {
+      for (const { nodeName, atMs, event } of servicesKilledByNameConflict(demo, healedAtMs)) {
         printer.printEvent(
           atMs,
           `${nodeName}: its service ended, reason ${event.reason}, winner ${event.winner}`,
@@ -123,13 +124,16 @@ export async function healPartition(demo: DemoCluster): Promise<void> {
       }
     },
   );
-  await demo.verify('all four agree: "billing" is cairo\'s, with 5 orders', STEP_TIMEOUT_MS, (views) =>
-    checkNameHolder(views, "billing", CAIRO_NODE, 5),
+  await demo.verify('all four agree: "billing" is cairo\'s, with 5 orders', DEMO_STEP_TIMEOUT_MS, (views) =>
+    checkNameHolder(views, "billing", CAIRO_NODE_NAME, 5),
   );
-  await callService(demo, PERTH_NODE, "billing", CAIRO_NODE);
+  await callService(demo, PERTH_NODE_NAME, "billing", CAIRO_NODE_NAME);
 }
 
-function servicesEndedByClash(demo: DemoCluster, sinceMs: number): readonly EventOnNode<"serviceEnded">[] {
+function servicesKilledByNameConflict(
+  demo: DemoCluster,
+  sinceMs: number,
+): readonly EventSeenByNode<"serviceEnded">[] {
   return demo.eventsOfKind("serviceEnded", sinceMs).filter(({ event }) => event.reason === "nameClash");
 }
 

@@ -28,7 +28,7 @@ interface DemoCommands {
   monitor: { readonly args: { readonly name: string }; readonly result: true };
   /** Drops all messages from these nodes from now on. An empty list heals the partition. */
   blockNodes: { readonly args: { readonly nodes: readonly string[] }; readonly result: true };
-  getView: { readonly args: object; readonly result: ClusterView };
+  getView: { readonly args: object; readonly result: ObservedClusterState };
   stop: { readonly args: object; readonly result: true };
 }
 
@@ -47,7 +47,7 @@ export interface ServiceReply {
 }
 
 /** One node's view of the cluster. Nodes appear by plain name, without their incarnation. */
-export interface ClusterView {
+export interface ObservedClusterState {
   /** The membership state of each node, by node name. */
   readonly nodes: Readonly<Record<string, string>>;
   readonly names: Readonly<Record<string, { readonly node: string; readonly orders: number }>>;

@@ -1,14 +1,14 @@
 import {
   ALL_NODES,
-  CAIRO_NODE,
+  CAIRO_NODE_NAME,
   callService,
-  DELHI_NODE,
-  LIMA_NODE,
-  OSLO_NODE,
-  PERTH_NODE,
-  STEP_TIMEOUT_MS,
+  DELHI_NODE_NAME,
+  DEMO_STEP_TIMEOUT_MS,
+  LIMA_NODE_NAME,
+  OSLO_NODE_NAME,
+  PERTH_NODE_NAME,
 } from "./cluster-layout.ts";
-import { killBusHost, killOneNode } from "./crash-steps.ts";
+import { killMessageBrokerHost, killOneNode } from "./crash-steps.ts";
 import type { DemoCluster } from "./demo-cluster.ts";
 import { RequestError } from "./node-process.ts";
 import { healPartition, partitionNetwork } from "./partition-steps.ts";
@@ -23,7 +23,7 @@ export async function runScenario(demo: DemoCluster, setup: Omit<NodeSetup, "nam
   await killOneNode(demo);
   await partitionNetwork(demo);
   await healPartition(demo);
-  if ("port" in setup.bus) await killBusHost(demo);
+  if ("port" in setup.bus) await killMessageBrokerHost(demo);
 }
 
 async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Promise<void> {
@@ -32,12 +32,12 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
   const start = async (name: string): Promise<void> => {
     const { osPid } = await demo.start({ ...setup, name });
     printer.printInfo(
-      `${name} is up: OS process ${osPid}${name === OSLO_NODE && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
+      `${name} is up: OS process ${osPid}${name === OSLO_NODE_NAME && "port" in setup.bus ? ", which hosts the bus for all" : ""}`,
     );
   };
-  await start(OSLO_NODE);
-  await Promise.all([LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE].map(start));
-  await demo.verify("each of the five sees all five", STEP_TIMEOUT_MS, (views) =>
+  await start(OSLO_NODE_NAME);
+  await Promise.all([LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME].map(start));
+  await demo.verify("each of the five sees all five", DEMO_STEP_TIMEOUT_MS, (views) =>
     checkNodesUp(views, ALL_NODES),
   );
 }
@@ -45,19 +45,19 @@ async function startNodes(demo: DemoCluster, setup: Omit<NodeSetup, "name">): Pr
 async function registerNames(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("They register names, and call each other by name.");
-  await demo.node(LIMA_NODE).request("serve", { name: "billing" });
+  await demo.node(LIMA_NODE_NAME).request("serve", { name: "billing" });
   printer.printInfo('lima registers "billing"');
-  await demo.node(CAIRO_NODE).request("serve", { name: "search" });
+  await demo.node(CAIRO_NODE_NAME).request("serve", { name: "search" });
   printer.printInfo('cairo registers "search"');
   printer.printInfo('delhi and perth both register "leader", at the same time');
-  const leader = await registerConcurrently(demo, "leader", [DELHI_NODE, PERTH_NODE]);
-  await demo.verify("all five agree who holds the three names", STEP_TIMEOUT_MS, (views) => [
-    ...checkNameHolder(views, "billing", LIMA_NODE),
-    ...checkNameHolder(views, "search", CAIRO_NODE),
+  const leader = await registerConcurrently(demo, "leader", [DELHI_NODE_NAME, PERTH_NODE_NAME]);
+  await demo.verify("all five agree who holds the three names", DEMO_STEP_TIMEOUT_MS, (views) => [
+    ...checkNameHolder(views, "billing", LIMA_NODE_NAME),
+    ...checkNameHolder(views, "search", CAIRO_NODE_NAME),
     ...checkNameHolder(views, "leader", leader),
   ]);
-  await callService(demo, OSLO_NODE, "billing", LIMA_NODE);
-  await demo.node(DELHI_NODE).request("standBy", { name: "billing" });
+  await callService(demo, OSLO_NODE_NAME, "billing", LIMA_NODE_NAME);
+  await demo.node(DELHI_NODE_NAME).request("standBy", { name: "billing" });
   printer.printInfo('delhi waits until "billing" is free, to register it then');
 }
 
@@ -84,18 +84,18 @@ async function registerConcurrently(
 async function joinGroups(demo: DemoCluster): Promise<void> {
   const { printer } = demo;
   printer.printSection("Processes join a group, and one message reaches all of them.");
-  const memberNodes = [LIMA_NODE, CAIRO_NODE, DELHI_NODE, PERTH_NODE, PERTH_NODE];
+  const memberNodes = [LIMA_NODE_NAME, CAIRO_NODE_NAME, DELHI_NODE_NAME, PERTH_NODE_NAME, PERTH_NODE_NAME];
   const pids = await Promise.all(
     memberNodes.map((nodeName) => demo.node(nodeName).request("join", { group: "workers" })),
   );
   printer.printInfo('five processes join "workers": one each on lima, cairo and delhi, two on perth');
-  await demo.verify("all five see the same five members", STEP_TIMEOUT_MS, (views) =>
+  await demo.verify("all five see the same five members", DEMO_STEP_TIMEOUT_MS, (views) =>
     checkGroupMembers(views, memberNodes),
   );
   const message = "prices have changed";
-  const count = await demo.node(OSLO_NODE).request("publish", { group: "workers", message });
+  const count = await demo.node(OSLO_NODE_NAME).request("publish", { group: "workers", message });
   printer.printInfo(`oslo publishes ${JSON.stringify(message)} to ${count} members`);
-  await demo.verify("each of the five members got it, once", STEP_TIMEOUT_MS, () => {
+  await demo.verify("each of the five members got it, once", DEMO_STEP_TIMEOUT_MS, () => {
     const receivers = demo.eventsOfKind("received").map(({ event }) => event.pid);
     return pids.flatMap((pid) => {
       const times = receivers.filter((receiver) => receiver === pid).length;

@@ -1,14 +1,14 @@
-import type { ClusterViews } from "./demo-cluster.ts";
+import type { ClusterStateByNode } from "./demo-cluster.ts";
 import type { ServiceReply } from "./protocol.ts";
 
 /* Each check returns its unmet expectations as text, one per node whose view of the cluster differs. */
 
-export function selectNodeViews(views: ClusterViews, names: readonly string[]): ClusterViews {
+export function selectStatesOfNodes(views: ClusterStateByNode, names: readonly string[]): ClusterStateByNode {
   return new Map([...views].filter(([name]) => names.includes(name)));
 }
 
 /** Checks that every node sees exactly the expected nodes, all of them up. */
-export function checkNodesUp(views: ClusterViews, expected: readonly string[]): string[] {
+export function checkNodesUp(views: ClusterStateByNode, expected: readonly string[]): string[] {
   const wanted = [...expected].sort().join(" up, ");
   return [...views].flatMap(([nodeName, view]) => {
     const seen = Object.entries(view.nodes).map(([node, state]) => `${node} ${state}`);
@@ -19,7 +19,7 @@ export function checkNodesUp(views: ClusterViews, expected: readonly string[]): 
 
 /** @param node the node that should hold the name, or undefined if the name should be free */
 export function checkNameHolder(
-  views: ClusterViews,
+  views: ClusterStateByNode,
   name: string,
   node: string | undefined,
   orders?: number,
@@ -33,7 +33,7 @@ export function checkNameHolder(
   });
 }
 
-export function checkGroupMembers(views: ClusterViews, nodes: readonly string[]): string[] {
+export function checkGroupMembers(views: ClusterStateByNode, nodes: readonly string[]): string[] {
   const wanted = [...nodes].sort().join(", ");
   return [...views].flatMap(([nodeName, view]) => {
     const { workers = [] } = view.groups;
@@ -43,7 +43,7 @@ export function checkGroupMembers(views: ClusterViews, nodes: readonly string[])
 }
 
 /** Checks that each of the nodes observed a matching event exactly once. */
-export function checkObservedOnce<S>(
+export function checkEventSeenOncePerNode<S>(
   seen: readonly { readonly nodeName: string; readonly event: S }[],
   what: string,
   nodes: readonly string[],
@@ -55,7 +55,7 @@ export function checkObservedOnce<S>(
   });
 }
 
-export function formatContenders(replies: readonly ServiceReply[]): string {
+export function formatConflictingServices(replies: readonly ServiceReply[]): string {
   return replies.map(({ nodeName, orders }) => `${nodeName}'s with ${orders}`).join(" against ");
 }
 

@@ -1,6 +1,6 @@
 import type { DiagramLegend } from "./diagram.ts";
-import { ClusterDiagramLanes } from "./diagram-lanes.ts";
-import type { Plan } from "./plan.ts";
+import { ClusterNodeTimelines } from "./diagram-lanes.ts";
+import type { TestPlan } from "./plan.ts";
 
 const LIFECYCLE_EVENT_KINDS = ["fault", "ended", "nodeEvent"];
 const LIFECYCLE_INPUT_KINDS = ["start", "busDisconnected", "busConnected"];
@@ -8,9 +8,9 @@ const LIFECYCLE_INPUT_KINDS = ["start", "busDisconnected", "busConnected"];
 const PROBE_MESSAGES = ["noResponders", "rumour"];
 
 /** The diagram layout for cluster plans: one lane per node. */
-export const CLUSTER_DIAGRAM_LEGEND: DiagramLegend<Plan> = {
-  laneTitle: (laneIndex) => `n${laneIndex}`,
-  lanesOf: (lines, plan) => new ClusterDiagramLanes(lines, plan),
+export const CLUSTER_DIAGRAM_LEGEND: DiagramLegend<TestPlan> = {
+  diagramLaneTitle: (laneIndex) => `n${laneIndex}`,
+  lanesOf: (lines, plan) => new ClusterNodeTimelines(lines, plan),
   isLifecycleEvent: ({ kind, text }) =>
     LIFECYCLE_EVENT_KINDS.includes(kind) ||
     (kind === "input" && LIFECYCLE_INPUT_KINDS.some((input) => text.startsWith(input))),

@@ -14,13 +14,13 @@ export class CoverageRecorder implements Invariant {
    * The first arbiter that each node asked for each name. Asking a different one later means that the first was
    * skipped.
    */
-  readonly #firstArbiters = new Map<string, string>();
+  readonly #firstCoordinatorByName = new Map<string, string>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const world: SimulatedCluster = this.#cluster;
     switch (input.kind) {
       case "frame":
@@ -44,13 +44,13 @@ export class CoverageRecorder implements Invariant {
           world.recordCoverage("a live node gets no responders");
         break;
     }
-    for (const effect of effects) this.#onEffect(node, effect);
+    for (const effect of effects) this.#onSideEffect(node, effect);
   }
 
-  #onEffect(node: SimNode, effect: NodeEffect): void {
+  #onSideEffect(node: SimNode, effect: NodeEffect): void {
     switch (effect.kind) {
       case "answer":
-        this.#onAnswer(node, effect);
+        this.#onRequestAnswered(node, effect);
         return;
       case "nameEvent":
         this.#onNameEvent(effect.event);
@@ -67,7 +67,7 @@ export class CoverageRecorder implements Invariant {
     }
   }
 
-  #onAnswer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+  #onRequestAnswered(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
     const world: SimulatedCluster = this.#cluster;
     const tracked = node.requests.get(request);
     if (tracked === undefined || tracked.answer !== undefined) return;
@@ -79,7 +79,7 @@ export class CoverageRecorder implements Invariant {
     if (registration.node !== node.id) world.recordCoverage(`${command.kind} for a process of another node`);
     if (command.kind !== "register") return;
     if (command.takeover) world.recordCoverage("a takeover");
-    if (node.isConnected) this.#coverSplitBrain(node, registration.name);
+    if (node.isConnected) this.#recordSplitBrainCoverage(node, registration.name);
     else world.recordCoverage("a disconnected node grants a name alone");
   }
 
@@ -87,8 +87,8 @@ export class CoverageRecorder implements Invariant {
    * Looks for a second holder across a partition. Each node is asked only about its own processes, which it knows for
    * sure.
    */
-  #coverSplitBrain(node: SimNode, name: string): void {
-    for (const other of this.#cluster.presentNodes) {
+  #recordSplitBrainCoverage(node: SimNode, name: string): void {
+    for (const other of this.#cluster.runningNodes) {
       if (other === node || other.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node !== other.id)
         continue;
       if (!this.#cluster.network.canReach(node, other))
@@ -100,15 +100,15 @@ export class CoverageRecorder implements Invariant {
     if (event.kind === "unregistered") {
       this.#cluster.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
     } else if (event.kind === "clash") {
-      this.#cluster.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
+      this.#cluster.recordCoverage(`a verdict is reported: ${describeConflictDecision(event.verdict)}`);
     }
   }
 
   #onMessageSent(node: SimNode, message: ClusterMessage, to: string): void {
     if (message.kind !== "claim") return;
     const key = `${node.id} ${message.name}`;
-    const first = this.#firstArbiters.get(key);
-    if (first === undefined) this.#firstArbiters.set(key, to);
+    const first = this.#firstCoordinatorByName.get(key);
+    if (first === undefined) this.#firstCoordinatorByName.set(key, to);
     else if (
       first !== to &&
       this.#hasPendingRequest(node) &&
@@ -159,7 +159,7 @@ export function describeUnregisterReason(reason: UnregisterReason): string {
   return reason.kind === "nodeDown" ? `nodeDown, ${reason.cause}` : reason.kind;
 }
 
-export function describeVerdict(verdict: Verdict): string {
+export function describeConflictDecision(verdict: Verdict): string {
   return "losers" in verdict ? `keep one, ${verdict.losers}` : "keep none";
 }
 

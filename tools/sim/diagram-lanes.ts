@@ -1,7 +1,7 @@
 import type { DiagramLaneState, TraceLine } from "./machine/trace-lines.ts";
-import type { Plan } from "./plan.ts";
+import type { TestPlan } from "./plan.ts";
 
-interface LaneStateSpan {
+interface DiagramLaneStatePeriod {
   readonly state: DiagramLaneState;
   readonly laneIndex: number | undefined;
   readonly fromMs: number;
@@ -9,18 +9,18 @@ interface LaneStateSpan {
 }
 
 /** The state of each diagram lane (up, paused, offline or absent) over time. */
-export interface DiagramLanes {
+export interface NodeTimelines {
   stateAt(laneIndex: number, atMs: number): DiagramLaneState;
 }
 
 /** Derives the lane state of each cluster node from the trace and the plan's faults. */
-export class ClusterDiagramLanes implements DiagramLanes {
-  readonly #nodeLifetimes: readonly LaneStateSpan[];
-  readonly #stateSpans: readonly LaneStateSpan[];
+export class ClusterNodeTimelines implements NodeTimelines {
+  readonly #nodeLifetimes: readonly DiagramLaneStatePeriod[];
+  readonly #nodeStatePeriods: readonly DiagramLaneStatePeriod[];
 
-  constructor(lines: readonly TraceLine[], plan: Plan) {
+  constructor(lines: readonly TraceLine[], plan: TestPlan) {
     this.#nodeLifetimes = findNodeLifetimes(lines);
-    this.#stateSpans = plan.faults.flatMap((fault): LaneStateSpan[] => {
+    this.#nodeStatePeriods = plan.faults.flatMap((fault): DiagramLaneStatePeriod[] => {
       const { atMs } = fault;
       switch (fault.kind) {
         case "pause":
@@ -37,19 +37,19 @@ export class ClusterDiagramLanes implements DiagramLanes {
   }
 
   stateAt(laneIndex: number, atMs: number): DiagramLaneState {
-    const coversTime = (span: LaneStateSpan): boolean =>
+    const coversTime = (span: DiagramLaneStatePeriod): boolean =>
       (span.laneIndex === undefined || span.laneIndex === laneIndex) &&
       span.fromMs <= atMs &&
       atMs < span.untilMs;
     if (!this.#nodeLifetimes.some(coversTime)) return "absent";
-    return this.#stateSpans.find(coversTime)?.state ?? "up";
+    return this.#nodeStatePeriods.find(coversTime)?.state ?? "up";
   }
 }
 
 /** Returns the time span from start to exit of each node incarnation. */
-function findNodeLifetimes(lines: readonly TraceLine[]): readonly LaneStateSpan[] {
+function findNodeLifetimes(lines: readonly TraceLine[]): readonly DiagramLaneStatePeriod[] {
   const startTimes = new Map<number, number>();
-  const spans: LaneStateSpan[] = [];
+  const spans: DiagramLaneStatePeriod[] = [];
   const end = (laneIndex: number, untilMs: number): void => {
     const fromMs = startTimes.get(laneIndex);
     if (fromMs !== undefined) spans.push({ state: "up", laneIndex, fromMs, untilMs });

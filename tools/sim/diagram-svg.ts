@@ -19,7 +19,7 @@ export function diagramToSvg({
   laneIndexes,
   rows,
   omittedRows,
-  laneTitle,
+  diagramLaneTitle,
   lanes,
   violation,
 }: Diagram): string {
@@ -28,14 +28,19 @@ export function diagramToSvg({
   const textX = LEFT_MARGIN_PX + laneIndexes.length * DIAGRAM_LANE_WIDTH_PX;
   const height = TOP_MARGIN_PX + (rows.length + 2) * ROW_HEIGHT_PX;
   const titles = laneIndexes.map((laneIndex) =>
-    drawSvgText(laneXCoordinate(laneIndex), TOP_MARGIN_PX - 14, laneTitle(laneIndex), 'text-anchor="middle"'),
+    drawSvgText(
+      laneXCoordinate(laneIndex),
+      TOP_MARGIN_PX - 14,
+      diagramLaneTitle(laneIndex),
+      'text-anchor="middle"',
+    ),
   );
   const before =
     omittedRows > 0 ? [drawSvgText(textX, TOP_MARGIN_PX - 14, `… ${omittedRows} rows before these`)] : [];
   const body = rows.map((row, index) => {
     const y = TOP_MARGIN_PX + index * ROW_HEIGHT_PX;
     const pieces = laneIndexes.map((laneIndex) =>
-      drawLaneSegment(laneXCoordinate(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
+      drawDiagramLaneSegment(laneXCoordinate(laneIndex), y, lanes.stateAt(laneIndex, row.atMs)),
     );
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
     return [
@@ -64,7 +69,7 @@ export function diagramToSvg({
   ].join("\n");
 }
 
-function drawLaneSegment(x: number, y: number, state: keyof typeof DIAGRAM_LANE_STYLES): string {
+function drawDiagramLaneSegment(x: number, y: number, state: keyof typeof DIAGRAM_LANE_STYLES): string {
   const style = DIAGRAM_LANE_STYLES[state];
   if (style === undefined) return "";
   return `<line x1="${x}" y1="${y - ROW_HEIGHT_PX / 2}" x2="${x}" y2="${y + ROW_HEIGHT_PX / 2}" ${style}/>`;

@@ -1,4 +1,4 @@
-import { createIdShortener, type DiagramLanes, type IdShortener } from "./diagram-lanes.ts";
+import { createIdShortener, type IdShortener, type NodeTimelines } from "./diagram-lanes.ts";
 import type { TraceLine } from "./machine/trace-lines.ts";
 import type { ViolationData } from "./run.ts";
 
@@ -24,15 +24,15 @@ export interface Diagram {
   /** How many earlier rows were dropped to fit the row limit. */
   readonly omittedRows: number;
   /** Returns the heading of a lane. */
-  readonly laneTitle: (laneIndex: number) => string;
-  readonly lanes: DiagramLanes;
+  readonly diagramLaneTitle: (laneIndex: number) => string;
+  readonly lanes: NodeTimelines;
   readonly violation: ViolationData;
 }
 
 /** Describes how to draw the runs of one workload as a diagram. */
 export interface DiagramLegend<P> {
-  readonly laneTitle: (laneIndex: number) => string;
-  readonly lanesOf: (lines: readonly TraceLine[], plan: P) => DiagramLanes;
+  readonly diagramLaneTitle: (laneIndex: number) => string;
+  readonly lanesOf: (lines: readonly TraceLine[], plan: P) => NodeTimelines;
   /** True for trace lines that every diagram shows, such as faults and node starts. */
   readonly isLifecycleEvent: (line: TraceLine) => boolean;
   /** True for repetitive trace lines that diagrams leave out. */
@@ -46,11 +46,11 @@ export function drawDiagram<P>(
   legend: DiagramLegend<P>,
   violation: ViolationData,
 ): Diagram {
-  const { laneTitle, lanesOf } = legend;
+  const { diagramLaneTitle, lanesOf } = legend;
   const short = createIdShortener(lines);
   const subjects = findRelevantIds(lines, violation.seen);
   const chosen = lines.filter((line) => isRelevantTraceLine(line, subjects, legend));
-  const rows = mergeRepeatedRows(chosen.map((line) => toDiagramRow(line, short, laneTitle)));
+  const rows = mergeRepeatedRows(chosen.map((line) => toDiagramRow(line, short, diagramLaneTitle)));
   const shown = rows.slice(-MAX_DIAGRAM_ROWS);
   const laneIndexes = [
     ...new Set(lines.map(({ laneIndex }) => laneIndex).filter((laneIndex) => laneIndex >= 0)),
@@ -59,7 +59,7 @@ export function drawDiagram<P>(
     laneIndexes,
     rows: shown,
     omittedRows: rows.length - shown.length,
-    laneTitle,
+    diagramLaneTitle,
     lanes: lanesOf(lines, plan),
     violation: { ...violation, seen: short(violation.seen) },
   };
@@ -73,11 +73,11 @@ export function diagramToText({
   laneIndexes,
   rows,
   omittedRows,
-  laneTitle,
+  diagramLaneTitle,
   lanes,
   violation,
 }: Diagram): string {
-  const head = `${"ms".padStart(TIME_COLUMN_WIDTH)}  ${laneIndexes.map((laneIndex) => laneTitle(laneIndex).padEnd(DIAGRAM_LANE_WIDTH)).join("")}`;
+  const head = `${"ms".padStart(TIME_COLUMN_WIDTH)}  ${laneIndexes.map((laneIndex) => diagramLaneTitle(laneIndex).padEnd(DIAGRAM_LANE_WIDTH)).join("")}`;
   const body = rows.map((row) => {
     const cells = laneIndexes.map((laneIndex) => lanes.stateAt(laneIndex, row.atMs));
     const times = row.repeatCount > 1 ? ` (${row.repeatCount} times)` : "";
@@ -136,10 +136,10 @@ function isRelevantTraceLine(
 function toDiagramRow(
   { atMs, laneIndex, kind, text, from }: TraceLine,
   short: IdShortener,
-  laneTitle: Diagram["laneTitle"],
+  diagramLaneTitle: Diagram["diagramLaneTitle"],
 ): DiagramRow {
   const isMessage = kind === "receive" || kind === "lost";
-  const way = isMessage ? `${laneTitle(from ?? -1)} → ${laneTitle(laneIndex)}  ` : "";
+  const way = isMessage ? `${diagramLaneTitle(from ?? -1)} → ${diagramLaneTitle(laneIndex)}  ` : "";
   const what = kind === "fault" ? `fault: ${text}` : kind === "lost" ? `${text}, lost` : text;
   return {
     atMs,

@@ -1,19 +1,19 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { type Fault, type Operation, type Plan, RESOLVER_BEHAVIOURS } from "./plan.ts";
+import { CONFLICT_RESOLVER_BEHAVIOURS, type Fault, type Operation, type TestPlan } from "./plan.ts";
 import { RandomPicker } from "./random-picker.ts";
 import {
+  addGroupOperationVariants,
+  addProcessMonitorVariants,
   generateBriefMessageLosses,
-  generateCrashDuringTakeover,
+  generateCrashDuringNameTakeover,
   generateLargeGroup,
   generateLostRegistrations,
   generateLostReply,
+  generateLostSnapshotFrames,
   generateManyGroups,
-  generateQueuedTakeovers,
+  generateQueuedNameTakeovers,
   generateSlowLinkRaces,
-  generateSnapshotGaps,
   generateSplitBrain,
-  varyGroupOperations,
-  varyMonitors,
 } from "./scenarios.ts";
 
 /** The fault kinds that any plan may get. Only dedicated scenarios generate the others. */
@@ -37,25 +37,23 @@ const LONG_FAULT_DURATION_RANGE_MS = [9_000, 12_000] as const;
 const SHORT_FAULT_DURATION_RANGE_MS = [50, 3_000] as const;
 
 /** A resolver delay that exceeds the resolver timeout even with the worst clock drift. */
-const LATE_RESOLVER_DELAY_RANGE_MS = [6_000, 9_000] as const;
+const SLOW_CONFLICT_RESOLVER_DELAY_RANGE_MS = [6_000, 9_000] as const;
 
 type FaultGenerator = (
   picker: RandomPicker,
-  shape: Pick<Plan, "nodes" | "processes" | "restAtMs">,
+  shape: Pick<TestPlan, "nodes" | "processes" | "restAtMs">,
 ) => readonly Fault[] | undefined;
 
 /**
  * Generates a plan from a seed. Each part has its own random stream, so adding a kind of operation does not change the
  * faults.
  *
- * @param generateSuccessorFaults generates, for a few plans, faults that replace all the usual ones
+ * @param generateReplacementFaults generates, for a few plans, faults that replace all the usual ones
  */
-export function generateClusterPlan(seed: string, generateSuccessorFaults?: FaultGenerator): Plan {
+export function generateClusterTestPlan(seed: string, generateReplacementFaults?: FaultGenerator): TestPlan {
   const random = new SeededRandom(seed);
-  const { common, kinds, isLossless, slowest } = pickPlanSettings(
-    seed,
-    new RandomPicker(random.fork("shape")),
-  );
+  const shape = new RandomPicker(random.fork("shape"));
+  const { common, kinds, isLossless, slowest } = pickSimulationSettings(seed, shape);
   const { nodes, restAtMs } = common;
   const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const timed = { ...common, slowestMs: slowest };
@@ -64,21 +62,21 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
   const succession =
     isLossless || briefLosses !== undefined
       ? undefined
-      : generateSuccessorFaults?.(picker("succession"), common);
+      : generateReplacementFaults?.(picker("succession"), common);
   const faults =
     briefLosses?.faults ?? succession ?? generateFaults(picker("faults"), kinds, isLossless, nodes, restAtMs);
-  const operations = varyMonitors(
+  const operations = addProcessMonitorVariants(
     picker("watches"),
     generateOperations(picker("operations"), workload),
     faults,
   );
   const isDisruptive = !isLossless && briefLosses === undefined && succession === undefined;
-  const gaps = generateSnapshotGaps(picker("gaps"), common);
+  const gaps = generateLostSnapshotFrames(picker("gaps"), common);
   const scenarios = [
     ...(isDisruptive
       ? [
           generateSplitBrain(picker("split"), common, 0.4),
-          generateCrashDuringTakeover(picker("waiters"), timed),
+          generateCrashDuringNameTakeover(picker("waiters"), timed),
         ]
       : []),
     ...(isDisruptive ? [generateLostReply(picker("unanswered"), common), gaps] : []),
@@ -92,7 +90,7 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
   const servers = picker("bus servers");
   return {
     ...common,
-    ...pickLogSizes(picker("log sizes")),
+    ...pickReplicationLogSizes(picker("log sizes")),
     ...(servers.withProbability(0.4) ? { busServers: servers.between(2, 3) } : {}),
     // One message per frame. Otherwise all parts of a snapshot would be lost together.
     ...(isDisruptive && gaps.faults.length > 0 ? { frameMessages: 1 } : {}),
@@ -100,13 +98,13 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
     delayMs: [0.1, slowest],
     turnMs: [...common.turnMs],
     resolverMs: lateResolver.withProbability(0.1)
-      ? [...LATE_RESOLVER_DELAY_RANGE_MS]
+      ? [...SLOW_CONFLICT_RESOLVER_DELAY_RANGE_MS]
       : [...common.resolverMs],
     operations: [
-      ...varyGroupOperations(picker("members"), operations, common),
+      ...addGroupOperationVariants(picker("members"), operations, common),
       ...generateLargeGroup(picker("assembly"), common),
       ...scenarios.flatMap((scenario) => scenario.operations),
-      ...generateQueuedTakeovers(picker("queue"), common),
+      ...generateQueuedNameTakeovers(picker("queue"), common),
       ...generateManyGroups(picker("crowd"), common),
       ...generateUnregisterRace(picker("disputes"), nodes, common.processes, restAtMs),
       ...(briefLosses?.operations ?? []),
@@ -122,7 +120,7 @@ export function generateClusterPlan(seed: string, generateSuccessorFaults?: Faul
 }
 
 /** Picks the cluster size, the timing and the kinds of fault that a plan uses. */
-function pickPlanSettings(seed: string, shape: RandomPicker) {
+function pickSimulationSettings(seed: string, shape: RandomPicker) {
   const swarm = shape.fraction();
   const isLossless = swarm < 0.3;
   const hasAllFaults = swarm > 0.8;
@@ -140,14 +138,14 @@ function pickPlanSettings(seed: string, shape: RandomPicker) {
     delayMs: [0.1, slowest],
     turnMs: [0, shape.pick([0, 1, 5])],
     probeEveryMs: isLossless ? 250 : shape.pick([100, 250, 500]),
-    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(RESOLVER_BEHAVIOURS),
+    resolver: shape.withProbability(0.3) ? "oldest" : shape.pick(CONFLICT_RESOLVER_BEHAVIOURS),
     resolverMs: [0, shape.pick([1, 100, 2_000])],
     restAtMs,
   } as const;
   return { common, kinds, isLossless, slowest };
 }
 
-function pickLogSizes(picker: RandomPicker): Pick<Plan, "logSizes"> {
+function pickReplicationLogSizes(picker: RandomPicker): Pick<TestPlan, "logSizes"> {
   if (!picker.withProbability(0.5)) return {};
   return {
     logSizes: { tailOperations: picker.pick([1, 4, 20]), operationsPerMessage: picker.pick([1, 3, 10]) },
@@ -183,7 +181,8 @@ function generateFault(
   const other = (node + picker.between(1, nodes - 1)) % nodes;
   const atMs = picker.between(400, restAtMs - 200);
   const most = restAtMs - atMs;
-  const pickDuration = (range: readonly [number, number]): number => Math.min(most, picker.time(range));
+  const pickDuration = (range: readonly [number, number]): number =>
+    Math.min(most, picker.timeInRangeMs(range));
   const pickAnyDuration = (): number =>
     pickDuration(picker.withProbability(0.5) ? LONG_FAULT_DURATION_RANGE_MS : SHORT_FAULT_DURATION_RANGE_MS);
   switch (kind) {

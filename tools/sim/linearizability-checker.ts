@@ -59,21 +59,23 @@ export function findLinearizabilityViolation(
 }
 
 /** The token of the current holder, or 0 if the name is free. */
-type NameModelState = number;
+type NameRegistryModelState = number;
 
 class LinearizationSearch {
   readonly #operations: readonly NameOperation[];
-  readonly #isOrdered: boolean[];
+  readonly #isOperationOrdered: boolean[];
   readonly #visitedStates = new Set<string>();
   readonly #currentOrder: NameOperation[] = [];
   /** How many completed operations are not ordered yet. Operations that never completed may be left out. */
-  #remainingCount: number;
+  #remainingOperationCount: number;
   longestPrefix: NonLinearizableHistory = { linearizedPrefix: [], stuckAt: [] };
 
   constructor(operations: readonly NameOperation[]) {
     this.#operations = operations;
-    this.#isOrdered = operations.map(() => false);
-    this.#remainingCount = operations.filter(({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY).length;
+    this.#isOperationOrdered = operations.map(() => false);
+    this.#remainingOperationCount = operations.filter(
+      ({ endedMs }) => endedMs !== Number.POSITIVE_INFINITY,
+    ).length;
   }
 
   run(): boolean {
@@ -81,9 +83,9 @@ class LinearizationSearch {
   }
 
   /** @param first all operations before this index are already ordered */
-  #extendOrder(state: NameModelState, first: number): boolean {
-    if (this.#remainingCount === 0) return true;
-    const start = this.#firstUnordered(first);
+  #extendOrder(state: NameRegistryModelState, first: number): boolean {
+    if (this.#remainingOperationCount === 0) return true;
+    const start = this.#firstUnorderedIndex(first);
     if (!this.#isNewState(state, start)) return false;
     const next = this.#candidateOperations(start);
     for (const index of next) {
@@ -91,13 +93,13 @@ class LinearizationSearch {
       const after = operation === undefined ? undefined : applyOperation(state, operation);
       if (operation === undefined || after === undefined) continue;
       const isCertain = operation.endedMs !== Number.POSITIVE_INFINITY;
-      this.#isOrdered[index] = true;
+      this.#isOperationOrdered[index] = true;
       this.#currentOrder.push(operation);
-      if (isCertain) this.#remainingCount -= 1;
+      if (isCertain) this.#remainingOperationCount -= 1;
       if (this.#extendOrder(after, start)) return true;
-      if (isCertain) this.#remainingCount += 1;
+      if (isCertain) this.#remainingOperationCount += 1;
       this.#currentOrder.pop();
-      this.#isOrdered[index] = false;
+      this.#isOperationOrdered[index] = false;
     }
     if (this.#currentOrder.length >= this.longestPrefix.linearizedPrefix.length) {
       const stuckAt = next.flatMap((index) => this.#operations[index] ?? []);
@@ -113,7 +115,7 @@ class LinearizationSearch {
     for (let index = start; index < this.#operations.length; index += 1) {
       const operation = this.#operations[index];
       if (operation === undefined || operation.beganMs > endsMs) break;
-      if (this.#isOrdered[index] === true) continue;
+      if (this.#isOperationOrdered[index] === true) continue;
       candidates.push(index);
       endsMs = Math.min(endsMs, operation.endedMs);
     }
@@ -124,17 +126,17 @@ class LinearizationSearch {
       .sort((left, right) => endOf(left) - endOf(right) || left - right);
   }
 
-  #firstUnordered(first: number): number {
+  #firstUnorderedIndex(first: number): number {
     let start = first;
-    while (this.#isOrdered[start] === true) start += 1;
+    while (this.#isOperationOrdered[start] === true) start += 1;
     return start;
   }
 
   /** Memoises visited states: the same ordered operations with the same holder would fail again. */
-  #isNewState(state: NameModelState, start: number): boolean {
+  #isNewState(state: NameRegistryModelState, start: number): boolean {
     const done: number[] = [];
-    for (let index = start; index < this.#isOrdered.length; index += 1) {
-      if (this.#isOrdered[index] === true) done.push(index);
+    for (let index = start; index < this.#isOperationOrdered.length; index += 1) {
+      if (this.#isOperationOrdered[index] === true) done.push(index);
     }
     const key = `${state} ${start} ${done.join()}`;
     if (this.#visitedStates.has(key)) return false;
@@ -146,7 +148,10 @@ class LinearizationSearch {
 }
 
 /** Returns the state after the operation, or undefined if its result is impossible in this state. */
-function applyOperation(state: NameModelState, operation: NameOperation): NameModelState | undefined {
+function applyOperation(
+  state: NameRegistryModelState,
+  operation: NameOperation,
+): NameRegistryModelState | undefined {
   switch (operation.kind) {
     case "registered":
       return state === 0 ? operation.token : undefined;

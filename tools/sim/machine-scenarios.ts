@@ -1,10 +1,10 @@
 import { SeededRandom } from "../../src/kernel/random.ts";
-import { compareByTime, generateClusterPlan } from "./generate.ts";
-import type { Fault, Operation, Plan } from "./plan.ts";
+import { compareByTime, generateClusterTestPlan } from "./generate.ts";
+import type { Fault, Operation, TestPlan } from "./plan.ts";
 import { isPartitionFreePlan } from "./plan-predicates.ts";
 import { RandomPicker } from "./random-picker.ts";
 
-type PlanDimensions = Pick<Plan, "nodes" | "processes" | "restAtMs">;
+type ClusterSizeAndDuration = Pick<TestPlan, "nodes" | "processes" | "restAtMs">;
 
 interface ScenarioActions {
   readonly operations: readonly Operation[];
@@ -14,12 +14,12 @@ interface ScenarioActions {
 const EMPTY_SCENARIO: ScenarioActions = { operations: [], faults: [] };
 
 /** Generates a plan for the machine tier. Plans with disruptive faults get extra scenarios that only this tier runs. */
-export function generateMachinePlan(seed: string): Plan {
-  const plan = generateClusterPlan(seed, generateSuccessorFaults);
+export function generateStateMachineTestPlan(seed: string): TestPlan {
+  const plan = generateClusterTestPlan(seed, generateNodeReplacementFaults);
   if (isPartitionFreePlan(plan) || plan.faults.some(({ kind }) => kind === "successor")) return plan;
   const random = new SeededRandom(seed).fork("machines");
-  const ties = generateTiedRegistrations(new RandomPicker(random.fork("twins")), plan);
-  const scoped = generateExtraScopeJoins(new RandomPicker(random.fork("further scopes")), plan);
+  const ties = generateSimultaneousRegistrations(new RandomPicker(random.fork("twins")), plan);
+  const scoped = generateJoinsInExtraNamespaces(new RandomPicker(random.fork("further scopes")), plan);
   // Listed twice to give them more weight, because few plans have any.
   const losses = generateSingleMessageLosses(
     new RandomPicker(random.fork("slips")),
@@ -38,9 +38,9 @@ export function generateMachinePlan(seed: string): Plan {
  * away so long that it must shut down, and sometimes the replacement has crashed by then. These plans have no other
  * faults.
  */
-function generateSuccessorFaults(
+function generateNodeReplacementFaults(
   picker: RandomPicker,
-  { nodes, restAtMs }: PlanDimensions,
+  { nodes, restAtMs }: ClusterSizeAndDuration,
 ): readonly Fault[] | undefined {
   if (!picker.withProbability(0.06)) return undefined;
   const node = picker.between(0, nodes - 1);
@@ -65,9 +65,9 @@ const FIRST_OPERATION_AT_MS = 350;
  * Nodes start partitioned and register the same names at the same times. After the partition heals, neither timestamp
  * nor sequence number breaks the tie.
  */
-function generateTiedRegistrations(
+function generateSimultaneousRegistrations(
   picker: RandomPicker,
-  { nodes, processes }: PlanDimensions,
+  { nodes, processes }: ClusterSizeAndDuration,
 ): ScenarioActions {
   if (!picker.withProbability(0.04)) return EMPTY_SCENARIO;
   const sides = Array.from({ length: nodes }, (_, node) => [node]);
@@ -89,7 +89,7 @@ function generateTiedRegistrations(
 function generateSingleMessageLosses(
   picker: RandomPicker,
   operations: readonly Operation[],
-  { nodes, restAtMs }: PlanDimensions,
+  { nodes, restAtMs }: ClusterSizeAndDuration,
 ): Fault[] {
   if (operations.length === 0 || !picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(1, 6) }, (): Fault => {
@@ -101,9 +101,9 @@ function generateSingleMessageLosses(
 }
 
 /** Some nodes open one or two extra scopes, and join a process to a group there. */
-function generateExtraScopeJoins(
+function generateJoinsInExtraNamespaces(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): Operation[] {
   if (!picker.withProbability(0.2)) return [];
   return Array.from({ length: picker.between(2, 2 * nodes) }, (): Operation => {

@@ -1,5 +1,5 @@
 import { DEFAULT_TIMES } from "../../src/monitor/settings.ts";
-import type { Fault, Operation, Plan } from "./plan.ts";
+import type { Fault, Operation, TestPlan } from "./plan.ts";
 
 /** Time bounds that invariants derive from a plan's network. All are 0 for a plan without a network. */
 
@@ -12,12 +12,12 @@ export function isLinkFault(fault: Fault): fault is LinkFault {
   return fault.kind === "stall" || fault.kind === "break";
 }
 
-export function serverOfNode({ network }: Plan, nodeIndex: number): number {
+export function serverOfNode({ network }: TestPlan, nodeIndex: number): number {
   return nodeIndex % (network?.servers ?? 1);
 }
 
 /** The one-way delay of the longest link. */
-export function linkDelayMs({ network }: Plan): number {
+export function linkDelayMs({ network }: TestPlan): number {
   return Math.max(0, ...(network?.links ?? []).map(({ delayMs }) => delayMs));
 }
 
@@ -25,7 +25,7 @@ export function linkDelayMs({ network }: Plan): number {
  * The maximum delay that the network adds to a frame: the longest link, plus queues that hold all data of the plan at
  * once.
  */
-export function networkDelayMs(plan: Plan): number {
+export function networkDelayMs(plan: TestPlan): number {
   const { network, operations } = plan;
   if (network === undefined) return 0;
   const slowestLink = Math.min(
@@ -46,7 +46,7 @@ function estimateBytes(operation: Operation): number {
 }
 
 /** The longest fault of a link that must not take a node down. After it, a heartbeat still has to be sent and to arrive. */
-export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: Plan): number {
+export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: TestPlan): number {
   const { busGraceMs, deadAfterMs, heartbeatMs } = DEFAULT_TIMES;
   // A stall looks like silence, which may have begun with the heartbeat before it.
   const limitMs = kind === "break" ? busGraceMs : deadAfterMs - heartbeatMs;
@@ -54,7 +54,7 @@ export function maxSurvivableFaultMs(kind: LinkFault["kind"], plan: Plan): numbe
 }
 
 /** True if the fault is short enough, and far enough from other faults of links, that it must not take a node down. */
-export function isSurvivableFault(fault: LinkFault, plan: Plan): boolean {
+export function isSurvivableFault(fault: LinkFault, plan: TestPlan): boolean {
   const recoveryMs = DEFAULT_TIMES.suspectAfterMs + 2 * linkDelayMs(plan);
   const isCloseInTime = (other: LinkFault): boolean =>
     other !== fault &&

@@ -1,9 +1,9 @@
 import { LOSSLESS_FAULTS } from "./generate.ts";
-import type { Plan } from "./plan.ts";
+import type { TestPlan } from "./plan.ts";
 import { MAX_BRIEF_MESSAGE_LOSS_MS } from "./scenarios.ts";
 
 /** True if the plan never partitions, pauses or crashes nodes, and loses no messages. Names never clash in such a plan. */
-export function isLosslessPlan(plan: Plan): boolean {
+export function isLosslessPlan(plan: TestPlan): boolean {
   // The invariants for lossless plans also expect quick replies.
   if (plan.network !== undefined) return false;
   const hasNewNodes = plan.faults.some(({ kind }) => kind === "restart");
@@ -24,7 +24,7 @@ export function isLosslessPlan(plan: Plan): boolean {
  * True if no node ever acts without its peers: the plan is lossless, or only has brief losses on single links while no
  * node joins or leaves. Names never clash in such a plan.
  */
-export function isPartitionFreePlan(plan: Plan): boolean {
+export function isPartitionFreePlan(plan: TestPlan): boolean {
   if (isLosslessPlan(plan)) return true;
   // Nodes that start together on distant servers may find only their neighbours at first.
   if (plan.network !== undefined)
@@ -44,7 +44,7 @@ export function isPartitionFreePlan(plan: Plan): boolean {
 const MAX_SHUTDOWN_DURATION_MS = 1_100;
 
 /** True if no node runs at `nodeIndex` when the fault at `index` occurs. */
-function isNodeIndexVacant(nodeIndex: number, index: number, { faults, nodes }: Plan): boolean {
+function isNodeIndexVacant(nodeIndex: number, index: number, { faults, nodes }: TestPlan): boolean {
   for (let earlier = index - 1; earlier >= 0; earlier -= 1) {
     const fault = faults[earlier];
     if ((fault?.kind !== "restart" && fault?.kind !== "depart") || fault.node !== nodeIndex) continue;

@@ -13,7 +13,7 @@ const timeRangeSchema = z.tuple([millisecondsSchema, millisecondsSchema]);
 const startTimeField = { atMs: millisecondsSchema };
 
 /** The behaviours that a simulated clash resolver can have. */
-export const RESOLVER_BEHAVIOURS = [
+export const CONFLICT_RESOLVER_BEHAVIOURS = [
   "oldest",
   "newest",
   "notify",
@@ -23,7 +23,7 @@ export const RESOLVER_BEHAVIOURS = [
   "never",
   "junk",
 ] as const;
-export type ResolverBehaviour = (typeof RESOLVER_BEHAVIOURS)[number];
+export type ConflictResolverBehaviour = (typeof CONFLICT_RESOLVER_BEHAVIOURS)[number];
 
 /** The kinds of subscriber that a topic can have. */
 export const SUBSCRIBER_KINDS = ["process", "listener", "slow"] as const;
@@ -451,7 +451,7 @@ const networkSchema = z.object({
   nodeBytesPerSecond: bandwidthSchema,
 });
 
-export const planSchema = z.object({
+export const testPlanSchema = z.object({
   format: z.literal(1),
   seed: z.string(),
   /** How many nodes run from the start, at indexes 0, 1, and so on. A `restart` fault adds nodes at higher indexes. */
@@ -482,16 +482,16 @@ export const planSchema = z.object({
   watchingOne: z.array(indexSchema).optional(),
   /** How often each node probes whether the next node in the ring is alive. */
   probeEveryMs: millisecondsSchema,
-  resolver: z.enum(RESOLVER_BEHAVIOURS),
+  resolver: z.enum(CONFLICT_RESOLVER_BEHAVIOURS),
   resolverMs: timeRangeSchema,
   /** When the last fault ends. No operation starts after this, and the cluster must become quiescent. */
   restAtMs: millisecondsSchema,
   operations: z.array(operationSchema),
   faults: z.array(faultSchema),
 });
-export type Plan = z.infer<typeof planSchema>;
+export type TestPlan = z.infer<typeof testPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid fields if it is not a cluster plan */
-export function parsePlan(text: string): Plan {
-  return parseWorkloadPlan(text, planSchema, CLUSTER_WORKLOAD);
+export function parseTestPlan(text: string): TestPlan {
+  return parseWorkloadPlan(text, testPlanSchema, CLUSTER_WORKLOAD);
 }

@@ -26,7 +26,7 @@ export class RandomPicker {
   }
 
   /** Returns a random time in whole milliseconds, which keeps plans readable. */
-  time([min, max]: readonly [number, number]): number {
+  timeInRangeMs([min, max]: readonly [number, number]): number {
     return this.between(min, max);
   }
 }

@@ -49,7 +49,7 @@ export function formatReport(report: FailureReport<AnySimulationPlan>, file?: st
     `To rerun: ${replay}`,
     "",
     `The smallest plan found (${report.runs} runs):`,
-    formatPlan(report.plan),
+    formatTestPlan(report.plan),
     "",
     diagramToText(report.diagram),
   ].join("\n");
@@ -74,7 +74,7 @@ function shellQuote(word: string): string {
 }
 
 /** Formats a plan as JSON, with one line per operation and fault. */
-export function formatPlan(plan: AnySimulationPlan): string {
+export function formatTestPlan(plan: AnySimulationPlan): string {
   const { operations, faults, ...rest } = plan;
   const list = (each: readonly object[]): string =>
     each.length === 0 ? "[]" : `[\n${each.map((one) => `    ${JSON.stringify(one)}`).join(",\n")}\n  ]`;

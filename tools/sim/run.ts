@@ -6,8 +6,8 @@ import { FaultInjector } from "./machine/faults.ts";
 import { OperationRunner } from "./machine/operations.ts";
 import { describeFault, type TraceLine } from "./machine/trace-lines.ts";
 import { SimulatedCluster } from "./machine/world.ts";
-import { generateMachinePlan } from "./machine-scenarios.ts";
-import type { Plan } from "./plan.ts";
+import { generateStateMachineTestPlan } from "./machine-scenarios.ts";
+import type { TestPlan } from "./plan.ts";
 import { InvariantViolation } from "./violation.ts";
 
 /** The time allowed to reach quiescence: enough for failure detection, a bus outage and a request timeout in sequence. */
@@ -36,7 +36,7 @@ export interface RunResult {
   /** How often each kind of fault was injected. */
   readonly injectedFaults: ReadonlyMap<string, number>;
   /** The kinds of fault that had an observable effect. */
-  readonly effectiveFaults: ReadonlySet<string>;
+  readonly faultsThatHadEffect: ReadonlySet<string>;
   readonly violation: ViolationData | undefined;
 }
 
@@ -48,8 +48,8 @@ export interface RunOptions {
 }
 
 /** @param seed a plan, or the seed to generate one from */
-export function runSeed(seed: string | Plan, options: RunOptions = {}): RunResult {
-  const plan = typeof seed === "string" ? generateMachinePlan(seed) : seed;
+export function runSeed(seed: string | TestPlan, options: RunOptions = {}): RunResult {
+  const plan = typeof seed === "string" ? generateStateMachineTestPlan(seed) : seed;
   // Run without stack traces first, and rerun with them only after an exception. A traced run must not be repeated.
   if (options.tracer === undefined) {
     const result = withDeterminismGuard(() => withStackTraceLimit(0, () => runStateMachines(plan, options)));
@@ -74,7 +74,7 @@ function withStackTraceLimit<T>(lines: number, run: () => T): T {
   }
 }
 
-function runStateMachines(plan: Plan, options: RunOptions): RunResult {
+function runStateMachines(plan: TestPlan, options: RunOptions): RunResult {
   const invariants = [
     ...(options.invariants ?? CLUSTER_INVARIANTS),
     (each: SimulatedCluster) => new CoverageRecorder(each),
@@ -87,13 +87,13 @@ function runStateMachines(plan: Plan, options: RunOptions): RunResult {
     hash: world.trace.value,
     coveragePoints: [...world.coveragePoints],
     injectedFaults: world.injectedFaults,
-    effectiveFaults: world.effectiveFaults,
+    faultsThatHadEffect: world.faultsThatHadEffect,
     violation,
   };
 }
 
 /** Executes the plan's operations and faults, then runs on until quiescence. */
-function executePlan(world: SimulatedCluster): void {
+function executeTestPlan(world: SimulatedCluster): void {
   const { clock, plan } = world;
   const operations = new OperationRunner(world);
   const faults = new FaultInjector(world);
@@ -110,12 +110,12 @@ function executePlan(world: SimulatedCluster): void {
   clock.runUntil(plan.restAtMs);
   faults.endAll();
   clock.runUntil(plan.restAtMs + QUIESCENCE_WAIT_MS);
-  world.atQuiescence();
+  world.checkAtEndOfRun();
 }
 
 function runAndCatchViolation(world: SimulatedCluster): ViolationData | undefined {
   try {
-    executePlan(world);
+    executeTestPlan(world);
     return undefined;
   } catch (error) {
     if (error instanceof InvariantViolation) {

@@ -1,13 +1,13 @@
-import type { Fault, Operation, Plan } from "./plan.ts";
+import type { Fault, Operation, TestPlan } from "./plan.ts";
 import type { RandomPicker } from "./random-picker.ts";
 
-type PlanDimensions = Pick<Plan, "nodes" | "processes" | "restAtMs">;
+type ClusterSizeAndDuration = Pick<TestPlan, "nodes" | "processes" | "restAtMs">;
 
 /** With a longer delay, a new node might find no peer in time and start alone. */
 const MAX_LINK_DELAY_MS = 90;
 
 /** How long clashes are still being resolved after a partition heals. */
-const CLASH_RESOLUTION_PERIOD_MS = 800;
+const CONFLICT_RESOLUTION_PERIOD_MS = 800;
 
 /**
  * Generates a long partition in which each side registers the same names, which random operations rarely do. Half of
@@ -15,7 +15,7 @@ const CLASH_RESOLUTION_PERIOD_MS = 800;
  */
 export function generateSplitBrain(
   picker: RandomPicker,
-  shape: PlanDimensions,
+  shape: ClusterSizeAndDuration,
   probability = 1,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (probability < 1 && !picker.withProbability(probability)) return { operations: [], faults: [] };
@@ -57,7 +57,7 @@ export function generateSplitBrain(
 
 function generateRegistration(
   picker: RandomPicker,
-  { nodes, processes }: PlanDimensions,
+  { nodes, processes }: ClusterSizeAndDuration,
   name: string,
   side: readonly number[],
   within: readonly [number, number],
@@ -70,7 +70,11 @@ function generateRegistration(
 }
 
 /** Generates faults that hit nodes while they resolve clashes after a partition. */
-function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanDimensions, healedAtMs: number): Fault[] {
+function generateFaultsAfterHeal(
+  picker: RandomPicker,
+  shape: ClusterSizeAndDuration,
+  healedAtMs: number,
+): Fault[] {
   return Array.from({ length: picker.between(1, 3) }, () =>
     generateFaultAfterHeal(picker, shape, healedAtMs),
   );
@@ -78,10 +82,10 @@ function generateFaultsAfterHeal(picker: RandomPicker, shape: PlanDimensions, he
 
 function generateFaultAfterHeal(
   picker: RandomPicker,
-  { nodes, restAtMs }: PlanDimensions,
+  { nodes, restAtMs }: ClusterSizeAndDuration,
   healedAtMs: number,
 ): Fault {
-  const atMs = healedAtMs + picker.between(0, CLASH_RESOLUTION_PERIOD_MS);
+  const atMs = healedAtMs + picker.between(0, CONFLICT_RESOLUTION_PERIOD_MS);
   const node = picker.between(0, nodes - 1);
   const forMs = Math.min(restAtMs - atMs, picker.between(200, 4_000));
   const link = { from: node, to: (node + 1) % nodes };
@@ -112,7 +116,7 @@ function generateFaultAfterHeal(
 export function generateSlowLinkRaces(
   picker: RandomPicker,
   moves: readonly Fault[],
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const operations: Operation[] = [];
   const faults: Fault[] = [];
@@ -147,9 +151,9 @@ export function generateSlowLinkRaces(
  * One node claims names and pauses before it can register them. A second node queues takeovers of them and crashes. The
  * arbiter must not keep the names reserved for the crashed node.
  */
-export function generateCrashDuringTakeover(
+export function generateCrashDuringNameTakeover(
   picker: RandomPicker,
-  { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
+  { nodes, processes, restAtMs, slowestMs }: ClusterSizeAndDuration & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (nodes < 3 || !picker.withProbability(0.1)) return { operations: [], faults: [] };
   const first = picker.between(0, nodes - 1);
@@ -179,7 +183,7 @@ export function generateCrashDuringTakeover(
  */
 export function generateLostReply(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (!picker.withProbability(0.1)) return { operations: [], faults: [] };
   const owner = picker.between(0, nodes - 1);
@@ -209,7 +213,7 @@ export function generateLostReply(
  */
 export function generateBriefMessageLosses(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } | undefined {
   if (!picker.withProbability(0.15)) return undefined;
   const briefLosses = Array.from({ length: picker.between(1, 2) }, (_, index) => {
@@ -246,7 +250,7 @@ export const MAX_BRIEF_MESSAGE_LOSS_MS = 2_000;
 export function generateLostRegistrations(
   picker: RandomPicker,
   briefLosses: readonly Fault[],
-  { nodes, processes, restAtMs, slowestMs }: PlanDimensions & { readonly slowestMs: number },
+  { nodes, processes, restAtMs, slowestMs }: ClusterSizeAndDuration & { readonly slowestMs: number },
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   const lostMs = briefLosses.reduce((sum, fault) => sum + (fault.kind === "deaf" ? fault.forMs : 0), 0);
   const forMs = Math.min(200, Math.floor((MAX_BRIEF_MESSAGE_LOSS_MS - lostMs) / (nodes - 1)));
@@ -269,9 +273,9 @@ export function generateLostRegistrations(
 }
 
 /** A node sends a large snapshot to a new node in many frames, and some frames in the middle are lost. */
-export function generateSnapshotGaps(
+export function generateLostSnapshotFrames(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): { readonly operations: Operation[]; readonly faults: Fault[] } {
   if (restAtMs < 6_000 || !picker.withProbability(0.2)) return { operations: [], faults: [] };
   const from = picker.between(0, nodes - 1);
@@ -293,9 +297,9 @@ export function generateSnapshotGaps(
  * All processes of one node take over the same name at once. The requests queue up, and every third may time out after
  * `patienceMs`.
  */
-export function generateQueuedTakeovers(
+export function generateQueuedNameTakeovers(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): Operation[] {
   if (processes < 2 || picker.withProbability(0.4)) return [];
   const atMs = picker.between(600, restAtMs - 200);
@@ -309,7 +313,10 @@ export function generateQueuedTakeovers(
  * Creates so many groups that a snapshot needs several messages. Used rarely, because such a plan costs as much as ten
  * others.
  */
-export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: PlanDimensions): Operation[] {
+export function generateManyGroups(
+  picker: RandomPicker,
+  { nodes, restAtMs }: ClusterSizeAndDuration,
+): Operation[] {
   if (!picker.withProbability(0.01)) return [];
   const atMs = picker.between(400, Math.floor(restAtMs / 2));
   return [
@@ -327,10 +334,10 @@ export function generateManyGroups(picker: RandomPicker, { nodes, restAtMs }: Pl
  * Adds variants to group operations: several processes or duplicates in one call, a rejoin without metadata, and
  * metadata updates.
  */
-export function varyGroupOperations(
+export function addGroupOperationVariants(
   picker: RandomPicker,
   operations: readonly Operation[],
-  { processes, restAtMs }: PlanDimensions,
+  { processes, restAtMs }: ClusterSizeAndDuration,
 ): Operation[] {
   return operations.flatMap((operation): Operation[] => {
     if (operation.kind !== "join" && operation.kind !== "leave") return [operation];
@@ -355,7 +362,7 @@ export function varyGroupOperations(
  * Adds variants to monitors: targets that have already exited, cancelled node monitors, and cancellations that get
  * lost.
  */
-export function varyMonitors(
+export function addProcessMonitorVariants(
   picker: RandomPicker,
   operations: readonly Operation[],
   faults: readonly Fault[],
@@ -389,7 +396,7 @@ function cancelMonitorDuringMessageLoss(
 /** All nodes join one group that is too large to be stored as a plain list. Some members then leave one by one. */
 export function generateLargeGroup(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: PlanDimensions,
+  { nodes, processes, restAtMs }: ClusterSizeAndDuration,
 ): Operation[] {
   const group = "all";
   const isLarge = nodes * processes > 8;

@@ -1,15 +1,15 @@
-import { NODE_INDEX_FIELDS, withLowerNodeIndexes, withoutAbsentNodes } from "./node-indexes.ts";
-import type { Fault, Operation, Plan } from "./plan.ts";
+import { NODE_INDEX_FIELDS, variantsWithLowerNodeIndexes, withoutAbsentNodes } from "./node-indexes.ts";
+import type { Fault, Operation, TestPlan } from "./plan.ts";
 import {
   lastActionEndMs,
   type ShrinkStep,
   type ShrinkSteps,
-  withEarlierQuiescence,
+  withEarlierEndTime,
   withShorterDurations,
 } from "./shrink.ts";
 
 /** Simplifications of a whole plan. Nodes are removed from the end, so the others keep their indexes. */
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<Plan>[] = [
+const PLAN_SHRINK_STEPS: readonly ShrinkStep<TestPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, Math.ceil(plan.nodes / 2)) : undefined),
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
   withoutAbsentNodes,
@@ -25,11 +25,11 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<Plan>[] = [
   (plan) => (plan.resolver === "oldest" ? undefined : { ...plan, resolver: "oldest" }),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.delayMs[1] > 10 ? { ...plan, delayMs: [plan.delayMs[0], 10] } : undefined),
-  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
-  (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierEndTime(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
 ];
 
-function withNodeCount(plan: Plan, nodes: number): Plan {
+function withNodeCount(plan: TestPlan, nodes: number): TestPlan {
   const usesRemainingNodes = (each: object): boolean =>
     [...NODE_INDEX_FIELDS].every((role) => {
       const nodeIndex: unknown = (each as Readonly<Record<string, unknown>>)[role];
@@ -73,9 +73,9 @@ function shrinkOperation(operation: Operation): Operation[] {
 }
 
 /** The shrink steps for cluster plans, on any tier. */
-export const CLUSTER_SHRINK_STEPS: ShrinkSteps<Plan> = {
+export const CLUSTER_SHRINK_STEPS: ShrinkSteps<TestPlan> = {
   changes: PLAN_SHRINK_STEPS,
-  withLowerNodeIndexes,
+  variantsWithLowerNodeIndexes,
   faults: shrinkFault,
   operations: shrinkOperation,
 };

@@ -1,6 +1,6 @@
 import type { AnySimulationPlan } from "./any-plan.ts";
 import type { RunResult } from "./run.ts";
-import type { PlanRunner } from "./tier.ts";
+import type { TestPlanRunner } from "./tier.ts";
 
 /** The maximum number of runs for shrinking one plan. Failing runs end early, so this takes at most half a minute. */
 const MAX_SHRINK_RUNS = 1_500;
@@ -20,14 +20,14 @@ export interface ShrinkSteps<P extends AnySimulationPlan> {
   /** Simplifications of the whole plan, tried in order. */
   readonly changes: readonly ShrinkStep<P>[];
   /** Returns plans in which a used node has moved to a lower index, so that unused nodes can be removed. */
-  readonly withLowerNodeIndexes: (plan: P) => readonly P[];
+  readonly variantsWithLowerNodeIndexes: (plan: P) => readonly P[];
   /** Returns simpler variants of a fault. The first that still causes the same violation is kept. */
   readonly faults: (fault: P["faults"][number]) => readonly P["faults"][number][];
   readonly operations: (operation: P["operations"][number]) => readonly P["operations"][number][];
 }
 
 export interface ShrinkOptions<P extends AnySimulationPlan> {
-  readonly run: PlanRunner<P>;
+  readonly run: TestPlanRunner<P>;
   readonly shrinkSteps: ShrinkSteps<P>;
   readonly maxRuns?: number | undefined;
 }
@@ -42,36 +42,36 @@ export async function shrinkFailingPlan<P extends AnySimulationPlan>(
 ): Promise<ShrinkResult<P> | undefined> {
   const first = await run(failing);
   if (first.violation === undefined) return undefined;
-  const shrinker = new PlanShrinker(failing, first, run, maxRuns);
+  const shrinker = new FailingTestShrinker(failing, first, run, maxRuns);
   let before: P;
   do {
     before = shrinker.plan;
-    await shrinker.dropAfterViolation();
+    await shrinker.dropActionsAfterViolation();
     await shrinker.removeChunks("faults");
     await shrinker.removeChunks("operations");
-    for (const change of shrinkSteps.changes) await shrinker.tryPlan(change);
-    await shrinker.compactNodeIndexes(shrinkSteps.withLowerNodeIndexes);
-    await shrinker.simplifyEach("faults", shrinkSteps.faults);
-    await shrinker.simplifyEach("operations", shrinkSteps.operations);
+    for (const change of shrinkSteps.changes) await shrinker.keepVariantIfStillFailing(change);
+    await shrinker.compactNodeIndexes(shrinkSteps.variantsWithLowerNodeIndexes);
+    await shrinker.simplifyEachAction("faults", shrinkSteps.faults);
+    await shrinker.simplifyEachAction("operations", shrinkSteps.operations);
   } while (shrinker.plan !== before && shrinker.hasRunsLeft);
   return { plan: shrinker.plan, result: shrinker.result, runs: shrinker.runs };
 }
 
 /** Holds the smallest failing plan found so far, and tries to shrink it further. */
-class PlanShrinker<P extends AnySimulationPlan> {
+class FailingTestShrinker<P extends AnySimulationPlan> {
   runs = 1;
   readonly #violatedInvariant: string;
-  readonly #runPlan: PlanRunner<P>;
+  readonly #runTestPlan: TestPlanRunner<P>;
   readonly #maxRuns: number;
 
   constructor(
     public plan: P,
     public result: RunResult,
-    run: PlanRunner<P>,
+    run: TestPlanRunner<P>,
     maxRuns: number,
   ) {
     this.#violatedInvariant = result.violation?.invariant ?? "";
-    this.#runPlan = run;
+    this.#runTestPlan = run;
     this.#maxRuns = maxRuns;
   }
 
@@ -80,11 +80,11 @@ class PlanShrinker<P extends AnySimulationPlan> {
   }
 
   /** Keeps the changed plan only if it violates the same invariant. */
-  async tryPlan(change: ShrinkStep<P>): Promise<boolean> {
+  async keepVariantIfStillFailing(change: ShrinkStep<P>): Promise<boolean> {
     const smaller = change(this.plan);
     if (smaller === undefined || !this.hasRunsLeft) return false;
     this.runs += 1;
-    const result = await this.#runPlan(smaller);
+    const result = await this.#runTestPlan(smaller);
     if (result.violation?.invariant !== this.#violatedInvariant) return false;
     this.plan = smaller;
     this.result = result;
@@ -92,11 +92,11 @@ class PlanShrinker<P extends AnySimulationPlan> {
   }
 
   /** Tries to drop all operations and faults after the time of the violation, which are rarely relevant. */
-  async dropAfterViolation(): Promise<void> {
+  async dropActionsAfterViolation(): Promise<void> {
     const atMs = this.result.violation?.atMs ?? this.plan.restAtMs;
     const before = <T extends { readonly atMs: number }>(list: readonly T[]) =>
       list.filter((each) => each.atMs <= atMs);
-    await this.tryPlan((plan) => {
+    await this.keepVariantIfStillFailing((plan) => {
       const operations = before(plan.operations);
       const faults = before(plan.faults);
       const fewer = operations.length < plan.operations.length || faults.length < plan.faults.length;
@@ -109,31 +109,36 @@ class PlanShrinker<P extends AnySimulationPlan> {
     for (let size = this.plan[field].length; size >= 1; size = Math.floor(size / 2)) {
       for (let start = 0; start < this.plan[field].length && this.hasRunsLeft; ) {
         const from = start;
-        const wasRemoved = await this.tryPlan((plan) => withoutRange(plan, field, from, size));
+        const wasRemoved = await this.keepVariantIfStillFailing((plan) =>
+          withoutActionRange(plan, field, from, size),
+        );
         if (!wasRemoved) start += size;
       }
     }
   }
 
   /** Moves a used node to a lower index, because nodes can only be removed from the end. */
-  async compactNodeIndexes(withLowerNodeIndexes: ShrinkSteps<P>["withLowerNodeIndexes"]): Promise<void> {
-    for (const moved of withLowerNodeIndexes(this.plan)) if (await this.tryPlan(() => moved)) return;
+  async compactNodeIndexes(
+    variantsWithLowerNodeIndexes: ShrinkSteps<P>["variantsWithLowerNodeIndexes"],
+  ): Promise<void> {
+    for (const moved of variantsWithLowerNodeIndexes(this.plan))
+      if (await this.keepVariantIfStillFailing(() => moved)) return;
   }
 
-  async simplifyEach<K extends "faults" | "operations">(
+  async simplifyEachAction<K extends "faults" | "operations">(
     field: K,
     shrinkSteps: (each: P[K][number]) => readonly P[K][number][],
   ): Promise<void> {
     for (let index = 0; index < this.plan[field].length; index += 1) {
       for (const other of shrinkSteps(this.plan[field][index] as P[K][number])) {
         const list = this.plan[field].map((one, at) => (at === index ? other : one));
-        if (await this.tryPlan((plan) => ({ ...plan, [field]: list }))) break;
+        if (await this.keepVariantIfStillFailing((plan) => ({ ...plan, [field]: list }))) break;
       }
     }
   }
 }
 
-function withoutRange<P extends AnySimulationPlan>(
+function withoutActionRange<P extends AnySimulationPlan>(
   plan: P,
   field: "faults" | "operations",
   start: number,
@@ -144,7 +149,7 @@ function withoutRange<P extends AnySimulationPlan>(
 }
 
 /** Returns the plan with an earlier `restAtMs`, or undefined if the given time is not earlier. */
-export function withEarlierQuiescence<P extends AnySimulationPlan>(plan: P, restAtMs: number): P | undefined {
+export function withEarlierEndTime<P extends AnySimulationPlan>(plan: P, restAtMs: number): P | undefined {
   return restAtMs < plan.restAtMs ? { ...plan, restAtMs } : undefined;
 }
 

@@ -56,13 +56,14 @@ export class SummaryBuilder {
     this.#expectedCoveragePoints = expected;
   }
 
-  add({ seed, events, injectedFaults, effectiveFaults, coveragePoints, violation }: RunResult): void {
+  add({ seed, events, injectedFaults, faultsThatHadEffect, coveragePoints, violation }: RunResult): void {
     this.#seedCount += 1;
     this.#eventCount += events;
     for (const [kind, count] of injectedFaults)
-      this.#addFault(kind, { injected: count, runs: 1, effective: effectiveFaults.has(kind) ? 1 : 0 });
+      this.#addFault(kind, { injected: count, runs: 1, effective: faultsThatHadEffect.has(kind) ? 1 : 0 });
     // A fault can act as another kind: a graceful shutdown of a paused node is a crash.
-    for (const kind of effectiveFaults) if (!injectedFaults.has(kind)) this.#addFault(kind, ZERO_FAULT_COUNT);
+    for (const kind of faultsThatHadEffect)
+      if (!injectedFaults.has(kind)) this.#addFault(kind, ZERO_FAULT_COUNT);
     for (const point of coveragePoints) incrementCount(this.#coverageCounts, point, 1);
     if (violation !== undefined) this.#addViolation({ seed, ...violation });
   }

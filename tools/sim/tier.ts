@@ -9,7 +9,7 @@ import type { ShrinkSteps } from "./shrink.ts";
  *
  * @param tracer receives a human-readable trace line for each event
  */
-export type PlanRunner<P extends AnySimulationPlan> = (
+export type TestPlanRunner<P extends AnySimulationPlan> = (
   plan: P,
   tracer?: Tracer,
 ) => RunResult | Promise<RunResult>;
@@ -27,7 +27,7 @@ export interface SimulationTierInfo {
 
 /** One layer or feature of the product under simulation, with the functions that generate, run and shrink its plans. */
 export interface SimulationTier<P extends AnySimulationPlan> extends SimulationTierInfo {
-  readonly run: PlanRunner<P>;
+  readonly run: TestPlanRunner<P>;
   /** Generates a plan for this tier from a seed. */
   readonly generate: (seed: string) => P;
   /** @throws Error naming the invalid fields if the text is not a plan for this tier */

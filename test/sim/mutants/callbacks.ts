@@ -1,19 +1,19 @@
 import {
   ACKNOWLEDGED_WRITES_PERSIST,
-  AT_MOST_ONE_HOLDER,
+  AT_MOST_ONE_LEASE_HOLDER,
   DRAIN_MEETS_DEADLINE,
   EVERY_OBJECT_IS_CALLABLE,
   EXACTLY_ONE_SINGLETON_RUNS,
+  FENCING_TOKENS_INCREASE,
   GRACEFUL_RESTARTS_FAIL_NO_CALL,
   HANGING_CALLBACK_IS_REPORTED,
   HANGING_SINGLETON_FAILS_OVER,
+  LEASED_NAMES_ARE_ACQUIRABLE,
   LONG_CALL_BLOCKS_ONLY_ITS_OBJECT,
+  READS_INCLUDE_ACKNOWLEDGED_WRITES,
   READS_RETURN_SAVED_STATE,
   SAVED_ALARMS_FIRE,
   SINGLETON_STATE_IS_HANDED_OVER,
-  STRICT_NAMES_ARE_ACQUIRABLE,
-  STRICT_READS_ARE_FRESH,
-  TOKENS_INCREASE,
 } from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -35,7 +35,7 @@ function defineMutant(
 export const CALLBACKS: readonly Mutant[] = [
   defineMutant(
     "callbacks: a call that throws after end({ forget }) deletes the state",
-    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, STRICT_READS_ARE_FRESH],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_RETURN_SAVED_STATE, READS_INCLUDE_ACKNOWLEDGED_WRITES],
     80,
     "src/features/objects/host/activation/activation.ts",
     "    this.#ending = undefined;\n",
@@ -99,7 +99,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: isHeld does not check the lease",
-    [AT_MOST_ONE_HOLDER],
+    [AT_MOST_ONE_LEASE_HOLDER],
     3_500,
     SINGLETON,
     "lease?.isHeld() !== false && !signal.aborted",
@@ -107,7 +107,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "singletons: a strict singleton fails over while its callback hangs",
-    [AT_MOST_ONE_HOLDER],
+    [AT_MOST_ONE_LEASE_HOLDER],
     650,
     SINGLETON,
     FAILOVER_CONDITION,
@@ -157,7 +157,7 @@ export const CALLBACKS: readonly Mutant[] = [
   },
   defineMutant(
     "strict names: a process keeps its name after it exits",
-    [STRICT_NAMES_ARE_ACQUIRABLE],
+    [LEASED_NAMES_ARE_ACQUIRABLE],
     60,
     "src/node/strict/leases.ts",
     "if (leases.size > 0) void this.#release(",
@@ -165,7 +165,7 @@ export const CALLBACKS: readonly Mutant[] = [
   ),
   defineMutant(
     "strict names: a lease uses the node's local counter as its fencing token",
-    [TOKENS_INCREASE],
+    [FENCING_TOKENS_INCREASE],
     880,
     "src/node/strict/leases.ts",
     "token: BigInt(token), onLost",

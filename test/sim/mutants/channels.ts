@@ -3,13 +3,13 @@ import {
   CALLERS_READ_THEIR_WRITES,
   CALLS_APPLY_AT_MOST_ONCE,
   CLIENT_CALLS_KEEP_ORDER,
+  CLIENTS_NEVER_SEE_OLDER_STATE,
   CLIENTS_STAY_CURRENT,
   MESSAGES_ARE_CONTIGUOUS,
   NO_LEAKS_AFTER_CLIENTS_LEAVE,
+  OBJECT_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
   ONLY_SAVED_DATA_IS_VISIBLE,
-  OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
-  VALID_CURSOR_CAUSES_NO_RESET,
-  VALUES_NEVER_GO_BACK,
+  VALID_CURSOR_RESUMES_STREAM,
 } from "../../../tools/sim/channels/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -50,7 +50,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "an unknown cursor causes a reset without a new read",
-    [VALID_CURSOR_CAUSES_NO_RESET],
+    [VALID_CURSOR_RESUMES_STREAM],
     600,
     MIRROR,
     "this.#completeRead >= firstRead",
@@ -66,7 +66,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "every join with an unknown cursor reads the log",
-    [OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS],
+    [OBJECT_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT],
     30,
     "src/addons/channels/history/history.ts",
     "if (!this.#isReading) void this.#readAll();",
@@ -74,7 +74,7 @@ export const CHANNELS: readonly Mutant[] = [
   ),
   defineMutant(
     "a watch accepts an older version",
-    [VALUES_NEVER_GO_BACK],
+    [CLIENTS_NEVER_SEE_OLDER_STATE],
     1_500,
     "src/features/objects/version.ts",
     "return turn < other[2] || (turn === other[2] && seq < other[1]);",

@@ -8,10 +8,10 @@ import {
   IDLE_OBJECTS_DO_NOT_LEAK,
   NO_CALL_ON_STALE_OWNER,
   NO_DUPLICATE_EXECUTION,
+  READS_INCLUDE_ACKNOWLEDGED_WRITES,
   READS_RETURN_SAVED_STATE,
   REJECTED_CALLS_HAVE_NO_EFFECT,
   SAVED_ALARMS_FIRE,
-  STRICT_READS_ARE_FRESH,
 } from "../../../tools/sim/objects/invariants.ts";
 import type { Mutant } from "./mutant.ts";
 
@@ -57,7 +57,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "callers waiting for the next save are released by the current one",
-    [ACKNOWLEDGED_WRITES_PERSIST, STRICT_READS_ARE_FRESH],
+    [ACKNOWLEDGED_WRITES_PERSIST, READS_INCLUDE_ACKNOWLEDGED_WRITES],
     3_000,
     "host/activation/save-tracker.ts",
     "waiting.version > version",
@@ -161,7 +161,7 @@ export const OBJECTS: readonly Mutant[] = [
   ),
   defineMutant(
     "a node keeps serving strict objects after its lease expires",
-    [NO_CALL_ON_STALE_OWNER, STRICT_READS_ARE_FRESH],
+    [NO_CALL_ON_STALE_OWNER, READS_INCLUDE_ACKNOWLEDGED_WRITES],
     2_200,
     "host/ownership.ts",
     " && held.lease?.isHeld() !== false",

@@ -48,28 +48,28 @@ export class LeaseScenario extends SimulatedLeaseCluster {
   }
 
   acquire(node: SimLeaseNode, name: string, { wait = false, timeoutMs = 10_000 } = {}): PendingCommand {
-    const command = node.nextCommand();
+    const command = node.nextCommandId();
     const asked = this.#begin(node, command);
     node.feedInput({ kind: "acquire", command, name, wait, timeoutMs, value: Buffer.from(node.owner) });
     return asked;
   }
 
   lookup(node: SimLeaseNode, name: string, timeoutMs = 10_000): PendingCommand {
-    const command = node.nextCommand();
+    const command = node.nextCommandId();
     const asked = this.#begin(node, command);
     node.feedInput({ kind: "lookup", command, name, timeoutMs });
     return asked;
   }
 
   release(node: SimLeaseNode, { claim, name }: Grant): PendingCommand {
-    const command = node.nextCommand();
+    const command = node.nextCommandId();
     const asked = this.#begin(node, command);
     node.feedInput({ kind: "release", command, name, claim });
     return asked;
   }
 
   releaseAll(node: SimLeaseNode, claims: readonly Grant[]): PendingCommand {
-    const command = node.nextCommand();
+    const command = node.nextCommandId();
     const asked = this.#begin(node, command);
     node.feedInput({ kind: "releaseAll", command, claims });
     return asked;

@@ -6,10 +6,10 @@ import { NodePubSub } from "../../../src/features/pubsub/node-pubsub.ts";
 import { ScopeGroups } from "../../../src/node/scope-groups.ts";
 import { ScopeNames } from "../../../src/node/scope-names.ts";
 import { ScopeStrictNames } from "../../../src/node/strict/scope-strict-names.ts";
-import { generateMachinePlan } from "../../../tools/sim/machine-scenarios.ts";
+import { generateStateMachineTestPlan } from "../../../tools/sim/machine-scenarios.ts";
 import type { Operation } from "../../../tools/sim/plan.ts";
-import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
-import { runShellSeed } from "../../../tools/sim/shell/run.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
 
 /** The public API classes, keyed by the name that the docs use for each. */
 const PUBLIC_CLASSES = {
@@ -85,14 +85,14 @@ function documentedMethods(): ReadonlyMap<string, string> {
 test("simulator docs list every public method under the simulations that call it", async () => {
   const machineMethods = new Set<string | undefined>(["node.stop"]);
   for (let seed = 1; seed <= 30; seed += 1)
-    for (const { kind } of generateMachinePlan(`interface ${seed}`).operations)
+    for (const { kind } of generateStateMachineTestPlan(`interface ${seed}`).operations)
       machineMethods.add(METHOD_OF_OPERATION[kind]);
   const expected = [...documentedMethods()].flatMap(([method, column]) =>
     column === "neither" ? [] : [method],
   );
   const called = await calledDuring(async (soFar) => {
     for (let seed = 1; seed <= 10 && !expected.every((method) => soFar.has(method)); seed += 1)
-      await runShellSeed(generateShellPlan(`interface ${seed}`));
+      await runFullNodeSimulation(generateFullNodeTestPlan(`interface ${seed}`));
   });
   const seen = METHODS.map(({ method }) => {
     if (!called.has(method)) return [method, "neither"] as const;

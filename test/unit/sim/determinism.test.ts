@@ -1,9 +1,9 @@
 import { execFileSync } from "node:child_process";
 import { describe, expect, test } from "vitest";
 import { NondeterminismError, withDeterminismGuard } from "../../../tools/sim/determinism-guard.ts";
-import { generateClusterPlan } from "../../../tools/sim/generate.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
-import type { Plan } from "../../../tools/sim/plan.ts";
+import type { TestPlan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
 import { TEST_WORKER_FLAGS } from "../../support/node-flags.ts";
 import { repeated } from "../marathon.ts";
@@ -34,21 +34,21 @@ describe("simulator determinism", () => {
   });
 
   test("simulation plan produces the same trace after a JSON round trip", () => {
-    const plan = generateClusterPlan("through JSON");
-    const again = JSON.parse(JSON.stringify(plan)) as Plan;
+    const plan = generateClusterTestPlan("through JSON");
+    const again = JSON.parse(JSON.stringify(plan)) as TestPlan;
     expect(runSeed(again).hash).toBe(runSeed(plan).hash);
   });
 
   test("simulation plan produces a different trace with a different seed", () => {
-    const plan = generateClusterPlan("one");
+    const plan = generateClusterTestPlan("one");
     expect(runSeed({ ...plan, seed: "two" }).hash).not.toBe(runSeed(plan).hash);
   });
 });
 
 describe("independent random streams in the simulator", () => {
   /** No operations or faults, so two runs differ only by what a test adds. */
-  const quiet: Plan = {
-    ...generateClusterPlan("streams"),
+  const quiet: TestPlan = {
+    ...generateClusterTestPlan("streams"),
     nodes: 3,
     processes: 1,
     delayMs: [0.1, 10],
@@ -58,7 +58,7 @@ describe("independent random streams in the simulator", () => {
     faults: [],
   };
 
-  function linesOf(plan: Plan): readonly TraceLine[] {
+  function linesOf(plan: TestPlan): readonly TraceLine[] {
     const lines: TraceLine[] = [];
     runSeed(plan, { invariants: [], tracer: (line) => lines.push(line) });
     return lines;
@@ -73,7 +73,7 @@ describe("independent random streams in the simulator", () => {
     expect(withJoin.length).toBeGreaterThan(without.length);
   });
 
-  test.each<Plan["faults"][number]>([
+  test.each<TestPlan["faults"][number]>([
     { kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 50 },
     { kind: "deaf", atMs: 1_000, forMs: 300, from: 0, to: 1 },
     { kind: "step", atMs: 1_000, node: 1, byMs: 5_000 },
@@ -83,7 +83,7 @@ describe("independent random streams in the simulator", () => {
       ...({ kind: "join", node: 2, group: "g", process: 0, meta: 1 } as const),
       atMs,
     }));
-    const receivedFromNode2 = (plan: Plan) =>
+    const receivedFromNode2 = (plan: TestPlan) =>
       linesOf(plan).filter(({ kind, from, text }) => kind === "receive" && from === 2 && text.includes(" g"));
     const plan = { ...quiet, operations: joins };
     expect(receivedFromNode2({ ...plan, faults: [fault] })).toEqual(receivedFromNode2(plan));
@@ -122,7 +122,9 @@ describe("determinism guard", () => {
   });
 
   test("simulator reports a read of the real clock as a violation", () => {
-    const { violation } = runSeed("leak", { invariants: [() => ({ afterStep: () => void Date.now() })] });
+    const { violation } = runSeed("leak", {
+      invariants: [() => ({ afterStateTransition: () => void Date.now() })],
+    });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });

@@ -1,23 +1,23 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateClusterPlan } from "../../../tools/sim/generate.ts";
-import { generateLeasePlan } from "../../../tools/sim/leases/generate.ts";
-import { type LeaseFault, type LeasePlan, parseLeasePlan } from "../../../tools/sim/leases/plan.ts";
-import { runLeasePlan } from "../../../tools/sim/leases/run.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
+import { generateLeaseTestPlan } from "../../../tools/sim/leases/generate.ts";
+import { type LeaseFault, type LeaseTestPlan, parseLeaseTestPlan } from "../../../tools/sim/leases/plan.ts";
+import { runLeaseTestPlan } from "../../../tools/sim/leases/run.ts";
 import {
-  delayedReleaseScenario,
+  delayedLeaseReleaseScenario,
+  fencingTokenInFlightScenario,
   type LeaseScenarioGenerator,
-  slowLastReplyScenario,
-  tokenInFlightScenario,
+  slowLastQuorumReplyScenario,
 } from "../../../tools/sim/leases/scenarios.ts";
-import { parsePlan } from "../../../tools/sim/plan.ts";
+import { parseTestPlan } from "../../../tools/sim/plan.ts";
 import { RandomPicker } from "../../../tools/sim/random-picker.ts";
 import {
   buildFailureReport,
   type FailureReport,
-  formatPlan,
   formatReport,
+  formatTestPlan,
 } from "../../../tools/sim/report.ts";
 import type { SimulationTier } from "../../../tools/sim/tier.ts";
 import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
@@ -26,8 +26,8 @@ import { repeated } from "../marathon.ts";
 const SEEDS = repeated(30);
 
 /** A plan without faults: one node holds a name for a long time, and another node tries to acquire it. */
-const FAULT_FREE_PLAN: LeasePlan = {
-  ...generateLeasePlan("calm"),
+const FAULT_FREE_PLAN: LeaseTestPlan = {
+  ...generateLeaseTestPlan("calm"),
   servers: 3,
   nodes: 3,
   areClocksSound: true,
@@ -44,7 +44,7 @@ const FAULT_FREE_PLAN: LeasePlan = {
  * A plan that always fails: the holder's clock is so slow that it still trusts its lease after another node has
  * acquired the name.
  */
-const SLOW_CLOCK_PLAN: LeasePlan = {
+const SLOW_CLOCK_PLAN: LeaseTestPlan = {
   ...FAULT_FREE_PLAN,
   nodes: 4,
   operations: [
@@ -65,7 +65,7 @@ describe("lease simulation", () => {
   test("lease simulation violates no invariant while exercising the main code paths", () => {
     const coveragePoints = new Set<string>();
     for (let seed = 0; seed < SEEDS; seed += 1) {
-      const result = runLeasePlan(generateLeasePlan(`unit ${seed}`));
+      const result = runLeaseTestPlan(generateLeaseTestPlan(`unit ${seed}`));
       expect(result).toMatchObject({ violation: undefined });
       for (const point of result.coveragePoints) coveragePoints.add(point);
     }
@@ -83,27 +83,27 @@ describe("lease simulation", () => {
 
   test("lease simulation gives the same result when repeated, reloaded from a file or traced", () => {
     for (let seed = 0; seed < 5; seed += 1) {
-      const plan = generateLeasePlan(`unit ${seed}`);
-      const first = runLeasePlan(plan);
+      const plan = generateLeaseTestPlan(`unit ${seed}`);
+      const first = runLeaseTestPlan(plan);
       expect(first.hash).toMatch(/^[0-9a-f]{16}$/);
-      const again = parseLeasePlan(formatPlan(plan));
+      const again = parseLeaseTestPlan(formatTestPlan(plan));
       expect(again).toEqual(plan);
-      expect(runLeasePlan(again)).toEqual(first);
-      expect(runLeasePlan(plan, () => undefined)).toEqual(first);
+      expect(runLeaseTestPlan(again)).toEqual(first);
+      expect(runLeaseTestPlan(plan, () => undefined)).toEqual(first);
     }
   });
 
   test("lease simulation reports a read of the real clock as a violation", () => {
-    const { violation } = runLeasePlan(FAULT_FREE_PLAN, () => void Date.now());
+    const { violation } = runLeaseTestPlan(FAULT_FREE_PLAN, () => void Date.now());
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toContain("now is nondeterministic and must not be used in a simulated run");
   });
 
   test("lease simulation runs a crashed node's operations on its replacement", () => {
-    const operation = { ...FAULT_FREE_PLAN.operations[1], node: 0 } as LeasePlan["operations"][number];
+    const operation = { ...FAULT_FREE_PLAN.operations[1], node: 0 } as LeaseTestPlan["operations"][number];
     const faults: LeaseFault[] = [{ kind: "crash", atMs: 500, forMs: 0, node: 0 }];
     const trace: string[] = [];
-    runLeasePlan({ ...FAULT_FREE_PLAN, operations: [operation], faults }, ({ text }) => trace.push(text));
+    runLeaseTestPlan({ ...FAULT_FREE_PLAN, operations: [operation], faults }, ({ text }) => trace.push(text));
     expect(trace).toContain("n0′ starts");
     expect(trace.some((text) => text.startsWith("granted x"))).toBe(true);
   });
@@ -111,13 +111,13 @@ describe("lease simulation", () => {
 
 describe("scripted lease scenarios", () => {
   test.each<[what: string, scenario: LeaseScenarioGenerator, coveragePoints: string[]]>([
-    ["a delayed release", delayedReleaseScenario, ["granted", "answer: stale"]],
+    ["a delayed release", delayedLeaseReleaseScenario, ["granted", "answer: stale"]],
     [
       "a fencing token in flight",
-      tokenInFlightScenario,
+      fencingTokenInFlightScenario,
       ["server data after a fault: lost", "a server is given a token floor"],
     ],
-    ["a slow final reply", slowLastReplyScenario, ["granted", "lost"]],
+    ["a slow final reply", slowLastQuorumReplyScenario, ["granted", "lost"]],
   ])(
     "the simulated lease scenario with %s exercises its intended code paths for any seed",
     (_what, scenario, coveragePoints) => {
@@ -125,14 +125,14 @@ describe("scripted lease scenarios", () => {
       for (let count = 0; count < repeated(8); count += 1) {
         const servers = draw.pick([3, 5]);
         const shape = { servers, nodes: draw.between(2, 4), restAtMs: draw.between(4_000, 12_000) };
-        const plan: LeasePlan = {
+        const plan: LeaseTestPlan = {
           ...FAULT_FREE_PLAN,
           ...shape,
           ...scenario(draw, shape, FAULT_FREE_PLAN.settings),
           seed: `${count}`,
         };
-        expect(parseLeasePlan(formatPlan(plan))).toEqual(plan);
-        const result = runLeasePlan(plan);
+        expect(parseLeaseTestPlan(formatTestPlan(plan))).toEqual(plan);
+        const result = runLeaseTestPlan(plan);
         expect(result.violation).toBeUndefined();
         expect(result.coveragePoints).toEqual(expect.arrayContaining(coveragePoints));
       }
@@ -188,15 +188,15 @@ describe("fault statistics of the lease simulation", () => {
         effectiveFault.kind === "deaf"
           ? [{ kind: "cut", atMs: 1_500, forMs: 2_000, node: 1, server: 0 }]
           : [];
-      const { effectiveFaults, injectedFaults } = runLeasePlan({
+      const { faultsThatHadEffect, injectedFaults } = runLeaseTestPlan({
         ...FAULT_FREE_PLAN,
         faults: [...faults, effectiveFault],
       });
       expect(injectedFaults.get(effectiveFault.kind)).toBe(1);
-      expect(effectiveFaults.has(effectiveFault.kind)).toBe(true);
-      const other = runLeasePlan({ ...FAULT_FREE_PLAN, faults: [ineffectiveFault] });
+      expect(faultsThatHadEffect.has(effectiveFault.kind)).toBe(true);
+      const other = runLeaseTestPlan({ ...FAULT_FREE_PLAN, faults: [ineffectiveFault] });
       expect(other.injectedFaults.get(effectiveFault.kind)).toBe(1);
-      expect(other.effectiveFaults.has(effectiveFault.kind)).toBe(false);
+      expect(other.faultsThatHadEffect.has(effectiveFault.kind)).toBe(false);
     },
   );
 });
@@ -205,7 +205,7 @@ describe("parsing lease plans", () => {
   test.each<[what: string, plan: object, message: RegExp]>([
     [
       "a cluster plan",
-      generateClusterPlan("of the cluster"),
+      generateClusterTestPlan("of the cluster"),
       /it was written for --workload cluster, and this is --workload leases/,
     ],
     ["an array", [], /expected object/],
@@ -231,18 +231,18 @@ describe("parsing lease plans", () => {
       /leases\.clockRateBound[\s\S]*at settings/,
     ],
   ])("the parser for lease simulation plans rejects %s with a specific error", (_what, plan, message) => {
-    expect(() => parseLeasePlan(JSON.stringify(plan))).toThrow(message);
+    expect(() => parseLeaseTestPlan(JSON.stringify(plan))).toThrow(message);
   });
 
   test("the parser for cluster simulation plans rejects a lease plan and says which workload to use", () => {
-    expect(() => parsePlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
+    expect(() => parseTestPlan(JSON.stringify(FAULT_FREE_PLAN))).toThrow(
       "it was written for --workload leases, and this is --workload cluster",
     );
   });
 });
 
 describe("failure reports of the lease simulation", () => {
-  let report: FailureReport<LeasePlan> | undefined;
+  let report: FailureReport<LeaseTestPlan> | undefined;
   let text = "";
   beforeAll(async () => {
     report = await buildFailureReport(SLOW_CLOCK_PLAN, SIMULATION_TIERS.leases);
@@ -262,10 +262,10 @@ describe("failure reports of the lease simulation", () => {
 
   test("a failing lease simulation is shrunk to fewer servers if it still fails with them", async () => {
     const canaryViolation = { invariant: "canary", seen: "it sings", atMs: 4_000 };
-    const tier: SimulationTier<LeasePlan> = {
+    const tier: SimulationTier<LeaseTestPlan> = {
       ...SIMULATION_TIERS.leases,
       run: (plan) => ({
-        ...runLeasePlan(plan),
+        ...runLeaseTestPlan(plan),
         violation: plan.faults.some(({ kind }) => kind === "pause") ? canaryViolation : undefined,
       }),
     };
@@ -280,7 +280,7 @@ describe("failure reports of the lease simulation", () => {
     expect(report && formatReport(report, "found.json")).toContain(
       "npm run sim -- --workload leases --plan found.json",
     );
-    expect(report && parseLeasePlan(formatPlan(report.plan))).toEqual(report?.plan);
+    expect(report && parseLeaseTestPlan(formatTestPlan(report.plan))).toEqual(report?.plan);
   });
 
   test("the diagram of a failed lease simulation has a column for each node and server", () => {
@@ -300,11 +300,16 @@ describe("failure reports of the lease simulation", () => {
   });
 
   test("the diagram of a failed lease simulation marks paused nodes and unavailable servers", async () => {
-    const tier: SimulationTier<LeasePlan> = {
+    const tier: SimulationTier<LeaseTestPlan> = {
       ...SIMULATION_TIERS.leases,
-      shrinkSteps: { changes: [], withLowerNodeIndexes: () => [], faults: () => [], operations: () => [] },
+      shrinkSteps: {
+        changes: [],
+        variantsWithLowerNodeIndexes: () => [],
+        faults: () => [],
+        operations: () => [],
+      },
       run: (plan, tracer) => {
-        const result = runLeasePlan(plan, tracer);
+        const result = runLeaseTestPlan(plan, tracer);
         const isAll = plan.faults.length === 4 && plan.operations.length === 2;
         const violation = isAll ? { invariant: "canary", seen: "x", atMs: 4_000 } : undefined;
         return { ...result, violation };

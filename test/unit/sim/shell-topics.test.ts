@@ -7,20 +7,20 @@ import type { Listener } from "../../../src/features/pubsub/types.ts";
 import { GroupMessaging } from "../../../src/node/group-messaging.ts";
 import { LocalProcess } from "../../../src/runtime/process.ts";
 import { FrameGate } from "../../../src/wire/frame-gate.ts";
-import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
-import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
-import { runShellSeed } from "../../../tools/sim/shell/run.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
 
 afterEach(() => {
   vi.restoreAllMocks();
 });
 
-type Operations = Plan["operations"];
+type Operations = TestPlan["operations"];
 
 const room = { process: 0, topic: "room" } as const;
 
 /** Both nodes subscribe, broadcast in every mode, and later remove some subscriptions. */
-const PUBSUB_PLAN: Plan = {
+const PUBSUB_PLAN: TestPlan = {
   format: 1,
   seed: "talk in topics",
   nodes: 2,
@@ -59,12 +59,14 @@ const PUBSUB_PLAN: Plan = {
   faults: [],
 };
 
-async function violatedInvariant(plan: Plan): Promise<string | undefined> {
-  return (await runShellSeed(plan)).violation?.invariant;
+async function violatedInvariant(plan: TestPlan): Promise<string | undefined> {
+  return (await runFullNodeSimulation(plan)).violation?.invariant;
 }
 
 test("pub/sub simulation violates no invariant and covers every subscribe and broadcast mode", async () => {
-  const { violation, coveragePoints } = await runShellSeed(parsePlan(JSON.stringify(PUBSUB_PLAN)));
+  const { violation, coveragePoints } = await runFullNodeSimulation(
+    parseTestPlan(JSON.stringify(PUBSUB_PLAN)),
+  );
   expect(violation).toBe(undefined);
   for (const point of [
     ...["all", "others", "local", "direct"].map((how) => `broadcasts: ${how}`),
@@ -111,7 +113,7 @@ describe("simulator detects pub/sub bugs", () => {
       if (frame !== undefined) admitted.set(data, frame);
       return frame;
     });
-    const faults: Plan["faults"] = [{ kind: "repeat", atMs: 5_500, forMs: 4_000, from: 0, to: 1 }];
+    const faults: TestPlan["faults"] = [{ kind: "repeat", atMs: 5_500, forMs: 4_000, from: 0, to: 1 }];
     expect(await violatedInvariant({ ...PUBSUB_PLAN, faults })).toBe(
       "a broadcast arrives once per subscription",
     );
@@ -271,7 +273,7 @@ describe("simulator detects pub/sub bugs", () => {
     });
     const found = new Set<string>();
     for (let seed = 0; seed < 40 && found.size === 0; seed += 1) {
-      const rule = await violatedInvariant(generateShellPlan(`astray ${seed}`));
+      const rule = await violatedInvariant(generateFullNodeTestPlan(`astray ${seed}`));
       if (rule !== undefined) found.add(rule);
     }
     expect([...found]).toEqual(["no broadcast is lost without faults"]);

@@ -4,14 +4,14 @@ import { afterEach, beforeEach, describe, expect, test, vi } from "vitest";
 import { RunningNode } from "../../../src/api/running-node.ts";
 import { type AdmittedFrame, FrameGate } from "../../../src/wire/frame-gate.ts";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateClusterPlan } from "../../../tools/sim/generate.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
-import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
 import { isLosslessPlan } from "../../../tools/sim/plan-predicates.ts";
-import { buildFailureReport, formatPlan, formatReport } from "../../../tools/sim/report.ts";
-import { generateShellPlan } from "../../../tools/sim/shell/generate.ts";
+import { buildFailureReport, formatReport, formatTestPlan } from "../../../tools/sim/report.ts";
+import { generateFullNodeTestPlan } from "../../../tools/sim/shell/generate.ts";
 import type { NumberedMessage } from "../../../tools/sim/shell/numbered-message.ts";
-import { runShellSeed } from "../../../tools/sim/shell/run.ts";
+import { runFullNodeSimulation } from "../../../tools/sim/shell/run.ts";
 import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 import { repeated } from "../marathon.ts";
 
@@ -24,7 +24,7 @@ afterEach(() => {
 });
 
 /** One node sends messages to another, and some frames are duplicated. */
-const MESSAGING_PLAN: Plan = {
+const MESSAGING_PLAN: TestPlan = {
   format: 1,
   seed: "talk",
   nodes: 2,
@@ -48,15 +48,17 @@ const MESSAGING_PLAN: Plan = {
 };
 
 /** Runs the plan and returns the name of the violated invariant, if any. */
-async function violatedInvariant(plan: Plan): Promise<string | undefined> {
-  return (await runShellSeed(plan)).violation?.invariant;
+async function violatedInvariant(plan: TestPlan): Promise<string | undefined> {
+  return (await runFullNodeSimulation(plan)).violation?.invariant;
 }
 
 describe("full-node simulation", () => {
   test("simulating complete nodes violates no invariant in randomly generated scenarios", async () => {
     const reached = new Map<string, number>();
     for (let seed = 1; seed <= SEEDS; seed += 1) {
-      const { violation, coveragePoints } = await runShellSeed(generateShellPlan(`shell ${seed}`));
+      const { violation, coveragePoints } = await runFullNodeSimulation(
+        generateFullNodeTestPlan(`shell ${seed}`),
+      );
       if (violation !== undefined) throw new Error(`shell ${seed}: ${violation.message}`);
       for (const point of coveragePoints) reached.set(point, (reached.get(point) ?? 0) + 1);
     }
@@ -67,7 +69,10 @@ describe("full-node simulation", () => {
 
   test("a simulation of complete nodes includes the operations and faults of the protocol-only one with the same seed", () => {
     for (let seed = 1; seed <= repeated(12); seed += 1) {
-      const [plan, more] = [generateClusterPlan(`calm ${seed}`), generateShellPlan(`calm ${seed}`)];
+      const [plan, more] = [
+        generateClusterTestPlan(`calm ${seed}`),
+        generateFullNodeTestPlan(`calm ${seed}`),
+      ];
       expect(more.operations).toEqual(expect.arrayContaining(plan.operations));
       // Draining and bandwidth limits exist only in full-node plans, so ignore them here.
       const faults = more.faults
@@ -82,13 +87,13 @@ describe("full-node simulation", () => {
 
   test("generated simulation plans for complete nodes are unchanged after formatting and parsing", () => {
     for (let seed = 1; seed <= repeated(50); seed += 1) {
-      const plan = generateShellPlan(`short ${seed}`);
-      expect(parsePlan(formatPlan(plan))).toEqual(plan);
+      const plan = generateFullNodeTestPlan(`short ${seed}`);
+      expect(parseTestPlan(formatTestPlan(plan))).toEqual(plan);
     }
   });
 
   test("simulating complete nodes exercises takeover, conditional unregister, update and bulk join", async () => {
-    const operations: Plan["operations"] = [
+    const operations: TestPlan["operations"] = [
       { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
       { kind: "takeover", atMs: 3_100, node: 1, name: "x", owner: 1, process: 0 },
       { kind: "unregister", atMs: 3_200, node: 0, name: "x", of: { owner: 0, process: 0 } },
@@ -97,7 +102,7 @@ describe("full-node simulation", () => {
       { kind: "crowd", atMs: 3_500, node: 0, process: 0, groups: 3 },
     ];
     const seen: string[] = [];
-    const { violation } = await runShellSeed(
+    const { violation } = await runFullNodeSimulation(
       { ...MESSAGING_PLAN, operations, faults: [] },
       { tracer: ({ text }) => seen.push(text) },
     );
@@ -116,7 +121,9 @@ describe("full-node simulation", () => {
   test.each(readdirSync(regressions).filter((file) => file.endsWith(".json")))(
     "simulating complete nodes passes the saved regression scenario %s",
     async (file) => {
-      const { violation } = await runShellSeed(parsePlan(readFileSync(join(regressions, file), "utf8")));
+      const { violation } = await runFullNodeSimulation(
+        parseTestPlan(readFileSync(join(regressions, file), "utf8")),
+      );
       expect(violation).toBe(undefined);
     },
   );
@@ -124,16 +131,20 @@ describe("full-node simulation", () => {
   test("simulating complete nodes gives the same result for a seed with and without tracing", async () => {
     const hashes = new Set<string>();
     for (const seed of ["a", "b", "c"]) {
-      const plan = generateClusterPlan(seed);
-      const { hash, events } = await runShellSeed(plan);
-      expect(await runShellSeed(plan, { tracer: () => {} })).toMatchObject({ hash, events });
+      const plan = generateClusterTestPlan(seed);
+      const { hash, events } = await runFullNodeSimulation(plan);
+      expect(await runFullNodeSimulation(plan, { tracer: () => {} })).toMatchObject({ hash, events });
       hashes.add(hash);
     }
     expect(hashes.size).toBe(3);
   });
 
   test("simulated nodes drop duplicated frames", async () => {
-    const { violation, faultEffectCounts: effects, coveragePoints } = await runShellSeed(MESSAGING_PLAN);
+    const {
+      violation,
+      faultEffectCounts: effects,
+      coveragePoints,
+    } = await runFullNodeSimulation(MESSAGING_PLAN);
     expect(violation).toBe(undefined);
     expect(effects["repeated"]).toBeGreaterThan(5);
     expect(coveragePoints).toContain("a duplicate frame was dropped");
@@ -195,7 +206,7 @@ describe("simulator detects bugs in full nodes", () => {
     vi.spyOn(RunningNode.prototype, "monitor").mockImplementation(function (this: RunningNode, target) {
       return { ...monitor.call(this, target), down: new Promise(() => {}) };
     });
-    const watched: Plan = {
+    const watched: TestPlan = {
       ...MESSAGING_PLAN,
       operations: [
         { kind: "monitor", atMs: 3_000, node: 0, owner: 1, process: 0, forMs: 0 },
@@ -208,14 +219,14 @@ describe("simulator detects bugs in full nodes", () => {
 
 describe("failure reports of the full-node simulation", () => {
   /** Every second message sent to a name is dropped, so the minimal failing plan has one registration and two messages. */
-  const largePlan: Plan = {
-    ...generateClusterPlan("crowded 1"),
+  const largePlan: TestPlan = {
+    ...generateClusterTestPlan("crowded 1"),
     nodes: 4,
     processes: 2,
     resolver: "oldest",
     restAtMs: 12_000,
     operations: [
-      ...generateClusterPlan("crowded 1").operations.filter(
+      ...generateClusterTestPlan("crowded 1").operations.filter(
         ({ kind }) => kind === "join" || kind === "monitor",
       ),
       { kind: "register", atMs: 5_000, node: 1, name: "x", owner: 1, process: 0 },
@@ -245,7 +256,7 @@ describe("failure reports of the full-node simulation", () => {
     const text = formatReport(report);
     expect(text).toContain("breaks a rule: no message is lost without faults");
     expect(text).toContain("npm run sim -- --tier shell --seed 'crowded 1'");
-    expect(parsePlan(formatPlan(plan))).toEqual(plan);
+    expect(parseTestPlan(formatTestPlan(plan))).toEqual(plan);
     expect(text).toMatch(/^ +ms {2}n0 +n1$/m);
     expect(text).toMatch(/ │ +● +register x n1\/1$/m);
     expect(text).toMatch(/ ○─+▶ +n0 → n1 {2}send: 1 of n0\/1$/m);
@@ -256,17 +267,17 @@ describe("failure reports of the full-node simulation", () => {
 
 test("the trace of a simulation of complete nodes shows frames, faults, operations and events", async () => {
   const lines: TraceLine[] = [];
-  const asked: Plan["operations"] = [
+  const asked: TestPlan["operations"] = [
     { kind: "register", atMs: 3_000, node: 0, name: "x", owner: 0, process: 0 },
     { kind: "join", atMs: 3_000, node: 1, group: "g", process: 0, meta: 1 },
     { kind: "publish", atMs: 3_200, node: 0, process: 0, group: "g", times: 1 },
     { kind: "say", atMs: 3_300, node: 1, process: 0, how: "call", to: { name: "x" }, times: 1 },
   ];
-  const faults: Plan["faults"] = [
+  const faults: TestPlan["faults"] = [
     { kind: "deaf", atMs: 3_340, forMs: 200, from: 0, to: 1 },
     { kind: "depart", atMs: 5_000, node: 1 },
   ];
-  await runShellSeed(
+  await runFullNodeSimulation(
     { ...MESSAGING_PLAN, operations: [...asked, ...MESSAGING_PLAN.operations.slice(3, 6)], faults },
     { tracer: (line) => lines.push(line) },
   );

@@ -1,15 +1,15 @@
 import { beforeAll, describe, expect, test } from "vitest";
 import { diagramToSvg } from "../../../tools/sim/diagram-svg.ts";
-import { generateClusterPlan } from "../../../tools/sim/generate.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
 import type { Invariant } from "../../../tools/sim/invariant.ts";
 import type { TraceLine } from "../../../tools/sim/machine/trace-lines.ts";
 import type { SimulatedCluster } from "../../../tools/sim/machine/world.ts";
-import { type Plan, parsePlan } from "../../../tools/sim/plan.ts";
+import { parseTestPlan, type TestPlan } from "../../../tools/sim/plan.ts";
 import {
   buildFailureReport,
   type FailureReport,
-  formatPlan,
   formatReport,
+  formatTestPlan,
 } from "../../../tools/sim/report.ts";
 import { type RunOptions, runSeed } from "../../../tools/sim/run.ts";
 import { shrinkFailingPlan } from "../../../tools/sim/shrink.ts";
@@ -19,7 +19,7 @@ import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 const ALWAYS_FAILS = {
   invariants: [
     (world: SimulatedCluster): Invariant => ({
-      afterEffects: () => world.failInvariant("canary", "it sings"),
+      afterSideEffectsApplied: () => world.failInvariant("canary", "it sings"),
     }),
   ],
 };
@@ -28,10 +28,10 @@ const ALWAYS_FAILS = {
 const FAILS_ON_REGISTER_DURING_PAUSE = {
   invariants: [
     (world: SimulatedCluster): Invariant => ({
-      afterStep(node, _input, effects) {
+      afterStateTransition(node, _input, effects) {
         for (const effect of effects) {
           if (effect.kind !== "answer" || effect.answer.kind !== "registration") continue;
-          if (effect.answer.registration.name === "x" && world.presentNodes.some((other) => other.isPaused))
+          if (effect.answer.registration.name === "x" && world.runningNodes.some((other) => other.isPaused))
             world.failInvariant("canary", `x registered on ${node.id}`);
         }
       },
@@ -43,13 +43,13 @@ function throwing(): never {
   throw new TypeError("of no kind");
 }
 
-function tierWith(options: RunOptions): SimulationTier<Plan> {
+function tierWith(options: RunOptions): SimulationTier<TestPlan> {
   return { ...SIMULATION_TIERS.machine, run: (plan, tracer) => runSeed(plan, { ...options, tracer }) };
 }
 
 /** A large plan in which only one operation and one fault matter. */
-function largePlan(): Plan {
-  const drawn = generateClusterPlan("crowded 1");
+function largePlan(): TestPlan {
+  const drawn = generateClusterTestPlan("crowded 1");
   return {
     ...drawn,
     nodes: 4,
@@ -78,7 +78,7 @@ describe("simulator reports violations", () => {
   });
 
   test("simulator reports a thrown error as a violation with its stack trace", () => {
-    const { violation } = runSeed("throws", { invariants: [() => ({ afterEffects: throwing })] });
+    const { violation } = runSeed("throws", { invariants: [() => ({ afterSideEffectsApplied: throwing })] });
     expect(violation?.invariant).toBe("no machine throws");
     expect(violation?.seen).toMatch(/TypeError: of no kind\n\s+at .*shrink\.test/);
   });
@@ -86,7 +86,7 @@ describe("simulator reports violations", () => {
 
 describe("shrinking a failing plan", () => {
   test("shrinking a failed simulation removes all operations and faults if the failure needs none", async () => {
-    const shrunk = await shrinkFailingPlan(generateClusterPlan("empty"), tierWith(ALWAYS_FAILS));
+    const shrunk = await shrinkFailingPlan(generateClusterTestPlan("empty"), tierWith(ALWAYS_FAILS));
     expect(shrunk?.plan).toMatchObject({ operations: [], faults: [], nodes: 1, processes: 1 });
   });
 
@@ -104,14 +104,14 @@ describe("shrinking a failing plan", () => {
     const needsBoth = {
       invariants: [
         (world: SimulatedCluster): Invariant => ({
-          atQuiescence() {
+          checkAtEndOfRun() {
             const kinds = new Set(world.plan.faults.map(({ kind }) => kind));
             if (kinds.has("cut") && kinds.has("clog")) world.failInvariant("canary", "it sings");
           },
         }),
       ],
     };
-    const plan: Plan = {
+    const plan: TestPlan = {
       ...largePlan(),
       faults: [
         {
@@ -154,7 +154,7 @@ describe("shrinking a failing plan", () => {
     const other = {
       invariants: [
         (world: SimulatedCluster): Invariant => ({
-          atQuiescence: () =>
+          checkAtEndOfRun: () =>
             world.failInvariant(world.plan.faults.length > 0 ? "with faults" : "without", "either way"),
         }),
       ],
@@ -170,7 +170,7 @@ describe("shrinking a failing plan", () => {
 });
 
 describe("simulator failure report", () => {
-  let report: FailureReport<Plan> | undefined;
+  let report: FailureReport<TestPlan> | undefined;
   let text = "";
   beforeAll(async () => {
     report = await buildFailureReport(largePlan(), tierWith(FAILS_ON_REGISTER_DURING_PAUSE));
@@ -183,7 +183,7 @@ describe("simulator failure report", () => {
     expect(report && formatReport(report, "found.json")).toContain(
       "npm run sim -- --tier machine --plan found.json",
     );
-    expect(report && parsePlan(formatPlan(report.plan))).toEqual(report?.plan);
+    expect(report && parseTestPlan(formatTestPlan(report.plan))).toEqual(report?.plan);
   });
 
   test("simulator failure report has a short diagram of the relevant events", () => {
@@ -196,7 +196,7 @@ describe("simulator failure report", () => {
   });
 
   test("simulator traces each node start once when the run ends with an exception", async () => {
-    const thrower = { invariants: [() => ({ atQuiescence: throwing })] };
+    const thrower = { invariants: [() => ({ checkAtEndOfRun: throwing })] };
     const { run } = tierWith(thrower);
     const lines: TraceLine[] = [];
     const { violation, events } = await run({ ...largePlan(), operations: [], faults: [] }, (line) =>

@@ -1,14 +1,14 @@
 import { expect, test } from "vitest";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import { EXPECTED_COVERAGE_POINTS } from "../../../tools/sim/coverage-points.ts";
-import { generateClusterPlan } from "../../../tools/sim/generate.ts";
-import type { Plan } from "../../../tools/sim/plan.ts";
+import { generateClusterTestPlan } from "../../../tools/sim/generate.ts";
+import type { TestPlan } from "../../../tools/sim/plan.ts";
 import { runSeed } from "../../../tools/sim/run.ts";
 import { runSeedBatch } from "../../../tools/sim/run-seed-batch.ts";
 import { SummaryBuilder } from "../../../tools/sim/summary.ts";
 import { SIMULATION_TIERS } from "../../../tools/sim/tiers.ts";
 
-const QUIET: Partial<Plan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
+const QUIET: Partial<TestPlan> = { nodes: 2, processes: 1, restAtMs: 3_000, operations: [] };
 
 test("summary of many simulation runs equals the sum of the single runs", async () => {
   const summary = await runSeedBatch({
@@ -66,8 +66,8 @@ test.each(Object.values(SIMULATION_TIERS))(
 );
 
 test("simulator counts an injected fault only if it affects the run", () => {
-  const of = (faults: Plan["faults"]) =>
-    runSeed({ ...generateClusterPlan("felt"), ...QUIET, faults }).effectiveFaults;
+  const of = (faults: TestPlan["faults"]) =>
+    runSeed({ ...generateClusterTestPlan("felt"), ...QUIET, faults }).faultsThatHadEffect;
   expect(of([{ kind: "crash", atMs: 1_000, node: 1 }]).has("crash")).toBe(false);
   expect(of([{ kind: "pause", atMs: 1_000, forMs: 2_000, node: 1 }]).has("pause")).toBe(true);
   expect(of([{ kind: "clog", atMs: 1_000, forMs: 2_000, from: 0, to: 1, byMs: 5 }]).has("clog")).toBe(true);

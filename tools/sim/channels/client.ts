@@ -6,7 +6,7 @@ import {
   CALLERS_READ_THEIR_WRITES,
   CALLS_APPLY_AT_MOST_ONCE,
   CLIENT_CALLS_KEEP_ORDER,
-  VALID_CURSOR_CAUSES_NO_RESET,
+  VALID_CURSOR_RESUMES_STREAM,
 } from "./invariants.ts";
 import { LARGE_HISTORY_BYTES } from "./plan.ts";
 import type { ChannelSimulation, SimulatedChannelServer } from "./world.ts";
@@ -35,19 +35,19 @@ interface ClientCall {
  * A simulated browser that subscribes to a topic and to a live object (the board). It reconnects with its cursor, and
  * retries unanswered calls, passing their age.
  */
-export class SimulatedClient {
+export class SimulatedBrowserClient {
   connection: ClientConnection | undefined;
   cursor: string | undefined;
   /** The messages received since the last `reset` event. */
   readonly messages = new Set<string>();
-  resetAtMs = 0;
-  entries: readonly string[] = [];
+  lastStreamResetAtMs = 0;
+  sharedListEntries: readonly string[] = [];
   isLive = false;
   readonly name: string;
   readonly #simulation: ChannelSimulation;
   readonly #clientCalls: ClientCall[] = [];
   readonly #lastMessageByWriter = new Map<string | undefined, number>();
-  #valueVersion = "";
+  #objectStateVersion = "";
 
   constructor(world: ChannelSimulation, name: string) {
     this.#simulation = world;
@@ -56,17 +56,17 @@ export class SimulatedClient {
 
   connect(server: SimulatedChannelServer): void {
     this.disconnect();
-    const { boardObjectType, key, coverage, nodes } = this.#simulation;
+    const { sharedListObjectType, key, coverage, nodes } = this.#simulation;
     const connection: ClientConnection = { server, atMs: nodes.nowMs };
     const subscriber = {
       push: (event: string, json: string) =>
-        this.#isOpen(connection) && this.#onPushedEvent(connection, event, json),
+        this.#isConnectionOpen(connection) && this.#onPushedEvent(connection, event, json),
       refuse: () => undefined,
     };
     this.connection = connection;
     this.#simulation.recordEvent(server.member.name, `${this.name} joins since ${this.cursor}`);
     this.#sendToServer(connection, async () => {
-      const target = { type: boardObjectType, key, read: "entries", args: [], calls: ["add"] };
+      const target = { type: sharedListObjectType, key, read: "entries", args: [], calls: ["add"] };
       connection.live = server.live.subscribe(target, subscriber);
       connection.live.start();
       connection.feed = server.history.subscribe(key, this.cursor, subscriber);
@@ -92,7 +92,7 @@ export class SimulatedClient {
   }
 
   call(): void {
-    const call = { text: this.#simulation.nextText(this.name) };
+    const call = { text: this.#simulation.nextMessageText(this.name) };
     this.#clientCalls.push(call);
     this.#sendCall(call);
   }
@@ -104,7 +104,7 @@ export class SimulatedClient {
 
   /** Checks the outcomes of this client's calls against the final state of the shared list. */
   checkCalls(): void {
-    const { entries, name } = this;
+    const { sharedListEntries: entries, name } = this;
     let last = -1;
     for (const { outcome = "unknown", text } of this.#clientCalls) {
       const index = entries.indexOf(text);
@@ -118,7 +118,7 @@ export class SimulatedClient {
     }
   }
 
-  #isOpen(connection: ClientConnection): boolean {
+  #isConnectionOpen(connection: ClientConnection): boolean {
     return this.connection === connection && connection.server.member.state !== "gone";
   }
 
@@ -140,8 +140,8 @@ export class SimulatedClient {
       if (connection.live === undefined) return;
       world.recordEvent(member.name, `call ${text}, age ${ageMs}`);
       const replied = connection.live.call({ name: "add", input: text, id: text, ageMs }, { id: this.name });
-      const { json, status } = await world.withSettleDeadline(member, text, replied);
-      if (!this.#isOpen(connection)) return;
+      const { json, status } = await world.withCompletionDeadline(member, text, replied);
+      if (!this.#isConnectionOpen(connection)) return;
       const outcome = status === "ok" ? "done" : (JSON.parse(json) as { outcome: string }).outcome;
       world.recordEvent(member.name, `call ${text}: ${outcome}`);
       if (call.outcome === "done" && outcome === "unknown")
@@ -154,8 +154,8 @@ export class SimulatedClient {
       }
       if (ageMs !== undefined) world.coverage.add("a retried call succeeds");
       world.calls.push({ text, sentMs, atMs: world.nodes.nowMs });
-      if (world.isDurable && this.isLive && !this.entries.includes(text))
-        world.fail(CALLERS_READ_THEIR_WRITES, `${text} is not in [${this.entries}]`);
+      if (world.isDurable && this.isLive && !this.sharedListEntries.includes(text))
+        world.fail(CALLERS_READ_THEIR_WRITES, `${text} is not in [${this.sharedListEntries}]`);
     });
   }
 
@@ -166,29 +166,29 @@ export class SimulatedClient {
     );
     const { _cursor, ops, text, value, version } = JSON.parse(json) as PushedEventPayload;
     if (event === "stale") this.isLive = false;
-    else if (event === "value") this.#onLiveValue(connection, value, version);
+    else if (event === "value") this.#onObjectStateUpdate(connection, value, version);
     else if (event === "patch") {
       this.#simulation.coverage.add("a client receives a patch");
-      this.#onLiveValue(connection, applyPatch(connection.entries, ops) as string[], version);
+      this.#onObjectStateUpdate(connection, applyPatch(connection.entries, ops) as string[], version);
     } else {
-      if (event === "reset") this.#onReset();
+      if (event === "reset") this.#onStreamReset();
       else this.#onMessage(_cursor, text);
       this.cursor = _cursor;
     }
   }
 
-  #onReset(): void {
-    const { isDurable, mayPartition, coverage, nodes, settings, storedCursors } = this.#simulation;
+  #onStreamReset(): void {
+    const { isDurable, mayPartition, coverage, nodes, settings, storedMessageCursors } = this.#simulation;
     this.messages.clear();
     this.#lastMessageByWriter.clear();
-    this.resetAtMs = nodes.nowMs;
+    this.lastStreamResetAtMs = nodes.nowMs;
     if (this.cursor === undefined || this.cursor === "") return;
     coverage.add("a client is reset again");
     const isKept = settings.isStored
-      ? storedCursors.has(this.cursor)
+      ? storedMessageCursors.has(this.cursor)
       : settings.historyBytes >= LARGE_HISTORY_BYTES;
     if (isKept && isDurable && !mayPartition)
-      this.#simulation.fail(VALID_CURSOR_CAUSES_NO_RESET, `${this.name} was at ${this.cursor}`);
+      this.#simulation.fail(VALID_CURSOR_RESUMES_STREAM, `${this.name} was at ${this.cursor}`);
   }
 
   #onMessage(cursor: string, text: string): void {
@@ -200,20 +200,20 @@ export class SimulatedClient {
     this.messages.add(text);
   }
 
-  #onLiveValue(connection: ClientConnection, entries: readonly string[], version: string): void {
+  #onObjectStateUpdate(connection: ClientConnection, entries: readonly string[], version: string): void {
     const world = this.#simulation;
     connection.entries = entries;
-    this.isLive = !isOlderVersion(version, this.#valueVersion);
+    this.isLive = !isOlderVersion(version, this.#objectStateVersion);
     if (this.isLive) {
       // Without a store, versions from different activations of the object are not comparable.
-      world.checkValue(this.name, entries, world.settings.isStored ? this.entries : []);
-      this.entries = entries;
-      this.#valueVersion = version;
+      world.checkObjectState(this.name, entries, world.settings.isStored ? this.sharedListEntries : []);
+      this.sharedListEntries = entries;
+      this.#objectStateVersion = version;
       return;
     }
     world.coverage.add("a client ignores an older value");
     world.nodes.clock.after(STALE_VALUE_RECONNECT_DELAY_MS, () => {
-      if (this.#isOpen(connection) && !this.isLive) this.connect(connection.server);
+      if (this.#isConnectionOpen(connection) && !this.isLive) this.connect(connection.server);
     });
   }
 }

@@ -3,7 +3,7 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { CHANNELS_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 import { faultSchema, type ObjectFault } from "../objects/plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { lastActionEndMs, type ShrinkSteps, withEarlierQuiescence, withShorterDurations } from "../shrink.ts";
+import { lastActionEndMs, type ShrinkSteps, withEarlierEndTime, withShorterDurations } from "../shrink.ts";
 
 export const NODE_COUNT = 3;
 export const CLIENT_COUNT = 4;
@@ -43,7 +43,7 @@ const operationSchema = z.discriminatedUnion("kind", [
 ]);
 export type ChannelOperation = z.infer<typeof operationSchema>;
 
-const planSchema = z.object({
+const testPlanSchema = z.object({
   format: z.literal(1),
   workload: z.literal(CHANNELS_WORKLOAD),
   seed: z.string(),
@@ -54,28 +54,28 @@ const planSchema = z.object({
   operations: z.array(operationSchema),
   faults: z.array(faultSchema),
 });
-export type ChannelPlan = z.infer<typeof planSchema>;
+export type ChannelTestPlan = z.infer<typeof testPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error if it is not a valid channels plan */
-export function parseChannelPlan(text: string): ChannelPlan {
-  return parseWorkloadPlan(text, planSchema, CHANNELS_WORKLOAD);
+export function parseChannelTestPlan(text: string): ChannelTestPlan {
+  return parseWorkloadPlan(text, testPlanSchema, CHANNELS_WORKLOAD);
 }
 
-export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelPlan> = {
-  changes: [(plan) => withEarlierQuiescence(plan, lastActionEndMs(plan))],
-  withLowerNodeIndexes: () => [],
+export const CHANNEL_SHRINK_STEPS: ShrinkSteps<ChannelTestPlan> = {
+  changes: [(plan) => withEarlierEndTime(plan, lastActionEndMs(plan))],
+  variantsWithLowerNodeIndexes: () => [],
   faults: withShorterDurations,
   operations: (each) => ("count" in each && each.count > 1 ? [{ ...each, count: 1 }] : []),
 };
 
-export function generateChannelPlan(seed: string): ChannelPlan {
+export function generateChannelTestPlan(seed: string): ChannelTestPlan {
   const picker = new RandomPicker(new SeededRandom(seed).fork("plan"));
   const isStored = picker.withProbability(0.65);
   const restAtMs = picker.between(4_000, 25_000);
   const kinds = picker.pick([["drain"], ["drain", "crash"], FAULT_KINDS, FAULT_KINDS, FAULT_KINDS] as const);
   const maxDelayMs = picker.pick([1, 5, 20]);
   const rolling = picker.withProbability(0.4)
-    ? generateRollingFault(picker, restAtMs, maxDelayMs)
+    ? generateRollingRestartFault(picker, restAtMs, maxDelayMs)
     : undefined;
   const faults =
     rolling?.faults ??
@@ -133,11 +133,11 @@ export function generateChannelPlan(seed: string): ChannelPlan {
  * Injects the same fault into each node in turn, so that it also hits the objects' owners, while broadcasts and calls
  * are in flight.
  */
-function generateRollingFault(
+function generateRollingRestartFault(
   picker: RandomPicker,
   restAtMs: number,
   maxDelayMs: number,
-): Pick<ChannelPlan, "faults" | "operations"> {
+): Pick<ChannelTestPlan, "faults" | "operations"> {
   const kind = picker.pick(["crash", "crash", "cut", "disconnect"] as const);
   const stepMs = Math.floor((restAtMs - FIRST_OPERATION_AT_MS) / NODE_COUNT);
   const forMs = picker.between(20, picker.pick([100, stepMs - 200]));

@@ -3,13 +3,13 @@ import type { ObjectFaultInjector } from "../objects/faults.ts";
 import type { ObjectFault } from "../objects/plan.ts";
 import { runObjectSimulation } from "../objects/run.ts";
 import type { RunResult } from "../run.ts";
-import { SimulatedClient } from "./client.ts";
+import { SimulatedBrowserClient } from "./client.ts";
 import {
   CLIENTS_STAY_CURRENT,
   NO_LEAKS_AFTER_CLIENTS_LEAVE,
-  OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
+  OBJECT_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
 } from "./invariants.ts";
-import { type ChannelOperation, type ChannelPlan, CLIENT_COUNT, NODE_COUNT } from "./plan.ts";
+import { type ChannelOperation, type ChannelTestPlan, CLIENT_COUNT, NODE_COUNT } from "./plan.ts";
 import { ChannelSimulation, OBJECT_IDLE_TIMEOUT_MS } from "./world.ts";
 
 const CHECK_INTERVAL_MS = 200;
@@ -25,7 +25,7 @@ const MAX_IDLE_TIMERS = 8;
  * Runs one channels plan on real nodes. Only one run at a time per OS process, because it replaces the global timers
  * and clock.
  */
-export function runChannelPlan(plan: ChannelPlan, tracer?: Tracer): Promise<RunResult> {
+export function runChannelTestPlan(plan: ChannelTestPlan, tracer?: Tracer): Promise<RunResult> {
   return runObjectSimulation(new ChannelSimulation(plan, tracer), (world, faults) =>
     new ChannelSimulationRun(world).execute(faults),
   );
@@ -33,19 +33,22 @@ export function runChannelPlan(plan: ChannelPlan, tracer?: Tracer): Promise<RunR
 
 class ChannelSimulationRun {
   readonly #simulation: ChannelSimulation;
-  readonly #simulatedClients: readonly SimulatedClient[];
+  readonly #simulatedClients: readonly SimulatedBrowserClient[];
   /** The node that each client prefers, and the time of its next reconnect. */
-  readonly #nextConnection = new Map<SimulatedClient, { readonly node: number; readonly atMs: number }>();
+  readonly #nextReconnectByClient = new Map<
+    SimulatedBrowserClient,
+    { readonly node: number; readonly atMs: number }
+  >();
   #quiescentAtMs = Number.POSITIVE_INFINITY;
 
   constructor(world: ChannelSimulation) {
     this.#simulation = world;
     this.#simulatedClients = Array.from(
       { length: CLIENT_COUNT },
-      (_, index) => new SimulatedClient(world, `c${index}`),
+      (_, index) => new SimulatedBrowserClient(world, `c${index}`),
     );
     for (const [node, client] of this.#simulatedClients.entries())
-      this.#nextConnection.set(client, { node, atMs: 0 });
+      this.#nextReconnectByClient.set(client, { node, atMs: 0 });
   }
 
   async execute(faults: ObjectFaultInjector): Promise<void> {
@@ -67,7 +70,9 @@ class ChannelSimulationRun {
     for (const client of this.#simulatedClients) client.call();
     await this.#runFor(MAX_CLIENT_LAG_MS + 3 * CHECK_INTERVAL_MS);
     this.#checkClientsAreCurrent();
-    if (new Set(this.#simulatedClients.map(({ cursor, entries }) => `${cursor} ${entries}`)).size > 1)
+    if (
+      new Set(this.#simulatedClients.map((client) => `${client.cursor} ${client.sharedListEntries}`)).size > 1
+    )
       world.fail(CLIENTS_STAY_CURRENT, "the clients differ in the end");
     for (const client of this.#simulatedClients) client.checkCalls();
     await this.#checkReconnectStorm();
@@ -79,7 +84,7 @@ class ChannelSimulationRun {
     for (let leftMs = ms; leftMs > 0; leftMs -= CHECK_INTERVAL_MS) {
       await nodes.runFor(Math.min(CHECK_INTERVAL_MS, leftMs));
       for (const client of this.#simulatedClients) this.#reconnectClient(client);
-      if (!settings.faults.some((fault) => this.#mayDelayClients(fault))) this.#checkClientsAreCurrent();
+      if (!settings.faults.some((fault) => this.#mayFaultDelayClients(fault))) this.#checkClientsAreCurrent();
     }
   }
 
@@ -91,19 +96,22 @@ class ChannelSimulationRun {
         server?.member.clock.after(0, () => void this.#simulation.broadcast(server));
       return;
     }
-    const client = this.#simulatedClients[operation.client] as SimulatedClient;
+    const client = this.#simulatedClients[operation.client] as SimulatedBrowserClient;
     if (operation.kind === "call") for (let sent = 0; sent < operation.count; sent += 1) client.call();
     else if (operation.kind === "repeat") client.repeatCall();
     else {
       client.disconnect();
-      this.#nextConnection.set(client, { node: operation.node, atMs: nodes.nowMs + operation.afterMs });
+      this.#nextReconnectByClient.set(client, {
+        node: operation.node,
+        atMs: nodes.nowMs + operation.afterMs,
+      });
       nodes.clock.after(operation.afterMs, () => this.#reconnectClient(client));
     }
   }
 
-  #reconnectClient(client: SimulatedClient): void {
+  #reconnectClient(client: SimulatedBrowserClient): void {
     const { nodes, servers } = this.#simulation;
-    const { atMs = 0, node = 0 } = this.#nextConnection.get(client) ?? {};
+    const { atMs = 0, node = 0 } = this.#nextReconnectByClient.get(client) ?? {};
     if (
       client.connection?.server.member.state === "running" ||
       nodes.nowMs < Math.min(atMs, this.#quiescentAtMs)
@@ -115,7 +123,7 @@ class ChannelSimulationRun {
   }
 
   /** True if the fault may still make clients lag. A graceful drain must not. */
-  #mayDelayClients(fault: ObjectFault): boolean {
+  #mayFaultDelayClients(fault: ObjectFault): boolean {
     const { mayPartition, nodes, settings } = this.#simulation;
     const isLeaving = fault.kind === "crash" || fault.kind === "drain";
     const sinceMs = nodes.nowMs - fault.atMs - MAX_CLIENT_LAG_MS;
@@ -146,12 +154,13 @@ class ChannelSimulationRun {
       const { status, value = [] } = watch.current;
       if (member.startedAtMs < dueMs) checkBoard(`the watch of ${member.name}`, status === "live", value);
     }
-    for (const { connection, entries, isLive, messages, name, resetAtMs } of this.#simulatedClients) {
+    for (const client of this.#simulatedClients) {
+      const { connection, sharedListEntries: entries, isLive, messages, name, lastStreamResetAtMs } = client;
       if (connection === undefined || connection.atMs > dueMs) continue;
       checkBoard(name, isLive, entries);
       const missing = world.broadcasts.find(
         ({ atMs, sentMs, text }) =>
-          sentMs > Math.max(resetAtMs, messagesFromMs) && atMs < dueMs && !messages.has(text),
+          sentMs > Math.max(lastStreamResetAtMs, messagesFromMs) && atMs < dueMs && !messages.has(text),
       );
       if (missing !== undefined) world.fail(CLIENTS_STAY_CURRENT, `${name} lacks ${missing.text}`);
     }
@@ -160,12 +169,12 @@ class ChannelSimulationRun {
   /** Simulates a reconnect storm: many clients with an unknown cursor join one node at once. */
   async #checkReconnectStorm(): Promise<void> {
     const world = this.#simulation;
-    const { ownerLoad } = world;
+    const { objectRequestCount } = world;
     const server = this.#simulatedClients[0]?.connection?.server;
     if (server === undefined) throw world.fail(CLIENTS_STAY_CURRENT, "no node is running");
     const stormClients = Array.from(
       { length: RECONNECT_STORM_CLIENTS },
-      (_, index) => new SimulatedClient(world, `s${index}`),
+      (_, index) => new SimulatedBrowserClient(world, `s${index}`),
     );
     for (const client of stormClients) {
       client.cursor = "";
@@ -175,10 +184,10 @@ class ChannelSimulationRun {
     if (stormClients.some(({ cursor, isLive }) => cursor === "" || !isLive))
       world.fail(CLIENTS_STAY_CURRENT, "after a reconnect storm");
     const { watches } = server.node.stats().objects;
-    if (world.ownerLoad > ownerLoad + RECONNECT_STORM_CLIENTS / 4 || watches > 2)
+    if (world.objectRequestCount > objectRequestCount + RECONNECT_STORM_CLIENTS / 4 || watches > 2)
       world.fail(
-        OWNER_LOAD_IS_INDEPENDENT_OF_CLIENTS,
-        `${world.ownerLoad - ownerLoad} reads and ${watches} watches`,
+        OBJECT_LOAD_IS_INDEPENDENT_OF_CLIENT_COUNT,
+        `${world.objectRequestCount - objectRequestCount} reads and ${watches} watches`,
       );
     for (const client of stormClients) client.disconnect();
   }

@@ -12,16 +12,16 @@ import { Value } from "../../../src/kernel/value.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import { ObjectSimulation } from "../objects/world.ts";
+import { DurableObjectSimulation } from "../objects/world.ts";
 import {
   BROADCASTS_KEEP_ORDER,
   CALLS_APPLY_AT_MOST_ONCE,
-  CALLS_SETTLE_IN_TIME,
+  CALLS_FINISH_IN_TIME,
+  CLIENTS_NEVER_SEE_OLDER_STATE,
   MESSAGES_ARE_CONTIGUOUS,
   ONLY_SAVED_DATA_IS_VISIBLE,
-  VALUES_NEVER_GO_BACK,
 } from "./invariants.ts";
-import { type ChannelPlan, NODE_COUNT } from "./plan.ts";
+import { type ChannelTestPlan, NODE_COUNT } from "./plan.ts";
 
 export const OBJECT_IDLE_TIMEOUT_MS = 1_000;
 const PROMISE_SETTLE_DEADLINE_MS = 10_001;
@@ -44,8 +44,8 @@ interface AcknowledgedWrite {
 }
 
 /** A simulated cluster with one history topic and one live object (the board). Records what was saved and acknowledged. */
-export class ChannelSimulation extends ObjectSimulation {
-  readonly settings: ChannelPlan;
+export class ChannelSimulation extends DurableObjectSimulation {
+  readonly settings: ChannelTestPlan;
   /** The topic name and the object key. It varies by seed, so that different nodes own them. */
   readonly key: string;
   /** True if two nodes may own an object at the same time. */
@@ -55,10 +55,10 @@ export class ChannelSimulation extends ObjectSimulation {
   readonly broadcasts: AcknowledgedWrite[] = [];
   readonly calls: AcknowledgedWrite[] = [];
   /** The cursors of the messages in the stored history log. */
-  storedCursors = new Set<string>();
+  storedMessageCursors = new Set<string>();
   /** Counts reads of the shared list and requests to objects, to check that load does not grow with clients. */
-  ownerLoad = 0;
-  readonly boardObjectType = defineObject("board", {
+  objectRequestCount = 0;
+  readonly sharedListObjectType = defineObject("board", {
     state: () => ({ entries: [] as string[] }),
     idleMs: OBJECT_IDLE_TIMEOUT_MS,
     calls: {
@@ -66,20 +66,20 @@ export class ChannelSimulation extends ObjectSimulation {
     },
     reads: {
       entries: ({ entries }): readonly string[] => {
-        this.ownerLoad += 1;
+        this.objectRequestCount += 1;
         return entries;
       },
     },
   });
   readonly #serversByNode = new Map<NodeInstance, SimulatedChannelServer>();
   /** Maps each cursor to its message and the previous cursor. */
-  readonly #historyLinksByCursor = new Map<string, string>();
-  readonly #storedTexts = new Set<string>();
-  readonly #storedBoards = new Set([""]);
-  #storedTurn = 0n;
-  #textCount = 0;
+  readonly #historyEntriesByCursor = new Map<string, string>();
+  readonly #storedMessageTexts = new Set<string>();
+  readonly #storedListStates = new Set([""]);
+  #storedListVersion = 0n;
+  #messageCount = 0;
 
-  constructor(plan: ChannelPlan, tracer: Tracer | undefined) {
+  constructor(plan: ChannelTestPlan, tracer: Tracer | undefined) {
     const variant = plan.isStored ? "available" : "memory";
     const fixed = { nodes: NODE_COUNT, idleMs: OBJECT_IDLE_TIMEOUT_MS, listsShards: true };
     super({ ...plan, ...fixed, workload: OBJECTS_WORKLOAD, variant, operations: [] }, tracer);
@@ -88,7 +88,10 @@ export class ChannelSimulation extends ObjectSimulation {
     this.mayPartition = plan.faults.some(({ kind }) => !["crash", "drain", "store"].includes(kind));
     this.isDurable = plan.isStored || plan.faults.every(({ kind }) => kind === "drain");
     if (!plan.isStored)
-      this.boardObjectType = defineObject("board", { ...this.boardObjectType.definition, idleMs: 3_600_000 });
+      this.sharedListObjectType = defineObject("board", {
+        ...this.sharedListObjectType.definition,
+        idleMs: 3_600_000,
+      });
   }
 
   /** The servers of the running nodes, which clients can connect to. */
@@ -98,17 +101,21 @@ export class ChannelSimulation extends ObjectSimulation {
   }
 
   /** Returns `<sender>#<number>`, with a higher number each time. */
-  nextText(sender: string): string {
-    this.#textCount += 1;
-    return `${sender}#${this.#textCount}`;
+  nextMessageText(sender: string): string {
+    this.#messageCount += 1;
+    return `${sender}#${this.#messageCount}`;
   }
 
   async broadcast({ history, member, node }: SimulatedChannelServer): Promise<void> {
-    const text = this.nextText(node.id);
+    const text = this.nextMessageText(node.id);
     const sentMs = this.nodes.nowMs;
     try {
-      await this.withSettleDeadline(member, text, history.append(this.key, "said", JSON.stringify({ text })));
-      if (this.settings.isStored && !this.#storedTexts.has(text))
+      await this.withCompletionDeadline(
+        member,
+        text,
+        history.append(this.key, "said", JSON.stringify({ text })),
+      );
+      if (this.settings.isStored && !this.#storedMessageTexts.has(text))
         this.fail(ONLY_SAVED_DATA_IS_VISIBLE, `${text} has resolved`);
       this.broadcasts.push({ text, sentMs, atMs: this.nodes.nowMs });
     } catch (error) {
@@ -117,50 +124,50 @@ export class ChannelSimulation extends ObjectSimulation {
     }
   }
 
-  withSettleDeadline<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
+  withCompletionDeadline<T>(member: NodeInstance, text: string, promise: Promise<T>): Promise<T> {
     if (this.plan.faults.some(({ kind }) => kind === "pause")) return promise;
     return promise.finally(
       member.clock.after(PROMISE_SETTLE_DEADLINE_MS, () =>
-        this.fail(CALLS_SETTLE_IN_TIME, `${text} is still pending`),
+        this.fail(CALLS_FINISH_IN_TIME, `${text} is still pending`),
       ),
     );
   }
 
   onFailure(member: NodeInstance, seen: string): void {
     this.recordEvent(member.name, seen);
-    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(CALLS_SETTLE_IN_TIME, seen);
+    if (this.hasOnlyGracefulFaults && member.state === "running") this.fail(CALLS_FINISH_IN_TIME, seen);
   }
 
   /** Checks a received message against the store or, without a store, against what other clients received. */
   checkMessage(before: string | undefined, cursor: string, text: string): void {
     const link = `${text} after ${before}`;
-    if (this.settings.isStored && !this.#historyLinksByCursor.has(cursor))
+    if (this.settings.isStored && !this.#historyEntriesByCursor.has(cursor))
       this.fail(ONLY_SAVED_DATA_IS_VISIBLE, link);
-    const known = this.#historyLinksByCursor.get(cursor) ?? link;
+    const known = this.#historyEntriesByCursor.get(cursor) ?? link;
     if (known !== link) this.fail(MESSAGES_ARE_CONTIGUOUS, `${cursor} is ${known}, but came as ${link}`);
-    this.#historyLinksByCursor.set(cursor, link);
+    this.#historyEntriesByCursor.set(cursor, link);
   }
 
-  checkValue(source: string, entries: readonly string[], before: readonly string[]): void {
+  checkObjectState(source: string, entries: readonly string[], before: readonly string[]): void {
     const seen = `${source} has [${entries}]`;
     if (new Set(entries).size < entries.length) this.fail(CALLS_APPLY_AT_MOST_ONCE, seen);
-    if (this.settings.isStored && !this.#storedBoards.has(entries.join()))
+    if (this.settings.isStored && !this.#storedListStates.has(entries.join()))
       this.fail(ONLY_SAVED_DATA_IS_VISIBLE, seen);
     if (this.isDurable && entries.length < before.length)
-      this.fail(VALUES_NEVER_GO_BACK, `${seen} after [${before}]`);
+      this.fail(CLIENTS_NEVER_SEE_OLDER_STATE, `${seen} after [${before}]`);
   }
 
   protected override host(member: NodeInstance, node: ClusterNode): void {
-    const store = this.settings.isStored ? this.#observedStore() : undefined;
+    const store = this.settings.isStored ? this.#createRecordingStore() : undefined;
     const random = this.nodes.random.fork(`tags:${node.id}`);
     const object: ClusterNode["object"] = (...args) => {
-      this.ownerLoad += 1;
+      this.objectRequestCount += 1;
       return node.object(...args);
     };
     const counted = { host: node.host.bind(node), watch: node.watch.bind(node), object } as ClusterNode;
     const parts = { node: counted, clock: member.clock, logger: this.nodes.loggerOf(member.name) };
     const limits = { historyBytes: this.settings.historyBytes, historyMs: 300_000, historyQueueBytes: 1e6 };
-    node.host(this.boardObjectType, { store });
+    node.host(this.sharedListObjectType, { store });
     const history = new History({ ...parts, name: "sim", store, limits, random: () => randomId(random) });
     const live = new LiveObjects({ ...parts, limits: { outboundBytes: 1e6 } });
     const server = {
@@ -168,33 +175,33 @@ export class ChannelSimulation extends ObjectSimulation {
       node,
       history,
       live,
-      watch: node.watch(this.boardObjectType, this.key, "entries"),
+      watch: node.watch(this.sharedListObjectType, this.key, "entries"),
     };
     this.#serversByNode.set(member, server);
-    void this.#checkWatch(server);
+    void this.#checkObjectStateUpdates(server);
   }
 
-  async #checkWatch({ member, watch }: SimulatedChannelServer): Promise<void> {
+  async #checkObjectStateUpdates({ member, watch }: SimulatedChannelServer): Promise<void> {
     let before: readonly string[] = [];
     for await (const { status, value = [] } of watch) {
       this.recordEvent(member.name, `watch: ${status}, ${value.length} entries, version ${watch.version}`);
       if (status === "stale") this.coverage.add("a watch turns stale");
-      this.checkValue(`the watch of ${member.name}`, value, before);
+      this.checkObjectState(`the watch of ${member.name}`, value, before);
       before = value;
     }
   }
 
   /** Wraps the store to record each state that it saves or loads. Clients must never see any other state. */
-  #observedStore(): ObjectStore {
+  #createRecordingStore(): ObjectStore {
     return {
       claim: async (id, token, request) => {
         const claimed = await this.store.claim(id, token, request);
-        if (claimed !== "superseded") this.#onStored(id, claimed.turn, claimed.record);
+        if (claimed !== "superseded") this.#onStateStored(id, claimed.turn, claimed.record);
         return claimed;
       },
       save: async (id, turn, seq, record, request) => {
         const result = await this.store.save(id, turn, seq, record, request);
-        if (result === "saved") this.#onStored(id, turn, record);
+        if (result === "saved") this.#onStateStored(id, turn, record);
         return result;
       },
       due: (...args) => this.store.due(...args),
@@ -202,11 +209,11 @@ export class ChannelSimulation extends ObjectSimulation {
     };
   }
 
-  #onStored({ type }: ObjectId, turn: bigint, record: ObjectRecord | undefined): void {
+  #onStateStored({ type }: ObjectId, turn: bigint, record: ObjectRecord | undefined): void {
     if (record === undefined) return;
     const state = Value.fromBytes(unpackState(record.state).state).mutableCopy();
-    if (type === this.boardObjectType.name) {
-      this.#storedBoards.add((state as { entries: string[] }).entries.join());
+    if (type === this.sharedListObjectType.name) {
+      this.#storedListStates.add((state as { entries: string[] }).entries.join());
       return;
     }
     const { base, batches } = state as { base: string; batches: string[] };
@@ -214,14 +221,14 @@ export class ChannelSimulation extends ObjectSimulation {
     for (const batch of batches.map(parseBatch))
       for (const [index, [, json]] of batch.messages.entries()) {
         const [cursor, { text }] = [cursorOf(batch, index), JSON.parse(json) as { text: string }];
-        if (!this.#historyLinksByCursor.has(cursor) && this.#storedTexts.has(text))
+        if (!this.#historyEntriesByCursor.has(cursor) && this.#storedMessageTexts.has(text))
           this.fail(BROADCASTS_KEEP_ORDER, `${text} twice`);
-        this.#storedTexts.add(text);
-        this.#historyLinksByCursor.set(cursor, `${text} after ${cursors.at(-1)}`);
+        this.#storedMessageTexts.add(text);
+        this.#historyEntriesByCursor.set(cursor, `${text} after ${cursors.at(-1)}`);
         cursors.push(cursor);
       }
-    if (turn < this.#storedTurn) return;
-    this.#storedTurn = turn;
-    this.storedCursors = new Set(cursors);
+    if (turn < this.#storedListVersion) return;
+    this.#storedListVersion = turn;
+    this.storedMessageCursors = new Set(cursors);
   }
 }

@@ -42,7 +42,8 @@ async function runCommand<P extends AnySimulationPlan>(
     await serveAsWorker(tier, realClock);
     return 0;
   }
-  if (options.plan !== undefined) return runOneSimulation(readPlan(options.plan, tier), tier, options);
+  if (options.plan !== undefined)
+    return runOneSimulation(readTestPlanFile(options.plan, tier), tier, options);
   if (options.seed !== undefined) return runOneSimulation(tier.generate(options.seed), tier, options);
   return runAllSeeds(tier, options);
 }
@@ -112,7 +113,7 @@ async function runOneSimulation<P extends AnySimulationPlan>(
   return 1;
 }
 
-function readPlan<P extends AnySimulationPlan>(file: string, { parse }: SimulationTier<P>): P {
+function readTestPlanFile<P extends AnySimulationPlan>(file: string, { parse }: SimulationTier<P>): P {
   let text: string;
   try {
     text = decodeText(readFileSync(file));
@@ -135,10 +136,10 @@ function writeSvg(file: string, diagram: Diagram): void {
   }
 }
 
-const streams = new StandardStreams();
+const standardStreams = new StandardStreams();
 main().then(
   async (code) => {
-    process.exitCode = await streams.finish(code);
+    process.exitCode = await standardStreams.finish(code);
   },
   (error: unknown) => {
     process.stderr.write(

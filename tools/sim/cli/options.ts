@@ -1,14 +1,14 @@
 import { parseArgs } from "node:util";
 import { messageOf } from "../../../src/kernel/errors.ts";
 import { CLUSTER_WORKLOAD, SIMULATION_WORKLOADS } from "../any-plan.ts";
-import { CLUSTER_TIERS, type SimulationTierName } from "../tiers.ts";
+import { CLUSTER_SIMULATION_TIERS, type SimulationTierName } from "../tiers.ts";
 
 export const USAGE_TEXT = `npm run sim -- [options]
 
   --seeds N      how many seeds to run (default 1000)
   --from N       the number of the first seed (default 0)
   --workload W   cluster, leases (the basis of strict names), objects or channels (default cluster)
-  --tier NAME    for the cluster workload: machine, shell or network (default ${CLUSTER_TIERS[0]})
+  --tier NAME    for the cluster workload: machine, shell or network (default ${CLUSTER_SIMULATION_TIERS[0]})
   --seed S       runs one seed, by its name (s8399), and reports on it if it fails
   --plan FILE    runs one plan, and reports on it if it fails
   --svg FILE     with --seed or --plan: draws the failing run into this file
@@ -35,7 +35,7 @@ const MAX_SEED_COUNT = 1_000_000_000;
 const MAX_PARALLEL_JOBS = 256;
 
 /** Options that apply only when many seeds are run. */
-const BATCH_OPTIONS = ["seeds", "from", "jobs"] as const;
+const MULTI_SEED_CLI_OPTIONS = ["seeds", "from", "jobs"] as const;
 
 /** Invalid command-line arguments. Printed without a stack trace. */
 export class UsageError extends Error {}
@@ -49,13 +49,13 @@ export function readOptions(argv: readonly string[]): SimOptions | undefined {
   const values = parseCommandLine(argv);
   if (values.help) return undefined;
   const { seed, plan, svg, json, share } = values;
-  const tier = readTierOption(values.workload, values.tier);
+  const tier = readSimulationTierOption(values.workload, values.tier);
   if (seed === "") throw createUsageError("--seed must be the name of a seed, such as s8399.");
   if (svg !== undefined && seed === undefined && plan === undefined)
     throw createUsageError("--svg draws a single run. Choose it with --seed or --plan.");
   if (seed !== undefined && plan !== undefined)
     throw createUsageError("Use either --seed or --plan, not both.");
-  const batchOption = BATCH_OPTIONS.find((option) => values[option] !== undefined);
+  const batchOption = MULTI_SEED_CLI_OPTIONS.find((option) => values[option] !== undefined);
   if (batchOption !== undefined && (seed !== undefined || plan !== undefined))
     throw createUsageError(
       `--${batchOption} cannot be used with --${seed === undefined ? "plan" : "seed"}, which asks for a single run.`,
@@ -97,7 +97,7 @@ function parseCommandLine(argv: readonly string[]) {
   }
 }
 
-function readTierOption(given: string, tierName: string | undefined): SimulationTierName {
+function readSimulationTierOption(given: string, tierName: string | undefined): SimulationTierName {
   const workload = SIMULATION_WORKLOADS.find((known) => known === given);
   if (workload === undefined)
     throw createUsageError(
@@ -106,7 +106,7 @@ function readTierOption(given: string, tierName: string | undefined): Simulation
   if (workload !== CLUSTER_WORKLOAD && tierName !== undefined)
     throw createUsageError(`--tier cannot be used with --workload ${workload}.`);
   if (workload !== CLUSTER_WORKLOAD) return workload;
-  const tier = CLUSTER_TIERS.find((known) => known === (tierName ?? CLUSTER_TIERS[0]));
+  const tier = CLUSTER_SIMULATION_TIERS.find((known) => known === (tierName ?? CLUSTER_SIMULATION_TIERS[0]));
   if (tier === undefined)
     throw createUsageError(`--tier is ${JSON.stringify(tierName)}. It must be machine, shell or network.`);
   return tier;

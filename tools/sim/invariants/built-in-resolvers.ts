@@ -21,18 +21,18 @@ const INVARIANT_NAME = "built-in resolvers pick the documented winner";
  * The built-in clash resolvers behave as documented. Whichever resolver the plan uses, all of them are run on every
  * clash, and on a copy with more contenders.
  */
-export class BuiltInResolversMatchDocs implements Invariant {
+export class BuiltInConflictResolverChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(_node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "resolve") continue;
       this.#checkResolvers(effect.details);
-      this.#checkResolvers(withDuplicateContenders(effect.details));
+      this.#checkResolvers(withDoubledConflictCandidates(effect.details));
     }
   }
 
@@ -57,7 +57,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
       clash,
       second,
     );
-    this.#expectVerdict("notifyAll", notifyAll, clash, { keep: "none", notify: true });
+    this.#expectDecision("notifyAll", notifyAll, clash, { keep: "none", notify: true });
     this.#checkRandomResolvers(clash, pids);
   }
 
@@ -73,7 +73,7 @@ export class BuiltInResolversMatchDocs implements Invariant {
     for (const shown of [contenders, contenders.toReversed(), ...others]) {
       if (shown.length < 2) continue;
       this.#expectWinner("randomExit", randomExit, { ...clash, contenders: shown }, keep);
-      this.#expectVerdict(
+      this.#expectDecision(
         "randomNotify",
         randomNotify,
         { ...clash, contenders: shown },
@@ -83,16 +83,16 @@ export class BuiltInResolversMatchDocs implements Invariant {
   }
 
   #expectWinner(name: string, resolver: ImmediateResolver, clash: Clash, keep: Pid): void {
-    this.#expectVerdict(name, resolver, clash, { keep, losers: "exit" });
+    this.#expectDecision(name, resolver, clash, { keep, losers: "exit" });
   }
 
   /** Calls the resolver twice, to check that it is stateless. */
-  #expectVerdict(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
+  #expectDecision(name: string, resolver: ImmediateResolver, clash: Clash, expected: Verdict): void {
     for (const verdict of [resolver(clash), checkVerdict(resolver(clash), clash)]) {
-      if (formatVerdict(verdict) !== formatVerdict(expected))
+      if (formatConflictDecision(verdict) !== formatConflictDecision(expected))
         this.#cluster.failInvariant(
           INVARIANT_NAME,
-          `${name}: ${formatVerdict(verdict)}, not ${formatVerdict(expected)}`,
+          `${name}: ${formatConflictDecision(verdict)}, not ${formatConflictDecision(expected)}`,
         );
     }
   }
@@ -107,7 +107,7 @@ function sortByAge(contenders: readonly Contender[]): readonly Contender[] {
 }
 
 /** Doubles the contenders of a clash by adding a slightly younger process for each. */
-function withDuplicateContenders({ contenders, ...clash }: Clash): Clash {
+function withDoubledConflictCandidates({ contenders, ...clash }: Clash): Clash {
   const later = contenders.map((contender) => ({
     ...contender,
     pid: makePid(contender.node, serialOfPid(contender.pid) + 1_000),
@@ -116,7 +116,7 @@ function withDuplicateContenders({ contenders, ...clash }: Clash): Clash {
   return { ...clash, contenders: sortByAge([...contenders, ...later]) };
 }
 
-function formatVerdict(verdict: Verdict | undefined): string {
+function formatConflictDecision(verdict: Verdict | undefined): string {
   if (verdict === undefined) return "no verdict";
   return "losers" in verdict ? `${verdict.keep}, ${verdict.losers}` : `none, ${verdict.notify}`;
 }

@@ -5,9 +5,9 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
-type ClashEvent = Extract<NameEvent, { kind: "clash" }>;
+type NameConflictEvent = Extract<NameEvent, { kind: "clash" }>;
 
-interface ReportedClash {
+interface ReportedNameConflict {
   readonly key: string;
   readonly winner: Pid;
   readonly atMs: number;
@@ -17,35 +17,35 @@ interface ReportedClash {
  * Each watcher gets one event per clash. A watcher that was unreachable during the clash gets it too, if the winner
  * still holds the name.
  */
-export class WatchersSeeEachClashOnce implements Invariant {
+export class NameConflictEventChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #watchingSinceMs = new Map<SimNode, number>();
-  readonly #reportedClashes = new Map<SimNode, Set<string>>();
+  readonly #reportedConflicts = new Map<SimNode, Set<string>>();
   /** The latest clash for each name whose winner still holds it, according to the winner's node. */
-  readonly #currentWinners = new Map<string, ReportedClash>();
+  readonly #currentWinners = new Map<string, ReportedNameConflict>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#watchingSinceMs.set(node, this.#cluster.nowMs);
     for (const effect of effects) {
       if (effect.kind !== "nameEvent") continue;
       const { event } = effect;
-      if (event.kind === "clash") this.#onClash(node, event);
+      if (event.kind === "clash") this.#onNameConflict(node, event);
       else if (event.kind === "unregistered" && event.registration.node === node.id)
         this.#currentWinners.delete(event.registration.name);
     }
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     const world: SimulatedCluster = this.#cluster;
     for (const [name, { key, winner, atMs }] of this.#currentWinners) {
-      if (!world.presentNodes.some((node) => node.isRunning(winner))) continue;
-      for (const node of world.presentNodes) {
+      if (!world.runningNodes.some((node) => node.isRunning(winner))) continue;
+      for (const node of world.runningNodes) {
         if ((this.#watchingSinceMs.get(node) ?? Number.POSITIVE_INFINITY) > atMs) continue;
-        if (this.#reportedClashes.get(node)?.has(key) !== true)
+        if (this.#reportedConflicts.get(node)?.has(key) !== true)
           world.failInvariant(
             "every watcher is notified of a clash",
             `${name}, which ${winner} won, on ${node.id}`,
@@ -54,11 +54,11 @@ export class WatchersSeeEachClashOnce implements Invariant {
     }
   }
 
-  #onClash(node: SimNode, { name, contenders, verdict }: ClashEvent): void {
+  #onNameConflict(node: SimNode, { name, contenders, verdict }: NameConflictEvent): void {
     const key = `${name}: ${contenders.map(({ revision }) => revision).join()}`;
-    const reported = this.#reportedClashes.get(node) ?? new Set();
+    const reported = this.#reportedConflicts.get(node) ?? new Set();
     if (reported.has(key)) this.#cluster.failInvariant("a clash is reported once", `${key}, on ${node.id}`);
-    this.#reportedClashes.set(node, reported.add(key));
+    this.#reportedConflicts.set(node, reported.add(key));
     if (verdict.keep === "none") this.#currentWinners.delete(name);
     else if (nodeOfPid(verdict.keep) === node.id)
       this.#currentWinners.set(name, { key, winner: verdict.keep, atMs: this.#cluster.nowMs });

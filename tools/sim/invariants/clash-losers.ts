@@ -3,22 +3,22 @@ import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
-interface ClashLoser {
+interface NameConflictLoser {
   readonly node: SimNode;
   readonly name: string;
   readonly pid: string;
 }
 
 /** A process that loses its name in a clash is terminated or notified, unless the verdict says not to notify. */
-export class ClashLosersAreNotified implements Invariant {
+export class ConflictLoserNotificationChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #unnotifiedLosers = new Map<string, ClashLoser>();
+  readonly #unnotifiedLosers = new Map<string, NameConflictLoser>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onEvent(node, effect.event);
     }
@@ -29,7 +29,7 @@ export class ClashLosersAreNotified implements Invariant {
     }
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     const { resolver } = this.#cluster.plan;
     if (resolver === "none" || resolver === "moody") return;
     for (const { node, name, pid } of this.#unnotifiedLosers.values()) {

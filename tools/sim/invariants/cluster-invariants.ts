@@ -1,66 +1,66 @@
 import type { Invariant } from "../invariant.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
-import { ArbitersReleaseGrants } from "./arbiter-grants.ts";
-import { ArbitersGetFullTimeout } from "./arbiter-timeouts.ts";
-import { BuiltInResolversMatchDocs } from "./built-in-resolvers.ts";
-import { WatchersSeeEachClashOnce } from "./clash-events.ts";
-import { ClashLosersAreNotified } from "./clash-losers.ts";
-import { OneResolverPerClash } from "./concurrent-resolvers.ts";
-import { NodesConverge } from "./convergence.ts";
-import { CrashesAreDetected } from "./crash-detection.ts";
-import { NodeNamesAreUnique } from "./duplicate-node-names.ts";
-import { ExitReasonsAreAccurate } from "./exit-reasons.ts";
-import { FailedRegistrationsAreUndone } from "./failed-registrations.ts";
-import { MembershipsMatchJoins } from "./group-memberships.ts";
-import { NoFalseLeaveEvents } from "./leave-events.ts";
-import { NameMetadataMatchesWrites } from "./metadata.ts";
-import { MonitorsDoNotLeak } from "./monitor-leaks.ts";
-import { MonitorsFire } from "./monitors.ts";
-import { ClashesAreResolvedOnce } from "./name-clashes.ts";
-import { NameEventsAreConsistent } from "./name-events.ts";
-import { NameGuaranteesHold } from "./name-guarantees.ts";
-import { ReleasesWereRequested } from "./name-releases.ts";
-import { FormerHoldersAreNotified } from "./name-takeovers.ts";
-import { NodeDownWaitsForTimeout } from "./node-down-timeouts.ts";
-import { NodeEventsAreValid } from "./node-events.ts";
-import { OpenClashesShowSameHolder } from "./open-clashes.ts";
-import { NoWorkLeftAtQuiescence } from "./quiescence.ts";
-import { ReadMethodsAgree } from "./read-consistency.ts";
-import { ResolversDoNotLeak } from "./resolver-leaks.ts";
-import { VerdictsAreApplied } from "./resolver-verdicts.ts";
-import { TimestampsAreCausal } from "./timestamps.ts";
-import { WatchEventsMatchTables } from "./watch-events.ts";
+import { NameLockLeakChecker } from "./arbiter-grants.ts";
+import { NameCoordinatorTimeoutChecker } from "./arbiter-timeouts.ts";
+import { BuiltInConflictResolverChecker } from "./built-in-resolvers.ts";
+import { NameConflictEventChecker } from "./clash-events.ts";
+import { ConflictLoserNotificationChecker } from "./clash-losers.ts";
+import { ConcurrentConflictResolverChecker } from "./concurrent-resolvers.ts";
+import { ClusterConvergenceChecker } from "./convergence.ts";
+import { CrashDetectionChecker } from "./crash-detection.ts";
+import { DuplicateNodeNameChecker } from "./duplicate-node-names.ts";
+import { ProcessExitReasonChecker } from "./exit-reasons.ts";
+import { RegistrationRollbackChecker } from "./failed-registrations.ts";
+import { GroupMembershipChecker } from "./group-memberships.ts";
+import { FalseLeaveEventChecker } from "./leave-events.ts";
+import { NameMetadataChecker } from "./metadata.ts";
+import { ProcessMonitorLeakChecker } from "./monitor-leaks.ts";
+import { ProcessMonitorFiringChecker } from "./monitors.ts";
+import { NameConflictResolutionChecker } from "./name-clashes.ts";
+import { NameRegistryEventChecker } from "./name-events.ts";
+import { NameRegistrationChecker } from "./name-guarantees.ts";
+import { UnrequestedNameReleaseChecker } from "./name-releases.ts";
+import { NameTakeoverNotificationChecker } from "./name-takeovers.ts";
+import { NodeDownTimeoutChecker } from "./node-down-timeouts.ts";
+import { NodeUpDownEventChecker } from "./node-events.ts";
+import { UnresolvedNameConflictChecker } from "./open-clashes.ts";
+import { UnfinishedWorkChecker } from "./quiescence.ts";
+import { ReadApiConsistencyChecker } from "./read-consistency.ts";
+import { ConflictResolverLeakChecker } from "./resolver-leaks.ts";
+import { ConflictDecisionChecker } from "./resolver-verdicts.ts";
+import { CausalTimestampChecker } from "./timestamps.ts";
+import { WatchEventReplayChecker } from "./watch-events.ts";
 
 /** All invariants that are checked on the machine tier. */
 export const CLUSTER_INVARIANTS: readonly ((world: SimulatedCluster) => Invariant)[] = [
-  (world) => new NodeEventsAreValid(world),
-  (world) => new NodeNamesAreUnique(world),
-  (world) => new MonitorsFire(world),
-  (world) => new ClashesAreResolvedOnce(world),
-  (world) => new WatchersSeeEachClashOnce(world),
-  (world) => new NameGuaranteesHold(world),
-  (world) => new MembershipsMatchJoins(world),
-  (world) => new NoFalseLeaveEvents(world),
-  (world) => new NodeDownWaitsForTimeout(world),
-  (world) => new CrashesAreDetected(world),
-  (world) => new ArbitersGetFullTimeout(world),
-  (world) => new ArbitersReleaseGrants(world),
-  (world) => new OneResolverPerClash(world),
-  (world) => new VerdictsAreApplied(world),
-  (world) => new ClashLosersAreNotified(world),
-  (world) => new OpenClashesShowSameHolder(world),
-  (world) => new ReleasesWereRequested(world),
-  (world) => new TimestampsAreCausal(world),
-  (world) => new NameEventsAreConsistent(world),
-  (world) => new ReadMethodsAgree(world),
-  (world) => new MonitorsDoNotLeak(world),
-  (world) => new ExitReasonsAreAccurate(world),
-  (world) => new WatchEventsMatchTables(world),
-  (world) => new NameMetadataMatchesWrites(world),
-  (world) => new FormerHoldersAreNotified(world),
-  (world) => new NodesConverge(world),
-  (world) => new FailedRegistrationsAreUndone(world),
-  (world) => new ResolversDoNotLeak(world),
-  (world) => new BuiltInResolversMatchDocs(world),
-  (world) => new NoWorkLeftAtQuiescence(world),
+  (world) => new NodeUpDownEventChecker(world),
+  (world) => new DuplicateNodeNameChecker(world),
+  (world) => new ProcessMonitorFiringChecker(world),
+  (world) => new NameConflictResolutionChecker(world),
+  (world) => new NameConflictEventChecker(world),
+  (world) => new NameRegistrationChecker(world),
+  (world) => new GroupMembershipChecker(world),
+  (world) => new FalseLeaveEventChecker(world),
+  (world) => new NodeDownTimeoutChecker(world),
+  (world) => new CrashDetectionChecker(world),
+  (world) => new NameCoordinatorTimeoutChecker(world),
+  (world) => new NameLockLeakChecker(world),
+  (world) => new ConcurrentConflictResolverChecker(world),
+  (world) => new ConflictDecisionChecker(world),
+  (world) => new ConflictLoserNotificationChecker(world),
+  (world) => new UnresolvedNameConflictChecker(world),
+  (world) => new UnrequestedNameReleaseChecker(world),
+  (world) => new CausalTimestampChecker(world),
+  (world) => new NameRegistryEventChecker(world),
+  (world) => new ReadApiConsistencyChecker(world),
+  (world) => new ProcessMonitorLeakChecker(world),
+  (world) => new ProcessExitReasonChecker(world),
+  (world) => new WatchEventReplayChecker(world),
+  (world) => new NameMetadataChecker(world),
+  (world) => new NameTakeoverNotificationChecker(world),
+  (world) => new ClusterConvergenceChecker(world),
+  (world) => new RegistrationRollbackChecker(world),
+  (world) => new ConflictResolverLeakChecker(world),
+  (world) => new BuiltInConflictResolverChecker(world),
+  (world) => new UnfinishedWorkChecker(world),
 ];

@@ -4,12 +4,12 @@ import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** After this long, a resolver that has not answered may have timed out. */
-const MIN_RESOLVER_TIMEOUT_MS = 4_000;
+const MIN_CONFLICT_RESOLVER_TIMEOUT_MS = 4_000;
 
 /** After this long, a resolver's answer must be ignored, even on the node with the slowest clock. */
-const MAX_VERDICT_AGE_MS = 5_800;
+const MAX_CONFLICT_DECISION_AGE_MS = 5_800;
 
-interface RunningResolver {
+interface RunningConflictResolver {
   readonly node: SimNode;
   readonly contenders: readonly string[];
   readonly sinceMs: number;
@@ -19,15 +19,15 @@ interface RunningResolver {
  * While a resolver runs, no other node resolves a clash with the same contenders. A verdict after the timeout is
  * ignored.
  */
-export class OneResolverPerClash implements Invariant {
+export class ConcurrentConflictResolverChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #runningResolvers = new Map<string, RunningResolver>();
+  readonly #runningResolvers = new Map<string, RunningConflictResolver>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "resolved") {
       this.#onResolverFinished(node, this.#runningResolvers.get(input.clash), effects);
       this.#runningResolvers.delete(input.clash);
@@ -44,11 +44,11 @@ export class OneResolverPerClash implements Invariant {
   /** Checks that a late verdict has no effect: the clash was already resolved without it. */
   #onResolverFinished(
     node: SimNode,
-    running: RunningResolver | undefined,
+    running: RunningConflictResolver | undefined,
     effects: readonly NodeEffect[],
   ): void {
     const { faultPeriods, nowMs } = this.#cluster;
-    if (running === undefined || nowMs - running.sinceMs < MAX_VERDICT_AGE_MS) return;
+    if (running === undefined || nowMs - running.sinceMs < MAX_CONFLICT_DECISION_AGE_MS) return;
     // A paused node reads the verdict before it notices that the timeout has expired.
     if (faultPeriods.some(({ kind, untilMs }) => kind === "pause" && untilMs >= running.sinceMs)) return;
     this.#cluster.recordCoverage("a resolver answers too late");
@@ -61,12 +61,17 @@ export class OneResolverPerClash implements Invariant {
     name: string,
     node: SimNode,
     contenders: readonly string[],
-    other: RunningResolver,
+    other: RunningConflictResolver,
   ): void {
     const { nowMs } = this.#cluster;
-    if (other.node === node || !other.node.isAlive || nowMs - other.sinceMs > MIN_RESOLVER_TIMEOUT_MS) return;
+    if (
+      other.node === node ||
+      !other.node.isAlive ||
+      nowMs - other.sinceMs > MIN_CONFLICT_RESOLVER_TIMEOUT_MS
+    )
+      return;
     if (!contenders.some((one) => other.contenders.includes(one))) return;
-    if (!this.#cluster.wasDisturbed(other.sinceMs, nowMs))
+    if (!this.#cluster.hadFaultDuring(other.sinceMs, nowMs))
       this.#cluster.failInvariant(
         "a contender is in one running resolver at a time",
         `${name}: ${other.node.id} and ${node.id}`,

@@ -1,20 +1,20 @@
 import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import { EXTRA_SCOPES } from "../machine/operations.ts";
+import { EXTRA_NAMESPACES } from "../machine/operations.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 import { firstDifference } from "../map-difference.ts";
 
 /** At quiescence, all nodes agree on members, names and groups, and these match the processes that really run. */
-export class NodesConverge implements Invariant {
+export class ClusterConvergenceChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  atQuiescence(): void {
-    const nodes = this.#cluster.presentNodes;
+  checkAtEndOfRun(): void {
+    const nodes = this.#cluster.runningNodes;
     for (const node of nodes) {
       if (!node.isReady) this.#cluster.failInvariant("every node joins", `${node.id} has not`);
     }
@@ -27,14 +27,14 @@ export class NodesConverge implements Invariant {
       this.#expectEqual("all nodes agree on the groups", first, groups, other, snapshotGroups(other));
     }
     for (const { name, pid } of first.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
-      if (!this.#isRunning(pid))
+      if (!this.#isProcessRunning(pid))
         this.#cluster.failInvariant("no dead process holds a name", `${name} by ${pid}`);
     }
     this.#checkGroupsMatchLocalMembers(nodes, groups);
-    for (const scope of EXTRA_SCOPES.values()) this.#checkExtraScope(scope, nodes);
+    for (const scope of EXTRA_NAMESPACES.values()) this.#checkExtraNamespace(scope, nodes);
   }
 
-  #checkExtraScope(scope: string, nodes: readonly SimNode[]): void {
+  #checkExtraNamespace(scope: string, nodes: readonly SimNode[]): void {
     const [first, ...others] = nodes.filter((node) => node.stateMachine.groups(scope) !== undefined);
     if (first === undefined || others.length === 0) return;
     this.#cluster.recordCoverage("several nodes have an extra scope open");
@@ -86,8 +86,8 @@ export class NodesConverge implements Invariant {
     this.#cluster.failInvariant(rule, `${key}: ${left} on ${first.id}, ${right} on ${other.id}`);
   }
 
-  #isRunning(pid: string): boolean {
-    return this.#cluster.presentNodes.some((node) =>
+  #isProcessRunning(pid: string): boolean {
+    return this.#cluster.runningNodes.some((node) =>
       [...node.processes].some(([one, end]) => one === pid && end === undefined),
     );
   }
@@ -99,7 +99,7 @@ export class NodesConverge implements Invariant {
       for (const group of reader?.list() ?? []) {
         for (const { pid, joins, meta } of reader?.localMembers(group) ?? []) {
           truth.set(`${group} ${pid}`, `${joins} ${String(meta)}`);
-          if (!this.#isRunning(pid))
+          if (!this.#isProcessRunning(pid))
             this.#cluster.failInvariant("no group contains a dead process", `${pid} in ${group}`);
         }
       }

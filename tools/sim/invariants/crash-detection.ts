@@ -11,7 +11,7 @@ const CRASH_DETECTION_DEADLINE_MS = 3_000;
 const FAULT_FREE_PERIOD_MS = 3_000;
 
 /** The other nodes quickly detect an isolated crash, however many nodes crashed earlier. */
-export class CrashesAreDetected implements Invariant {
+export class CrashDetectionChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   #failureMessage: string | undefined;
 
@@ -24,7 +24,7 @@ export class CrashesAreDetected implements Invariant {
         );
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     if (this.#failureMessage !== undefined)
       this.#cluster.failInvariant("an isolated crash is detected quickly", this.#failureMessage);
   }
@@ -36,10 +36,10 @@ export class CrashesAreDetected implements Invariant {
     const recentFaults = world.faultPeriods.filter(({ untilMs }) => untilMs >= atMs - FAULT_FREE_PERIOD_MS);
     if (recentFaults.length > 1) return;
     world.recordCoverage("a node crashes with no other fault active");
-    for (const node of world.presentNodes) {
+    for (const node of world.runningNodes) {
       if (node.startedAtMs > atMs - FAULT_FREE_PERIOD_MS || !node.stateMachine.isUp(crashed.id)) continue;
       // Without another node on the same bus server, a crash looks the same as a broken link between servers.
-      const hasWitness = [...world.presentNodes].some(
+      const hasWitness = [...world.runningNodes].some(
         (other) => other.serverId === crashed.serverId && other.startedAtMs <= atMs - FAULT_FREE_PERIOD_MS,
       );
       if (!hasWitness) continue;

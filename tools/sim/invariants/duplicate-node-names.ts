@@ -14,7 +14,7 @@ const DOWNTIME_TOLERANCE_MS = 1_000;
  * If two nodes have the same name, the older one stays. The exception is an older node that was unreachable long enough
  * to be declared down: it shuts down if its replacement is still running.
  */
-export class NodeNamesAreUnique implements Invariant {
+export class DuplicateNodeNameChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   #failureMessage: string | undefined;
 
@@ -22,7 +22,7 @@ export class NodeNamesAreUnique implements Invariant {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "fatal" || !(effect.error instanceof DuplicateNodeError)) continue;
       const other = this.#cluster.nodeOf(effect.error.other);
@@ -35,11 +35,11 @@ export class NodeNamesAreUnique implements Invariant {
     }
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     if (this.#failureMessage !== undefined)
       this.#cluster.failInvariant("a returning node is rediscovered quickly", this.#failureMessage);
     const names = new Map<string, SimNode>();
-    for (const node of this.#cluster.presentNodes) {
+    for (const node of this.#cluster.runningNodes) {
       const name = nameOfNode(node.id);
       const other = names.get(name);
       if (other !== undefined)
@@ -63,7 +63,7 @@ export class NodeNamesAreUnique implements Invariant {
       if (outageMs > DEFAULT_TIMES.deadAfterMs + DOWNTIME_TOLERANCE_MS)
         this.#cluster.failInvariant("a long-absent node yields to its replacement", seen);
       this.#cluster.recordCoverage("a replacement node shuts down when the original returns");
-      this.#expectRediscovery(other);
+      this.#expectPeersToRediscoverNode(other);
     }
   }
 
@@ -71,15 +71,15 @@ export class NodeNamesAreUnique implements Invariant {
    * Peers that replaced this node with its duplicate must find it again at once, without waiting a second for its next
    * heartbeat.
    */
-  #expectRediscovery(node: SimNode): void {
+  #expectPeersToRediscoverNode(node: SimNode): void {
     const { clock, plan } = this.#cluster;
     const begunMs = this.#cluster.nowMs;
     const withinMs = rediscoveryDeadlineMs(plan);
     clock.after(withinMs, () => {
-      for (const other of this.#cluster.presentNodes) {
+      for (const other of this.#cluster.runningNodes) {
         if (
           other === node ||
-          this.#cluster.wasDisturbed(begunMs - MAX_FAULT_DETECTION_TIME_MS, begunMs + withinMs, [
+          this.#cluster.hadFaultDuring(begunMs - MAX_FAULT_DETECTION_TIME_MS, begunMs + withinMs, [
             other.nodeIndex,
           ])
         )

@@ -11,20 +11,20 @@ type NodeEvent = Extract<NodeEffect, { kind: "nodeEvent" }>["event"];
 type GroupLeftEvent = Extract<Extract<NodeEffect, { kind: "groupEvent" }>["event"], { kind: "left" }>;
 
 /** Every observer gets the true reason for an exit: the process's own exit reason, or the cause of its node going down. */
-export class ExitReasonsAreAccurate implements Invariant {
+export class ProcessExitReasonChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
   /** For each node, the cause with which it declared each peer down. */
-  readonly #exitCauses = new Map<SimNode, Map<NodeId, string>>();
+  readonly #nodeDownCauses = new Map<SimNode, Map<NodeId, string>>();
   /** The members that left a group explicitly, keyed by group and pid. */
   readonly #leavingNodes = new Set<string>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "leave") for (const pid of input.pids) this.#leavingNodes.add(`${input.group} ${pid}`);
     const gone: NodeId[] = [];
     for (const effect of effects) {
@@ -33,9 +33,9 @@ export class ExitReasonsAreAccurate implements Invariant {
       this.#onNodeEvent(node, effect.event);
     }
     for (const effect of effects) {
-      if (effect.kind === "down") this.#onDown(node, effect.down);
+      if (effect.kind === "down") this.#onMonitorFired(node, effect.down);
       else if (effect.kind === "groupEvent" && effect.event.kind === "left")
-        this.#onLeft(node, input, effect.event, gone);
+        this.#onMemberLeftGroup(node, input, effect.event, gone);
       else if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
         this.#checkExitReason(
           node,
@@ -48,10 +48,10 @@ export class ExitReasonsAreAccurate implements Invariant {
 
   #onNodeEvent(node: SimNode, event: NodeEvent): void {
     if (!("node" in event)) return;
-    let causes = this.#exitCauses.get(node);
+    let causes = this.#nodeDownCauses.get(node);
     if (causes === undefined) {
       causes = new Map();
-      this.#exitCauses.set(node, causes);
+      this.#nodeDownCauses.set(node, causes);
     }
     const { id } = event.node;
     if (event.kind !== "down") {
@@ -67,11 +67,11 @@ export class ExitReasonsAreAccurate implements Invariant {
         `${id} has left, says ${node.id}, and it runs`,
       );
     // "replaced" is valid too: the new incarnation's messages may arrive before the old one's goodbye.
-    if (cause !== "left" && cause !== "replaced" && this.#isLossless && peer?.isLeaving === true)
+    if (cause !== "left" && cause !== "replaced" && this.#isNetworkLossless && peer?.isLeaving === true)
       this.#cluster.failInvariant("exit reasons are accurate", `${id} has left; ${node.id} says ${cause}`);
   }
 
-  #onDown(node: SimNode, { pid, node: owner, reason }: Down): void {
+  #onMonitorFired(node: SimNode, { pid, node: owner, reason }: Down): void {
     if (reason.kind === "nodeDown") this.#onNodeDown(node, owner, reason, "down");
     else if (pid !== undefined && reason.kind === "noSuchProcess") {
       // `noSuchProcess` is wrong if the process's node is up, because the real exit reason was available.
@@ -79,7 +79,7 @@ export class ExitReasonsAreAccurate implements Invariant {
     } else if (pid !== undefined) this.#checkExitReason(node, "down", pid, reason);
   }
 
-  #onLeft(
+  #onMemberLeftGroup(
     node: SimNode,
     input: NodeInput,
     { group, member, reason }: GroupLeftEvent,
@@ -92,7 +92,7 @@ export class ExitReasonsAreAccurate implements Invariant {
       return;
     }
     // A member that is missing from a snapshot is reported as released, because the real reason is lost.
-    const mayBeUnknown = !this.#isLossless && member.node !== node.id;
+    const mayBeUnknown = !this.#isNetworkLossless && member.node !== node.id;
     const isTrue =
       member.node === node.id
         ? input.kind === "leave"
@@ -112,7 +112,7 @@ export class ExitReasonsAreAccurate implements Invariant {
 
   #onNodeDown(node: SimNode, owner: NodeId, reason: ExitReason, subject: string): void {
     if (reason.kind !== "nodeDown") return;
-    const known = this.#exitCauses.get(node)?.get(owner);
+    const known = this.#nodeDownCauses.get(node)?.get(owner);
     if (reason.node !== owner || (known !== undefined && reason.cause !== known))
       this.#failWrongReason(node, `${subject} of ${owner}, which is ${known}`, {
         kind: `${reason.node} ${reason.cause}`,

@@ -4,15 +4,15 @@ import type { TrackedRequest } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A registration that failed or was cancelled does not end up holding the name. */
-export class FailedRegistrationsAreUndone implements Invariant {
+export class RegistrationRollbackChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  atQuiescence(): void {
-    const [first] = this.#cluster.presentNodes;
+  checkAtEndOfRun(): void {
+    const [first] = this.#cluster.runningNodes;
     for (const { name, pid } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? []) {
       const wanted = this.#cluster.requests.filter(
         ({ command }) =>
@@ -21,7 +21,7 @@ export class FailedRegistrationsAreUndone implements Invariant {
       );
       if (wanted.length === 0)
         this.#cluster.failInvariant("every registration was requested", `${name} of ${pid}`);
-      if (wanted.every(hasFailed))
+      if (wanted.every(hasRequestFailed))
         this.#cluster.failInvariant("a cancelled registration is rolled back", `${name} of ${pid}`);
     }
   }
@@ -31,7 +31,7 @@ export class FailedRegistrationsAreUndone implements Invariant {
  * True if the registration failed and its caller's node is alive. Transfers are excluded: they go through a third node,
  * which may crash before it forwards the result.
  */
-function hasFailed({ node, command, answer }: TrackedRequest): boolean {
+function hasRequestFailed({ node, command, answer }: TrackedRequest): boolean {
   if (!node.isAlive || command.kind !== "register" || answer === undefined) return false;
   return answer === "cancelled" || answer.kind === "error";
 }

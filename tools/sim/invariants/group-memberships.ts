@@ -15,7 +15,7 @@ interface GroupMembership {
  * On its own node, a group member has the right join count (joins minus leaves) and its latest metadata. A dead process
  * is in no group.
  */
-export class MembershipsMatchJoins implements Invariant {
+export class GroupMembershipChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   /** The expected memberships of each process, keyed by group. */
   readonly #groupMemberships = new Map<Pid, Map<string, GroupMembership>>();
@@ -24,15 +24,15 @@ export class MembershipsMatchJoins implements Invariant {
     this.#cluster = world;
   }
 
-  afterEffects(node: SimNode, input: NodeInput): void {
+  afterSideEffectsApplied(node: SimNode, input: NodeInput): void {
     if ("scope" in input && input.scope !== DEFAULT_SCOPE) return;
     switch (input.kind) {
       case "join":
-        for (const pid of input.pids) this.#onJoined(input.group, pid, input.meta);
+        for (const pid of input.pids) this.#onMemberJoined(input.group, pid, input.meta);
         this.#compareMemberships(node, input.group, input.pids);
         return;
       case "leave":
-        for (const pid of input.pids) this.#onLeft(input.group, pid);
+        for (const pid of input.pids) this.#onMemberLeft(input.group, pid);
         this.#compareMemberships(node, input.group, input.pids);
         return;
       case "updateMember": {
@@ -52,7 +52,7 @@ export class MembershipsMatchJoins implements Invariant {
     }
   }
 
-  #onJoined(group: string, pid: Pid, meta: Value | undefined): void {
+  #onMemberJoined(group: string, pid: Pid, meta: Value | undefined): void {
     let groups = this.#groupMemberships.get(pid);
     if (groups === undefined) {
       groups = new Map();
@@ -68,7 +68,7 @@ export class MembershipsMatchJoins implements Invariant {
     this.#cluster.recordCoverage("a process joined a group more than once");
   }
 
-  #onLeft(group: string, pid: Pid): void {
+  #onMemberLeft(group: string, pid: Pid): void {
     const groups = this.#groupMemberships.get(pid);
     const membership = groups?.get(group);
     if (membership === undefined) return;

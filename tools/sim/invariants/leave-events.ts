@@ -16,30 +16,31 @@ const INVARIANT_NAME = "no false leave or release is reported";
  * No node reports more leaves than a member really made, or the release of a name that is still held. This also holds
  * for a node that catches up from a snapshot.
  */
-export class NoFalseLeaveEvents implements Invariant {
+export class FalseLeaveEventChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   /** How many leaves and releases each process's own node reported, keyed by group or name, and pid. */
-  readonly #actualLeaves = new Map<string, number>();
+  readonly #actualLeaveCounts = new Map<string, number>();
   /** When each holder's own node reported it as registered. */
-  readonly #heldSinceMs = new Map<string, number>();
-  readonly #reportedLeaves = new Map<SimNode, Map<string, number>>();
+  readonly #nameHeldSinceMs = new Map<string, number>();
+  readonly #reportedLeaveCounts = new Map<SimNode, Map<string, number>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "groupEvent" && effect.event.kind === "left") this.#onLeft(node, effect.event);
+      if (effect.kind === "groupEvent" && effect.event.kind === "left")
+        this.#onMemberLeftGroup(node, effect.event);
       else if (effect.kind === "nameEvent") this.#onNameEvent(node, effect.event);
     }
   }
 
-  #onLeft(node: SimNode, { group, member, reason }: GroupLeftEvent): void {
+  #onMemberLeftGroup(node: SimNode, { group, member, reason }: GroupLeftEvent): void {
     const key = `${group} ${member.pid}`;
-    const actualLeaves = this.#actualLeaves.get(key) ?? 0;
+    const actualLeaves = this.#actualLeaveCounts.get(key) ?? 0;
     if (member.node === node.id) {
-      this.#actualLeaves.set(key, actualLeaves + 1);
+      this.#actualLeaveCounts.set(key, actualLeaves + 1);
       return;
     }
     if (reason.kind !== "released") return;
@@ -52,7 +53,7 @@ export class NoFalseLeaveEvents implements Invariant {
     if (event.kind === "unregistered") this.#onUnregistered(node, event);
     if (event.kind !== "registered" || event.registration.node !== node.id) return;
     const { name, pid } = event.registration;
-    this.#heldSinceMs.set(`name ${name} ${pid}`, this.#cluster.nowMs);
+    this.#nameHeldSinceMs.set(`name ${name} ${pid}`, this.#cluster.nowMs);
   }
 
   #onUnregistered(
@@ -61,21 +62,21 @@ export class NoFalseLeaveEvents implements Invariant {
   ): void {
     const key = `name ${name} ${pid}`;
     if (owner === node.id) {
-      this.#actualLeaves.set(key, (this.#actualLeaves.get(key) ?? 0) + 1);
-      this.#heldSinceMs.delete(key);
+      this.#actualLeaveCounts.set(key, (this.#actualLeaveCounts.get(key) ?? 0) + 1);
+      this.#nameHeldSinceMs.delete(key);
       return;
     }
     if (reason.kind !== "released") return;
-    const sinceMs = this.#heldSinceMs.get(key) ?? 0;
+    const sinceMs = this.#nameHeldSinceMs.get(key) ?? 0;
     const holder = this.#cluster.nodeOf(owner)?.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
     if (holder?.pid !== pid) return;
     // During a clash, even a holder's own node may hide the holder, and so not report its release.
-    const hasClashed = this.#cluster.resolverCalls.some(
+    const hasClashed = this.#cluster.conflictResolverCalls.some(
       ({ atMs, clash }) =>
         atMs >= sinceMs && clash.name === name && clash.contenders.some((each) => each.pid === pid),
     );
-    if (hasClashed || this.#wasReleasedByAnother(name, pid, sinceMs)) return;
-    if (this.#countReportedLeave(node, key) > (this.#actualLeaves.get(key) ?? 0))
+    if (hasClashed || this.#wasNameReleasedByOtherNode(name, pid, sinceMs)) return;
+    if (this.#countReportedLeave(node, key) > (this.#actualLeaveCounts.get(key) ?? 0))
       this.#cluster.failInvariant(INVARIANT_NAME, `${name} of ${pid}, on ${node.id}`);
   }
 
@@ -84,7 +85,7 @@ export class NoFalseLeaveEvents implements Invariant {
    * 1. n1 holds a name. n2, whose messages do not reach n1, takes it over and then releases it or exits.
    * 2. n3 reports the name as free before n1 learns of the takeover.
    */
-  #wasReleasedByAnother(name: string, pid: Pid, sinceMs: number): boolean {
+  #wasNameReleasedByOtherNode(name: string, pid: Pid, sinceMs: number): boolean {
     const requests = this.#cluster.allNodes
       .flatMap((node) => [...node.requests.values()])
       .filter(({ command }) => "name" in command && command.name === name);
@@ -93,7 +94,7 @@ export class NoFalseLeaveEvents implements Invariant {
       // A paused node handles requests late and in a different order, so compare completion times.
       if (newHolder === undefined || newHolder === pid || taken.doneAtMs < sinceMs) return false;
       return (
-        this.#actualLeaves.has(`name ${name} ${newHolder}`) ||
+        this.#actualLeaveCounts.has(`name ${name} ${newHolder}`) ||
         requests.some(
           ({ answer, doneAtMs, command }) =>
             doneAtMs >= taken.askedAtMs && (command.kind === "unregister" || answer === "cancelled"),
@@ -104,8 +105,8 @@ export class NoFalseLeaveEvents implements Invariant {
 
   /** Counts a leave event on this node, and returns the new count for the key. */
   #countReportedLeave(node: SimNode, key: string): number {
-    const reportedLeaves = this.#reportedLeaves.get(node) ?? new Map<string, number>();
-    this.#reportedLeaves.set(node, reportedLeaves);
+    const reportedLeaves = this.#reportedLeaveCounts.get(node) ?? new Map<string, number>();
+    this.#reportedLeaveCounts.set(node, reportedLeaves);
     const times = (reportedLeaves.get(key) ?? 0) + 1;
     reportedLeaves.set(key, times);
     return times;

@@ -5,12 +5,12 @@ import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A name's metadata is always a value that a registration or an update of that name supplied. */
-export class NameMetadataMatchesWrites implements Invariant {
+export class NameMetadataChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   /** All metadata values that registrations and updates supplied, keyed by name. */
   readonly #suppliedMetadata = new Map<string, Set<unknown>>();
   /** The revision of the name that each unregister request saw when it started. */
-  readonly #revisionsAtUnregister = new Map<string, string>();
+  readonly #revisionsSeenByUnregister = new Map<string, string>();
   /** Revisions that a successful update has replaced. */
   readonly #updatedRevisions = new Set<string>();
   /** The metadata of each revision. */
@@ -20,25 +20,25 @@ export class NameMetadataMatchesWrites implements Invariant {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "register" || input.kind === "updateName")
       this.#recordSuppliedMeta(input.name, input.meta.get());
     for (const effect of effects) {
-      if (effect.kind === "answer") this.#onAnswer(node, effect);
+      if (effect.kind === "answer") this.#onRequestAnswered(node, effect);
       if (effect.kind === "nameEvent" && "registration" in effect.event)
         this.#metadataByRevision.set(effect.event.registration.revision, effect.event.registration.meta);
     }
     if (input.kind === "unregister") this.#recordRevision(node, input.request, input.name);
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     // Checking one node is enough: another invariant checks that all nodes agree.
-    const [first] = this.#cluster.presentNodes;
+    const [first] = this.#cluster.runningNodes;
     for (const { name, meta } of first?.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
       this.#checkMetadata(name, meta);
   }
 
-  #onAnswer(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
+  #onRequestAnswered(node: SimNode, { request, answer }: Extract<NodeEffect, { kind: "answer" }>): void {
     const command = node.requests.get(request)?.command;
     if (answer.kind === "registration") {
       const { name, meta, revision } = answer.registration;
@@ -63,7 +63,10 @@ export class NameMetadataMatchesWrites implements Invariant {
       }
     } else if (answer.kind === "flag" && answer.value && command?.kind === "unregister") {
       const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name);
-      if (shown !== undefined && shown.revision === this.#revisionsAtUnregister.get(`${node.id} ${request}`))
+      if (
+        shown !== undefined &&
+        shown.revision === this.#revisionsSeenByUnregister.get(`${node.id} ${request}`)
+      )
         this.#cluster.failInvariant(
           "an unregistered name is gone for its caller",
           `${command.name} of ${shown.pid}, on ${node.id}`,
@@ -74,7 +77,7 @@ export class NameMetadataMatchesWrites implements Invariant {
   /** Called after the step's replies were checked, so a request that was answered immediately is not compared. */
   #recordRevision(node: SimNode, request: number, name: string): void {
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
-    if (shown !== undefined) this.#revisionsAtUnregister.set(`${node.id} ${request}`, shown.revision);
+    if (shown !== undefined) this.#revisionsSeenByUnregister.set(`${node.id} ${request}`, shown.revision);
   }
 
   #recordSuppliedMeta(name: string, meta: unknown): void {

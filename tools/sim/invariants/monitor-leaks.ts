@@ -12,24 +12,24 @@ const RESYNC_DEADLINE_MS = 10_000;
  * A node keeps only monitors that have neither fired nor been cancelled, and only the remote watches that those
  * monitors need.
  */
-export class MonitorsDoNotLeak implements Invariant {
+export class ProcessMonitorLeakChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
   /** The target of each active monitor, keyed by monitor number. */
   readonly #openMonitors = new Map<SimNode, Map<number, Pid | undefined>>();
 
   /** How often each node had requested a watcher's full watch list, sampled well after the last fault. */
-  readonly #repairCounts = new Map<SimNode, number>();
+  readonly #resyncCounts = new Map<SimNode, number>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
     world.clock.after(world.plan.restAtMs + RESYNC_DEADLINE_MS, () => {
-      for (const node of world.presentNodes) this.#repairCounts.set(node, countRepairs(node));
+      for (const node of world.runningNodes) this.#resyncCounts.set(node, countMonitorResyncs(node));
     });
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor") this.#openMonitorsOf(node).set(input.monitor, input.pid);
     else if (input.kind === "monitorNode") this.#openMonitorsOf(node).set(input.monitor, undefined);
     else if (input.kind === "demonitor") this.#openMonitorsOf(node).delete(input.monitor);
@@ -37,31 +37,31 @@ export class MonitorsDoNotLeak implements Invariant {
       if (effect.kind === "down") this.#openMonitorsOf(node).delete(effect.monitor);
   }
 
-  atQuiescence(): void {
-    for (const [node, repairs] of this.#repairCounts) {
-      if (countRepairs(node) > repairs + this.#cluster.presentNodes.length)
+  checkAtEndOfRun(): void {
+    for (const [node, repairs] of this.#resyncCounts) {
+      if (countMonitorResyncs(node) > repairs + this.#cluster.runningNodes.length)
         this.#cluster.failInvariant(
           "watch lists stop needing repairs",
-          `${countRepairs(node)} repairs on ${node.id}`,
+          `${countMonitorResyncs(node)} repairs on ${node.id}`,
         );
     }
     const needed = new Map<NodeId, number>();
-    for (const node of this.#cluster.presentNodes) {
+    for (const node of this.#cluster.runningNodes) {
       const open = this.#openMonitorsOf(node);
-      this.#checkCounter(node, "monitors", open.size);
+      this.#checkMonitorCount(node, "monitors", open.size);
       const watched = new Set<Pid>();
       for (const pid of open.values()) if (pid !== undefined && nodeOfPid(pid) !== node.id) watched.add(pid);
       for (const pid of watched) needed.set(nodeOfPid(pid), (needed.get(nodeOfPid(pid)) ?? 0) + 1);
     }
-    for (const node of this.#cluster.presentNodes)
-      this.#checkCounter(node, "watchesHeld", needed.get(node.id) ?? 0);
+    for (const node of this.#cluster.runningNodes)
+      this.#checkMonitorCount(node, "watchesHeld", needed.get(node.id) ?? 0);
   }
 
-  #checkCounter(node: SimNode, counter: "monitors" | "watchesHeld", expected: number): void {
+  #checkMonitorCount(node: SimNode, counter: "monitors" | "watchesHeld", expected: number): void {
     const kept = node.counters[`monitors.${counter}`] ?? 0;
     // The message that cancels a watch may be lost. The periodic check that repairs this runs after the simulation
     // ends.
-    const mayBeRepairedLater = counter === "watchesHeld" && kept > expected && !this.#isLossless;
+    const mayBeRepairedLater = counter === "watchesHeld" && kept > expected && !this.#isNetworkLossless;
     if (kept !== expected && !mayBeRepairedLater)
       this.#cluster.failInvariant(
         "no monitor or watch leaks",
@@ -79,6 +79,6 @@ export class MonitorsDoNotLeak implements Invariant {
   }
 }
 
-function countRepairs({ counters }: SimNode): number {
+function countMonitorResyncs({ counters }: SimNode): number {
   return counters["monitors.repairs"] ?? 0;
 }

@@ -13,7 +13,7 @@ interface TrackedMonitor {
 }
 
 /** Each monitor fires exactly once, only for its own target, and never without a cause. */
-export class MonitorsFire implements Invariant {
+export class ProcessMonitorFiringChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #monitorsByNode = new Map<SimNode, Map<number, TrackedMonitor>>();
 
@@ -21,7 +21,7 @@ export class MonitorsFire implements Invariant {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "monitor")
       this.#monitorsOf(node).set(input.monitor, { target: { pid: input.pid }, state: "open" });
     else if (input.kind === "monitorNode")
@@ -31,22 +31,25 @@ export class MonitorsFire implements Invariant {
       if (watch?.state === "open") watch.state = "cancelled";
     }
     for (const effect of effects) {
-      if (effect.kind === "down") this.#onDown(node, effect.monitor, effect.down);
+      if (effect.kind === "down") this.#onMonitorFired(node, effect.monitor, effect.down);
     }
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     for (const [node, watches] of this.#monitorsByNode) {
       if (!node.isAlive) continue;
       for (const [monitor, watch] of watches) {
         if (watch.state === "open" && this.#isTargetDead(watch)) {
-          this.#cluster.failInvariant("every monitor fires", `${monitor} of ${node.id}, on ${nameOf(watch)}`);
+          this.#cluster.failInvariant(
+            "every monitor fires",
+            `${monitor} of ${node.id}, on ${describeMonitorTarget(watch)}`,
+          );
         }
       }
     }
   }
 
-  #onDown(node: SimNode, monitor: number, down: Down): void {
+  #onMonitorFired(node: SimNode, monitor: number, down: Down): void {
     const watch = this.#monitorsOf(node).get(monitor);
     const world: SimulatedCluster = this.#cluster;
     if (watch === undefined)
@@ -54,19 +57,22 @@ export class MonitorsFire implements Invariant {
     if (watch.state !== "open")
       world.failInvariant(
         "one down for each monitor",
-        `${monitor} of ${node.id}, on ${nameOf(watch)}, was ${watch.state}`,
+        `${monitor} of ${node.id}, on ${describeMonitorTarget(watch)}, was ${watch.state}`,
       );
     watch.state = "fired";
     const owner = "pid" in watch.target ? nodeOfPid(watch.target.pid) : watch.target.node;
     if (down.node !== owner)
-      world.failInvariant("a down event names the monitored target", `${down.node} for ${nameOf(watch)}`);
-    if ("pid" in watch.target) this.#checkTargetHoldsNothing(node, watch.target.pid);
+      world.failInvariant(
+        "a down event names the monitored target",
+        `${down.node} for ${describeMonitorTarget(watch)}`,
+      );
+    if ("pid" in watch.target) this.#checkTargetHasNoNamesOrGroups(node, watch.target.pid);
     if (this.#isTargetDead(watch)) {
       world.recordCoverage(`a monitor fires: ${down.reason.kind}`);
       return;
     }
     const nodeIndex = world.nodeOf(owner)?.nodeIndex ?? -1;
-    const mayBeUnreachable = world.wasDisturbed(world.nowMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [
+    const mayBeUnreachable = world.hadFaultDuring(world.nowMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [
       nodeIndex,
       node.nodeIndex,
     ]);
@@ -75,13 +81,13 @@ export class MonitorsFire implements Invariant {
     if (!mayBeUnreachable || (down.reason.kind !== "nodeDown" && !isUnknown)) {
       world.failInvariant(
         "no down event without a cause",
-        `${nameOf(watch)} runs; ${node.id} says ${down.reason.kind}`,
+        `${describeMonitorTarget(watch)} runs; ${node.id} says ${down.reason.kind}`,
       );
     }
     world.recordCoverage("a monitor fires for an unreachable node");
   }
 
-  #checkTargetHoldsNothing(node: SimNode, pid: Pid): void {
+  #checkTargetHasNoNamesOrGroups(node: SimNode, pid: Pid): void {
     const names = node.stateMachine.names(DEFAULT_SCOPE)?.namesOf(pid) ?? [];
     const groups = node.stateMachine.groups(DEFAULT_SCOPE)?.groupsOf(pid) ?? [];
     if (names.length + groups.length > 0)
@@ -107,6 +113,6 @@ export class MonitorsFire implements Invariant {
   }
 }
 
-function nameOf({ target }: TrackedMonitor): string {
+function describeMonitorTarget({ target }: TrackedMonitor): string {
   return "pid" in target ? target.pid : target.node;
 }

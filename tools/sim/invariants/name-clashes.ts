@@ -3,44 +3,44 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { ResolverCall, SimulatedCluster } from "../machine/world.ts";
+import type { ConflictResolverCall, SimulatedCluster } from "../machine/world.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 
 /**
  * Each name clash is resolved once, by a node that sees all contenders, and only contenders are terminated. Clashes
  * occur only after a partition or a crash.
  */
-export class ClashesAreResolvedOnce implements Invariant {
+export class NameConflictResolutionChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #isPartitionFree: boolean;
-  readonly #clashContenders = new Set<Pid>();
-  readonly #resolvedClashes = new Map<string, ResolverCall>();
-  #checkedResolverCalls = 0;
+  readonly #conflictingPids = new Set<Pid>();
+  readonly #resolvedConflicts = new Map<string, ConflictResolverCall>();
+  #checkedResolverCallCount = 0;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
     this.#isPartitionFree = isPartitionFreePlan(world.plan);
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
-      if (effect.kind === "exit") this.#onExit(node, effect);
+      if (effect.kind === "exit") this.#onProcessExit(node, effect);
     }
   }
 
-  afterEffects(): void {
-    const { resolverCalls } = this.#cluster;
-    for (; this.#checkedResolverCalls < resolverCalls.length; this.#checkedResolverCalls += 1)
-      this.#checkResolverCall(resolverCalls[this.#checkedResolverCalls] as ResolverCall);
+  afterSideEffectsApplied(): void {
+    const { conflictResolverCalls } = this.#cluster;
+    for (; this.#checkedResolverCallCount < conflictResolverCalls.length; this.#checkedResolverCallCount += 1)
+      this.#checkResolverCall(conflictResolverCalls[this.#checkedResolverCallCount] as ConflictResolverCall);
   }
 
-  #onExit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
+  #onProcessExit(node: SimNode, { pid, reason }: Extract<NodeEffect, { kind: "exit" }>): void {
     if (reason.kind !== "nameClash")
       this.#cluster.failInvariant(
         "only a clash terminates a process",
         `${pid} on ${node.id}: ${reason.kind}`,
       );
-    if (!this.#clashContenders.has(pid))
+    if (!this.#conflictingPids.has(pid))
       this.#cluster.failInvariant(
         "only contenders shown to a resolver are terminated",
         `${pid} on ${node.id}`,
@@ -59,26 +59,26 @@ export class ClashesAreResolvedOnce implements Invariant {
       );
   }
 
-  #checkResolverCall(resolverCall: ResolverCall): void {
+  #checkResolverCall(resolverCall: ConflictResolverCall): void {
     const { clash, node, atMs } = resolverCall;
     const world: SimulatedCluster = this.#cluster;
     if (this.#isPartitionFree)
       world.failInvariant("no clash without partition or crash", `${clash.name}, decided by ${node.id}`);
     if (clash.contenders.length < 2) world.failInvariant("a clash has two contenders", `${clash.name}`);
-    for (const { pid } of clash.contenders) this.#clashContenders.add(pid);
+    for (const { pid } of clash.contenders) this.#conflictingPids.add(pid);
     world.recordCoverage(`a clash of ${Math.min(clash.contenders.length, 3)}`);
     const [oldest, second] = clash.contenders;
     if (oldest?.registeredAt === second?.registeredAt)
       world.recordCoverage("contenders have equal timestamps");
     const key = `${clash.name}: ${clash.contenders.map(({ pid, registeredAt }) => pid + registeredAt).join()}`;
-    const former = this.#resolvedClashes.get(key);
-    this.#resolvedClashes.set(key, resolverCall);
+    const former = this.#resolvedConflicts.get(key);
+    this.#resolvedConflicts.set(key, resolverCall);
     if (former === undefined) return;
     // A clash may be resolved again only if the resolving node was cut off before its verdict was applied, or the
     // winner died.
     const isJustified =
       !former.node.isAlive ||
-      world.wasDisturbed(former.atMs, atMs) ||
+      world.hadFaultDuring(former.atMs, atMs) ||
       former.winner === undefined ||
       former.winner === "none" ||
       !world.allNodes.some((one) => one.isRunning(former.winner as Pid));

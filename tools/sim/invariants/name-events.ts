@@ -23,17 +23,17 @@ interface ReportedNames {
  * A node's name events are consistent: owners are up, ended registrations stay ended, and callers see their own
  * registrations.
  */
-export class NameEventsAreConsistent implements Invariant {
+export class NameRegistryEventChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
   readonly #reportedNamesByNode = new Map<SimNode, ReportedNames>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     const owners = new Set<NodeId>();
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onEvent(node, effect.event, owners);
@@ -65,7 +65,7 @@ export class NameEventsAreConsistent implements Invariant {
     seen.visibleNames.add(`${name} ${pid}`);
     // Checked only in lossless plans: during a clash, a contender may be hidden and then reappear.
     if (
-      this.#isLossless &&
+      this.#isNetworkLossless &&
       sequence <= (seen.unregisteredRevisions.get(key) ?? 0) &&
       !this.#hasNodeJustExited()
     )
@@ -88,19 +88,19 @@ export class NameEventsAreConsistent implements Invariant {
     // A local registration may lose a clash in the same step. A registration on a node that is down has already ended.
     if (owner === node.id || !node.stateMachine.isUp(owner)) return;
     // The name may have been released or handed over before the registration replicated to this node.
-    if (!this.#isOnlyRegistered(name)) return;
+    if (!this.#isRegisterTheOnlyOperation(name)) return;
     // The registration may have lost a clash on another node before it replicated to this node.
-    if (this.#cluster.resolverCalls.some(({ clash }) => clash.name === name)) return;
+    if (this.#cluster.conflictResolverCalls.some(({ clash }) => clash.name === name)) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.pid;
     // After a partition, the registration may lose a clash before the caller gets the reply.
-    if (shown === pid || (shown !== undefined && !this.#isLossless)) return;
+    if (shown === pid || (shown !== undefined && !this.#isNetworkLossless)) return;
     const seen = this.#reportedNamesOf(node);
     const changedAtMs = seen.changedAtMs.get(name) ?? Number.NEGATIVE_INFINITY;
     if (!seen.visibleNames.has(`${name} ${pid}`) && changedAtMs < tracked.askedAtMs)
       this.#cluster.failInvariant("a caller finds what it registered", `${name} of ${pid}, on ${node.id}`);
   }
 
-  #isOnlyRegistered(name: string): boolean {
+  #isRegisterTheOnlyOperation(name: string): boolean {
     return this.#cluster.requests.every(
       ({ command }) =>
         !("name" in command) || command.name !== name || (command.kind === "register" && !command.takeover),

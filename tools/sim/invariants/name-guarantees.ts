@@ -11,25 +11,25 @@ import { isLosslessPlan } from "../plan-predicates.ts";
  * Checks the guarantees for names: callers read their own writes, one racer wins, and no name is released without a
  * request.
  */
-export class NameGuaranteesHold implements Invariant {
+export class NameRegistrationChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
   /** True for names that the plan never takes over or transfers. */
-  readonly #isNeverHandedOver: (name: string) => boolean;
+  readonly #isNameNeverTransferred: (name: string) => boolean;
   readonly #releaseRequests = new Map<string, Set<string>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
     const handedOver = new Set(
       world.plan.operations.flatMap((each) =>
         each.kind === "takeover" || each.kind === "transfer" ? [each.name] : [],
       ),
     );
-    this.#isNeverHandedOver = (name) => !handedOver.has(name);
+    this.#isNameNeverTransferred = (name) => !handedOver.has(name);
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (
       input.kind === "unregister" ||
       input.kind === "transfer" ||
@@ -46,7 +46,7 @@ export class NameGuaranteesHold implements Invariant {
         this.#onRegistered(node, effect.answer.registration);
     }
     // During a handover, readers never see the name without a holder, unless the new holder has already exited.
-    if (this.#isLossless && before?.kind === "unregistered" && this.#isHandover(before))
+    if (this.#isNetworkLossless && before?.kind === "unregistered" && this.#isNameTransfer(before))
       this.#cluster.failInvariant(
         "a name always has a holder during a handover",
         `${before.registration.name} on ${node.id}`,
@@ -79,7 +79,7 @@ export class NameGuaranteesHold implements Invariant {
   #onRegistered(node: SimNode, { name, pid }: { readonly name: string; readonly pid: Pid }): void {
     const world: SimulatedCluster = this.#cluster;
     world.recordCoverage("a registration");
-    if (!this.#isLossless || !this.#isNeverHandedOver(name)) return;
+    if (!this.#isNetworkLossless || !this.#isNameNeverTransferred(name)) return;
     // The process may have exited before its registration was answered.
     if (!world.allNodes.some((one) => one.isRunning(pid))) return;
     const shown = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(name);
@@ -88,7 +88,7 @@ export class NameGuaranteesHold implements Invariant {
         "a caller reads its own writes",
         `${name} is ${shown.pid} on ${node.id}, registered ${pid}`,
       );
-    const holders = world.presentNodes.filter(
+    const holders = world.runningNodes.filter(
       (one) => one.stateMachine.names(DEFAULT_SCOPE)?.whereis(name)?.node === one.id,
     );
     if (holders.length > 1)
@@ -116,7 +116,7 @@ export class NameGuaranteesHold implements Invariant {
    * be for an earlier registration.
    */
   #wasAcknowledged(name: string, pid: Pid): boolean {
-    const { requests, resolverCalls } = this.#cluster;
+    const { requests, conflictResolverCalls } = this.#cluster;
     const isAnswered = requests.some(
       ({ node, command, answer }) =>
         command.kind === "register" &&
@@ -127,10 +127,10 @@ export class NameGuaranteesHold implements Invariant {
         answer !== "cancelled" &&
         answer.kind === "registration",
     );
-    return isAnswered && !resolverCalls.some(({ clash }) => clash.name === name);
+    return isAnswered && !conflictResolverCalls.some(({ clash }) => clash.name === name);
   }
 
-  #isHandover({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
+  #isNameTransfer({ reason }: Extract<NameEvent, { kind: "unregistered" }>): boolean {
     return reason.kind === "takenOver" && this.#cluster.allNodes.some((node) => node.isRunning(reason.by));
   }
 

@@ -12,17 +12,17 @@ type UnregisteredEvent = Extract<NameEvent, { kind: "unregistered" }>;
  * A name is released only while a request for that is pending. Unregistering a name for one process never takes it from
  * another.
  */
-export class ReleasesWereRequested implements Invariant {
+export class UnrequestedNameReleaseChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (!this.#isLossless) return;
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+    if (!this.#isNetworkLossless) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent" && effect.event.kind === "unregistered")
         this.#onUnregistered(node, effect.event);

@@ -7,16 +7,16 @@ import type { SimulatedCluster } from "../machine/world.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 
 /** A process whose name is taken over is notified in the same step in which it loses the name. */
-export class FormerHoldersAreNotified implements Invariant {
+export class NameTakeoverNotificationChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #isLossless: boolean;
+  readonly #isNetworkLossless: boolean;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
-    this.#isLossless = isLosslessPlan(world.plan);
+    this.#isNetworkLossless = isLosslessPlan(world.plan);
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "nameEvent" || effect.event.kind !== "unregistered") continue;
       const { registration, reason } = effect.event;
@@ -24,7 +24,7 @@ export class FormerHoldersAreNotified implements Invariant {
       if (registration.node !== node.id || !node.isRunning(pid)) continue;
       const mustBeNotified =
         reason.kind === "takenOver"
-          ? this.#isLossless && reason.by !== pid && this.#isHeldBy(node, name, reason.by)
+          ? this.#isNetworkLossless && reason.by !== pid && this.#isHeldBy(node, name, reason.by)
           : reason.kind === "released" && input.kind === "frame" && !this.#wasReleasedOrCancelled(name);
       const isNotified = effects.some(
         (other) =>

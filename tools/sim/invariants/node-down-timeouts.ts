@@ -17,7 +17,7 @@ interface PeerState {
  * A node is declared down only after it was unreachable for the full timeout. Monitors report `nodeDown` only for nodes
  * that are down.
  */
-export class NodeDownWaitsForTimeout implements Invariant {
+export class NodeDownTimeoutChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #peerStatesByNode = new Map<SimNode, Map<NodeId, PeerState>>();
 
@@ -25,12 +25,12 @@ export class NodeDownWaitsForTimeout implements Invariant {
     this.#cluster = world;
   }
 
-  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     const { nowMs } = this.#cluster;
     if (input.kind === "frame") this.#peerStatesOf(node, input.from).heardAtMs = nowMs;
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
-      else if (effect.kind === "down") this.#onDown(node, effect.down.reason);
+      else if (effect.kind === "down") this.#onMonitorFired(node, effect.down.reason);
     }
   }
 
@@ -61,7 +61,7 @@ export class NodeDownWaitsForTimeout implements Invariant {
     }
   }
 
-  #onDown(node: SimNode, reason: Extract<NodeEffect, { kind: "down" }>["down"]["reason"]): void {
+  #onMonitorFired(node: SimNode, reason: Extract<NodeEffect, { kind: "down" }>["down"]["reason"]): void {
     if (reason.kind === "nodeDown" && node.stateMachine.isUp(reason.node))
       this.#cluster.failInvariant(
         "monitors report nodeDown only for nodes that are down",

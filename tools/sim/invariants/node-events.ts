@@ -7,7 +7,7 @@ import type { SimulatedCluster } from "../machine/world.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
 
 /** No healthy node is declared down, and a node's `down` event always follows its `up` event. */
-export class NodeEventsAreValid implements Invariant {
+export class NodeUpDownEventChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #reportedPeersByNode = new Map<SimNode, Set<NodeId>>();
 
@@ -15,7 +15,7 @@ export class NodeEventsAreValid implements Invariant {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind === "nodeEvent") this.#onEvent(node, effect.event);
       else if (effect.kind === "fatal" && !(effect.error instanceof DuplicateNodeError))
@@ -38,7 +38,7 @@ export class NodeEventsAreValid implements Invariant {
       return;
     }
     if (
-      !world.wasDisturbed(world.nowMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [
+      !world.hadFaultDuring(world.nowMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [
         peer.nodeIndex,
         node.nodeIndex,
       ])

@@ -6,7 +6,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import type { ResolverCall, SimulatedCluster } from "../machine/world.ts";
+import type { ConflictResolverCall, SimulatedCluster } from "../machine/world.ts";
 
 /** Enough time for a clash to replicate to all connected nodes, even if one message is lost. Some resolvers take longer. */
 const MAX_REPLICATION_DELAY_MS = 1_500;
@@ -17,29 +17,29 @@ const INVARIANT_NAME = "while a clash is open all show the same holder";
  * While a clash is unresolved, nodes that know the same contenders show the same holder: the oldest, with ties broken
  * the same way.
  */
-export class OpenClashesShowSameHolder implements Invariant {
+export class UnresolvedNameConflictChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   /** The first holder that any node showed, keyed by the set of contenders. */
-  readonly #shownHolders = new Map<string, Pid | undefined>();
-  #checkedResolverCalls = 0;
-  #decidedAtMs = Number.NEGATIVE_INFINITY;
+  readonly #reportedNameOwners = new Map<string, Pid | undefined>();
+  #checkedResolverCallCount = 0;
+  #lastResolvedAtMs = Number.NEGATIVE_INFINITY;
   #lastNodeEventMs = Number.NEGATIVE_INFINITY;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
-    if (input.kind === "resolved") this.#decidedAtMs = this.#cluster.nowMs;
+  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+    if (input.kind === "resolved") this.#lastResolvedAtMs = this.#cluster.nowMs;
     if (effects.some(({ kind }) => kind === "nodeEvent")) this.#lastNodeEventMs = this.#cluster.nowMs;
     if (input.kind !== "frame") return;
     for (const message of input.messages)
-      for (const operation of extractOperations(message))
-        if (operation.kind === "namePut") this.#compareHolders(node, operation.name);
+      for (const operation of extractReplicatedOperations(message))
+        if (operation.kind === "namePut") this.#compareNameOwners(node, operation.name);
   }
 
   /** Checks that nodes with the same contenders show the same holder. This must hold under any fault. */
-  #compareHolders(node: SimNode, name: string): void {
+  #compareNameOwners(node: SimNode, name: string): void {
     const table = node.stateMachine.names(DEFAULT_SCOPE) as ReadableNameTable | undefined;
     // Look the name up even if it has one contender. That fills the lookup cache, so a stale entry would be noticed
     // later.
@@ -50,8 +50,8 @@ export class OpenClashesShowSameHolder implements Invariant {
       .map(({ owner, id }) => `${owner}:${id}`)
       .sort()
       .join();
-    const first = this.#shownHolders.get(known) ?? pid;
-    this.#shownHolders.set(known, first);
+    const first = this.#reportedNameOwners.get(known) ?? pid;
+    this.#reportedNameOwners.set(known, first);
     if (pid !== first)
       this.#cluster.failInvariant(
         INVARIANT_NAME,
@@ -59,15 +59,19 @@ export class OpenClashesShowSameHolder implements Invariant {
       );
   }
 
-  afterEffects(): void {
-    const { clock, resolverCalls } = this.#cluster;
-    for (; this.#checkedResolverCalls < resolverCalls.length; this.#checkedResolverCalls += 1) {
-      const resolverCall = resolverCalls[this.#checkedResolverCalls] as ResolverCall;
-      clock.after(MAX_REPLICATION_DELAY_MS, () => this.#checkAllNodes(resolverCall));
+  afterSideEffectsApplied(): void {
+    const { clock, conflictResolverCalls } = this.#cluster;
+    for (
+      ;
+      this.#checkedResolverCallCount < conflictResolverCalls.length;
+      this.#checkedResolverCallCount += 1
+    ) {
+      const resolverCall = conflictResolverCalls[this.#checkedResolverCallCount] as ConflictResolverCall;
+      clock.after(MAX_REPLICATION_DELAY_MS, () => this.#checkAllNodesReportSameOwner(resolverCall));
     }
   }
 
-  #checkAllNodes({ clash, atMs }: ResolverCall): void {
+  #checkAllNodesReportSameOwner({ clash, atMs }: ConflictResolverCall): void {
     const world: SimulatedCluster = this.#cluster;
     const { nowMs, plan } = world;
     const isTouched = plan.operations.some(
@@ -83,18 +87,18 @@ export class OpenClashesShowSameHolder implements Invariant {
     if (
       isTouched ||
       !areAllRunning ||
-      this.#decidedAtMs >= atMs ||
-      world.wasDisturbed(atMs - MAX_REPLICATION_DELAY_MS, nowMs)
+      this.#lastResolvedAtMs >= atMs ||
+      world.hadFaultDuring(atMs - MAX_REPLICATION_DELAY_MS, nowMs)
     )
       return;
     // A node that has not reconnected to a peer, or has only just, does not know the peer's names yet.
-    const { length } = world.presentNodes;
+    const { length } = world.runningNodes;
     if (
       this.#lastNodeEventMs > nowMs - MAX_REPLICATION_DELAY_MS / 2 ||
-      world.presentNodes.some(({ stateMachine: machine }) => machine.nodes().length !== length)
+      world.runningNodes.some(({ stateMachine: machine }) => machine.nodes().length !== length)
     )
       return;
-    const shown = world.presentNodes
+    const shown = world.runningNodes
       .filter(({ isReady }) => isReady)
       .map((node) => ({ node, pid: node.stateMachine.names(DEFAULT_SCOPE)?.whereis(clash.name)?.pid }));
     world.recordCoverage("an unresolved clash is checked");
@@ -107,7 +111,7 @@ export class OpenClashesShowSameHolder implements Invariant {
   }
 }
 
-function extractOperations(message: ClusterMessage): readonly Operation[] {
+function extractReplicatedOperations(message: ClusterMessage): readonly Operation[] {
   if (message.kind === "operations") return message.operations;
   return message.kind === "snapshot" ? message.entries.map(({ operation }) => operation) : [];
 }

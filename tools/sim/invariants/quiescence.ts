@@ -4,17 +4,17 @@ import { isLosslessPlan } from "../plan-predicates.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 
 /** Counters of repairs that are needed only after message loss. */
-const REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
+const MESSAGE_LOSS_REPAIR_COUNTERS = ["tables.gaps", "tables.repairs", "monitors.repairs"] as const;
 
 /** At quiescence, every request is answered and no work is unfinished. Without message loss, no repair has run. */
-export class NoWorkLeftAtQuiescence implements Invariant {
+export class UnfinishedWorkChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     const world: SimulatedCluster = this.#cluster;
     for (const tracked of world.requests) {
       if (tracked.answer === undefined && tracked.node.isAlive)
@@ -24,11 +24,11 @@ export class NoWorkLeftAtQuiescence implements Invariant {
         );
     }
     const lossFree = isLosslessPlan(world.plan);
-    for (const node of world.presentNodes) {
+    for (const node of world.runningNodes) {
       const { counters } = node;
       const [left] = listUnfinishedWork(counters);
       if (left !== undefined) world.failInvariant("no work is left unfinished", `${left} on ${node.id}`);
-      for (const counter of REPAIR_COUNTERS) {
+      for (const counter of MESSAGE_LOSS_REPAIR_COUNTERS) {
         if ((counters[counter] ?? 0) === 0) continue;
         if (lossFree)
           world.failInvariant(

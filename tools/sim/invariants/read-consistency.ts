@@ -3,7 +3,7 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { GroupReader, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import type { Invariant } from "../invariant.ts";
 import type { SimNode } from "../machine/node.ts";
-import { EXTRA_SCOPES } from "../machine/operations.ts";
+import { EXTRA_NAMESPACES } from "../machine/operations.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** Above this size, a group stores its members in a different data structure. */
@@ -16,7 +16,7 @@ const NODE_DOWN_EVENTS_PER_CONSISTENCY_CHECK = 4;
  * All read methods for names and groups agree with each other: lists, counts and per-process lookups. Checked after
  * each process exit, after some `down` events, and at the end.
  */
-export class ReadMethodsAgree implements Invariant {
+export class ReadApiConsistencyChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   #downEventCount = 0;
 
@@ -24,7 +24,7 @@ export class ReadMethodsAgree implements Invariant {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     let isDue = input.kind === "exited";
     for (const effect of effects) {
       if (effect.kind !== "nodeEvent" || effect.event.kind !== "down") continue;
@@ -35,12 +35,12 @@ export class ReadMethodsAgree implements Invariant {
     if (isDue) this.#checkReads(node);
   }
 
-  atQuiescence(): void {
-    for (const node of this.#cluster.presentNodes) {
+  checkAtEndOfRun(): void {
+    for (const node of this.#cluster.runningNodes) {
       let members = this.#checkReads(node);
       const { counters } = node;
       let groups = node.stateMachine.groups(DEFAULT_SCOPE)?.list().length ?? 0;
-      for (const scope of EXTRA_SCOPES.values()) {
+      for (const scope of EXTRA_NAMESPACES.values()) {
         const extra = node.stateMachine.groups(scope);
         for (const group of extra?.list() ?? []) {
           groups += 1;

@@ -5,27 +5,27 @@ import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A clash resolver that was passed to `register` is dropped when its registration ends. */
-export class ResolversDoNotLeak implements Invariant {
+export class ConflictResolverLeakChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #forgottenResolvers = new Map<SimNode, Set<number>>();
+  readonly #releasedResolverIds = new Map<SimNode, Set<number>>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects) {
       if (effect.kind !== "forgetResolver") continue;
-      const forgotten = this.#forgottenResolvers.get(node) ?? new Set();
-      this.#forgottenResolvers.set(node, forgotten.add(effect.resolver));
+      const forgotten = this.#releasedResolverIds.get(node) ?? new Set();
+      this.#releasedResolverIds.set(node, forgotten.add(effect.resolver));
     }
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     const kept = new Set<string>();
     for (const { node, command } of this.#cluster.requests) {
       if (command.kind !== "register" || command.resolver === 0 || !node.isAlive) continue;
-      if (this.#forgottenResolvers.get(node)?.has(command.resolver) === true) continue;
+      if (this.#releasedResolverIds.get(node)?.has(command.resolver) === true) continue;
       const key = `${command.name} on ${node.id}`;
       const isHeld = node.stateMachine.names(DEFAULT_SCOPE)?.whereis(command.name)?.node === node.id;
       if (!isHeld || kept.has(key))

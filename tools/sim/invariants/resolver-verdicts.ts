@@ -7,29 +7,32 @@ import type { SimNode } from "../machine/node.ts";
 import type { SimulatedCluster } from "../machine/world.ts";
 
 /** A resolver that can take longer than this may time out. */
-const MIN_RESOLVER_TIMEOUT_MS = 4_000;
+const MIN_CONFLICT_RESOLVER_TIMEOUT_MS = 4_000;
 
 /** Clash events report the resolver's verdict. If the resolver failed, the oldest contender keeps the name. */
-export class VerdictsAreApplied implements Invariant {
+export class ConflictDecisionChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, _input: NodeInput, effects: readonly NodeEffect[]): void {
     for (const effect of effects)
       if (effect.kind === "nameEvent" && effect.event.kind === "clash")
-        this.#checkVerdict(node, effect.event);
+        this.#checkDecisionWasApplied(node, effect.event);
   }
 
-  #checkVerdict(node: SimNode, { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>): void {
+  #checkDecisionWasApplied(
+    node: SimNode,
+    { contenders, name, verdict }: Extract<NameEvent, { kind: "clash" }>,
+  ): void {
     const world = this.#cluster;
-    const shown = keyOf(contenders);
-    const mayBeLate = world.plan.resolverMs[1] > MIN_RESOLVER_TIMEOUT_MS;
+    const shown = nameConflictKeyOf(contenders);
+    const mayBeLate = world.plan.resolverMs[1] > MIN_CONFLICT_RESOLVER_TIMEOUT_MS;
     const allowed = new Set<Pid | "none" | undefined>();
-    for (const { clash, winner } of world.resolverCalls) {
-      if (clash.name !== name || keyOf(clash.contenders) !== shown) continue;
+    for (const { clash, winner } of world.conflictResolverCalls) {
+      if (clash.name !== name || nameConflictKeyOf(clash.contenders) !== shown) continue;
       if (winner !== undefined) allowed.add(winner);
       if (winner === undefined || mayBeLate) allowed.add(clash.contenders[0]?.pid);
       if (winner === undefined) world.recordCoverage("the oldest contender wins after a resolver fails");
@@ -42,6 +45,6 @@ export class VerdictsAreApplied implements Invariant {
   }
 }
 
-function keyOf(contenders: readonly Contender[]): string {
+function nameConflictKeyOf(contenders: readonly Contender[]): string {
   return contenders.map(({ pid, registeredAt }) => `${pid} ${registeredAt}`).join();
 }

@@ -7,7 +7,7 @@ import type { SimulatedCluster } from "../machine/world.ts";
 const WALL_CLOCK_DIGITS = 9;
 
 /** A node's timestamps exceed all that it sent or accepted before, even if its wall clock jumps. */
-export class TimestampsAreCausal implements Invariant {
+export class CausalTimestampChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
   readonly #latestTimestamps = new Map<SimNode, Stamp>();
 
@@ -15,7 +15,7 @@ export class TimestampsAreCausal implements Invariant {
     this.#cluster = world;
   }
 
-  afterStep(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimNode, input: NodeInput, _effects: readonly NodeEffect[]): void {
     if (input.kind !== "frame") return;
     const wallMs = Number.parseInt(input.stamp.slice(0, WALL_CLOCK_DIGITS), 36);
     if (wallMs <= node.clock.now().wallMs + MAX_AHEAD_MS) this.#recordTimestamp(node, input.stamp);

@@ -10,24 +10,24 @@ import type { SimulatedCluster } from "../machine/world.ts";
 const INVARIANT_NAME = "watch events match the tables";
 
 /** The state that a watcher builds from its events. */
-interface TablesBuiltFromEvents {
+interface StateBuiltFromEvents {
   readonly names: Map<string, Registration>;
   /** Keyed by group and pid. */
   readonly members: Map<string, Member>;
 }
 
 /** Applying all watch events in order reproduces the node's tables, and no event is a duplicate. */
-export class WatchEventsMatchTables implements Invariant {
+export class WatchEventReplayChecker implements Invariant {
   readonly #cluster: SimulatedCluster;
-  readonly #eventTablesByNode = new Map<SimNode, TablesBuiltFromEvents>();
+  readonly #replayedStateByNode = new Map<SimNode, StateBuiltFromEvents>();
 
   constructor(world: SimulatedCluster) {
     this.#cluster = world;
   }
 
-  afterVisibleStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterUserVisibleEvent(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     if (input.kind === "watching") this.#startWatching(node);
-    const view = this.#eventTablesByNode.get(node);
+    const view = this.#replayedStateByNode.get(node);
     if (view === undefined) return;
     for (const effect of effects) {
       if (effect.kind === "nameEvent") this.#onNameEvent(node, view, effect.event);
@@ -35,23 +35,23 @@ export class WatchEventsMatchTables implements Invariant {
     }
   }
 
-  atQuiescence(): void {
-    for (const node of this.#cluster.presentNodes) {
-      const view = this.#eventTablesByNode.get(node);
-      if (view !== undefined) this.#compareWithTables(node, view);
+  checkAtEndOfRun(): void {
+    for (const node of this.#cluster.runningNodes) {
+      const view = this.#replayedStateByNode.get(node);
+      if (view !== undefined) this.#compareWithNodeState(node, view);
     }
   }
 
   #startWatching(node: SimNode): void {
-    const view: TablesBuiltFromEvents = { names: new Map(), members: new Map() };
-    this.#eventTablesByNode.set(node, view);
+    const view: StateBuiltFromEvents = { names: new Map(), members: new Map() };
+    this.#replayedStateByNode.set(node, view);
     for (const registration of node.stateMachine.names(DEFAULT_SCOPE)?.list() ?? [])
       view.names.set(registration.name, registration);
     for (const [group, members] of node.stateMachine.groups(DEFAULT_SCOPE)?.snapshot() ?? [])
       for (const member of members) view.members.set(`${group} ${member.pid}`, member);
   }
 
-  #onNameEvent(node: SimNode, { names }: TablesBuiltFromEvents, event: NameEvent): void {
+  #onNameEvent(node: SimNode, { names }: StateBuiltFromEvents, event: NameEvent): void {
     if (event.kind !== "registered" && event.kind !== "updated" && event.kind !== "unregistered") return;
     const { name, pid } = event.registration;
     const before = names.get(name)?.pid;
@@ -64,7 +64,7 @@ export class WatchEventsMatchTables implements Invariant {
     else names.set(name, event.registration);
   }
 
-  #onGroupEvent(node: SimNode, { members }: TablesBuiltFromEvents, event: GroupEvent): void {
+  #onGroupEvent(node: SimNode, { members }: StateBuiltFromEvents, event: GroupEvent): void {
     if (event.kind !== "joined" && event.kind !== "updated" && event.kind !== "left") return;
     const key = `${event.group} ${event.member.pid}`;
     if (members.has(key) === (event.kind === "joined"))
@@ -79,7 +79,7 @@ export class WatchEventsMatchTables implements Invariant {
     else members.set(key, event.member);
   }
 
-  #compareWithTables(node: SimNode, view: TablesBuiltFromEvents): void {
+  #compareWithNodeState(node: SimNode, view: StateBuiltFromEvents): void {
     const world: SimulatedCluster = this.#cluster;
     const names = node.stateMachine.names(DEFAULT_SCOPE);
     let shown = 0;

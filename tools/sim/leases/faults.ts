@@ -1,5 +1,5 @@
 import type { SimLeaseNode } from "./node.ts";
-import type { LeaseFault, LeasePlan } from "./plan.ts";
+import type { LeaseFault, LeaseTestPlan } from "./plan.ts";
 import { describeLeaseFault, diagramLaneOfFault, diagramLaneOfServer } from "./trace-lines.ts";
 import type { SimulatedLeaseCluster } from "./world.ts";
 
@@ -8,7 +8,7 @@ type NodeFault = Exclude<LeaseFault, ServerFault>;
 type LinkFault = Extract<NodeFault, { readonly server: number }>;
 
 export interface LeaseFaultInjectorOptions {
-  readonly plan: LeasePlan;
+  readonly plan: LeaseTestPlan;
   readonly world: SimulatedLeaseCluster;
   crashNode(node: SimLeaseNode): void;
   recordCoverage(point: string): void;
@@ -18,12 +18,12 @@ export interface LeaseFaultInjectorOptions {
 export class LeaseFaultInjector {
   /** How many faults of each kind were injected. */
   readonly injectedFaults = new Map<LeaseFault["kind"], number>();
-  readonly #plan: LeasePlan;
+  readonly #testPlan: LeaseTestPlan;
   readonly #cluster: SimulatedLeaseCluster;
   readonly #options: LeaseFaultInjectorOptions;
 
   constructor(options: LeaseFaultInjectorOptions) {
-    this.#plan = options.plan;
+    this.#testPlan = options.plan;
     this.#cluster = options.world;
     this.#options = options;
   }
@@ -47,7 +47,7 @@ export class LeaseFaultInjector {
     for (const node of world.nodes) {
       // A node with a very slow clock renews so rarely that otherwise idle lease servers would conclude that they had
       // stalled.
-      if (!this.#plan.areClocksSound && !node.isSuspended) {
+      if (!this.#testPlan.areClocksSound && !node.isSuspended) {
         node.clock.setRate(1);
         node.rescheduleTimer();
       }
@@ -59,7 +59,7 @@ export class LeaseFaultInjector {
     }
   }
 
-  #whenFaultEnds(fault: LeaseFault, run: () => void): void {
+  #scheduleFaultEnd(fault: LeaseFault, run: () => void): void {
     this.#cluster.clock.after(fault.forMs, run);
   }
 
@@ -69,15 +69,15 @@ export class LeaseFaultInjector {
     if (server === undefined) return;
     switch (fault.kind) {
       case "restart":
-        if (!this.#mayLoseData()) return;
-        world.effectiveFaults.add(fault.kind);
+        if (!this.#mayAnotherServerLoseData()) return;
+        world.faultsThatHadEffect.add(fault.kind);
         this.#options.recordCoverage(`server data after a fault: ${fault.data}`);
         if (fault.data === "wiped") server.wipe();
         else world.restartServer(fault.server, fault.data);
         return;
       case "serverPause":
         server.pause();
-        this.#whenFaultEnds(fault, () => server.resume());
+        this.#scheduleFaultEnd(fault, () => server.resume());
         this.#tracePause(diagramLaneOfServer(fault.server), fault);
         return;
       case "serverStep":
@@ -87,7 +87,7 @@ export class LeaseFaultInjector {
   }
 
   /** Leases tolerate data loss on a minority of servers. Another server may lose data only after those have recovered. */
-  #mayLoseData(): boolean {
+  #mayAnotherServerLoseData(): boolean {
     const { servers } = this.#cluster;
     const recovering = servers.filter(({ isReady }) => !isReady).length;
     return recovering + 1 <= (servers.length - 1) / 2;
@@ -100,11 +100,11 @@ export class LeaseFaultInjector {
     switch (fault.kind) {
       case "cut":
         world.cutLink(node, server, forMs / 3);
-        this.#whenFaultEnds(fault, () => world.healLink(node, server));
+        this.#scheduleFaultEnd(fault, () => world.healLink(node, server));
         return;
       case "mute":
         link.isDroppingReplies = true;
-        this.#whenFaultEnds(fault, () => {
+        this.#scheduleFaultEnd(fault, () => {
           link.isDroppingReplies = false;
         });
         return;
@@ -114,17 +114,17 @@ export class LeaseFaultInjector {
           link.heldRequests = undefined;
           world.breakConnection(node, server);
         });
-        this.#whenFaultEnds(fault, deliverHeld);
+        this.#scheduleFaultEnd(fault, deliverHeld);
         return;
       }
       case "slow":
         link.extraDelayMs = fault.byMs;
-        this.#whenFaultEnds(fault, () => {
+        this.#scheduleFaultEnd(fault, () => {
           link.extraDelayMs = 0;
         });
         return;
       case "break":
-        if (link.isUp) world.effectiveFaults.add(fault.kind);
+        if (link.isUp) world.faultsThatHadEffect.add(fault.kind);
         world.breakConnection(node, server);
         return;
     }
@@ -135,7 +135,7 @@ export class LeaseFaultInjector {
     switch (fault.kind) {
       case "pause":
         node.pause();
-        this.#whenFaultEnds(fault, () => node.resume());
+        this.#scheduleFaultEnd(fault, () => node.resume());
         this.#tracePause(node.nodeIndex, fault);
         return;
       case "crash": {
@@ -146,21 +146,21 @@ export class LeaseFaultInjector {
       }
       case "suspend":
         node.suspend();
-        this.#whenFaultEnds(fault, () => node.wake());
+        this.#scheduleFaultEnd(fault, () => node.wake());
         this.#tracePause(node.nodeIndex, fault);
         return;
       case "deaf": {
         const other = world.nodeAt(fault.other);
         if (other === undefined) return;
         world.setPeersBlocked(node, other, true);
-        this.#whenFaultEnds(fault, () => world.setPeersBlocked(node, other, false));
+        this.#scheduleFaultEnd(fault, () => world.setPeersBlocked(node, other, false));
         return;
       }
       case "step":
         // Let the node read its clock now: it could not detect a wall-clock step that a later suspend cancels out.
         if (!node.isSuspended) node.clock.stepWall(fault.byMs);
         node.stateMachine.quorum(node.now());
-        if (!node.isSuspended && fault.byMs !== 0) world.effectiveFaults.add(fault.kind);
+        if (!node.isSuspended && fault.byMs !== 0) world.faultsThatHadEffect.add(fault.kind);
         return;
       case "drift":
         if (!node.isSuspended) node.clock.setRate(fault.rate);
@@ -173,6 +173,6 @@ export class LeaseFaultInjector {
   #tracePause(lane: number, fault: LeaseFault): void {
     const { traceWriter } = this.#cluster;
     traceWriter?.traceLine(lane, "standstill", "stands still", [], "paused");
-    this.#whenFaultEnds(fault, () => traceWriter?.traceLine(lane, "standstill", "goes on", [], "up"));
+    this.#scheduleFaultEnd(fault, () => traceWriter?.traceLine(lane, "standstill", "goes on", [], "up"));
   }
 }

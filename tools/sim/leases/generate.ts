@@ -2,8 +2,8 @@ import { type Random, SeededRandom } from "../../../src/kernel/random.ts";
 import type { LeaseSettings } from "../../../src/lease/settings.ts";
 import { LEASES_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
-import { LEASE_SCENARIOS, type PlanActions, type PlanDimensions } from "./scenarios.ts";
+import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
+import { type ClusterSizeAndDuration, LEASE_SCENARIOS, type OperationsAndFaults } from "./scenarios.ts";
 
 /** A short TTL, so that one simulation run covers many lease periods. */
 const LEASE_SETTINGS: LeaseSettings = { ttlMs: 1_000, clockRateBound: 0.02, serverStepMs: 40 };
@@ -14,7 +14,7 @@ const DATA_LOSS_INTERVAL_MS = 2_600;
 /** The share of plans that consist of one scripted scenario and few other events. */
 const SCENARIO_PROBABILITY = 0.2;
 
-export function generateLeasePlan(seed: string): LeasePlan {
+export function generateLeaseTestPlan(seed: string): LeaseTestPlan {
   const random = new SeededRandom(`leases ${seed}`);
   const shape = new RandomPicker(random.fork("shape"));
   const servers = shape.pick([3, 3, 3, 5]);
@@ -39,9 +39,9 @@ export function generateLeasePlan(seed: string): LeasePlan {
 function generateRandomActions(
   random: Random,
   shape: RandomPicker,
-  common: PlanDimensions,
+  common: ClusterSizeAndDuration,
   areClocksSound: boolean,
-): PlanActions {
+): OperationsAndFaults {
   const picker = new RandomPicker(random.fork("faults"));
   const kinds = FAULT_KINDS.filter(() => shape.withProbability(0.45));
   const faults = Array.from({ length: shape.between(0, 14) }, () =>
@@ -54,7 +54,7 @@ function generateRandomActions(
   const race = generateDataLossRace(new RandomPicker(random.fork("race")), losses, names, common);
   const slow = areClocksSound
     ? []
-    : generateSlowClockHolder(new RandomPicker(random.fork("clock")), names, common);
+    : generateLeaseHolderWithSlowClock(new RandomPicker(random.fork("clock")), names, common);
   const operations = generateOperations(new RandomPicker(random.fork("operations")), common, names, [10, 60]);
   return {
     operations: [...operations, ...race.operations, ...slow.filter(isOperation)],
@@ -62,7 +62,7 @@ function generateRandomActions(
   };
 }
 
-function generateScenario(picker: RandomPicker, common: PlanDimensions): PlanActions {
+function generateScenario(picker: RandomPicker, common: ClusterSizeAndDuration): OperationsAndFaults {
   const { faults, operations } = picker.pick(LEASE_SCENARIOS)(picker, common, LEASE_SETTINGS);
   const otherFaults = Array.from({ length: picker.between(0, 2) }, () =>
     generateFault(picker, FAULT_KINDS, common, true),
@@ -80,7 +80,7 @@ const FAULT_KINDS = [
 
 function generateOperations(
   picker: RandomPicker,
-  { nodes, restAtMs }: PlanDimensions,
+  { nodes, restAtMs }: ClusterSizeAndDuration,
   names: readonly string[],
   [least, most]: readonly [number, number],
 ): LeaseOperation[] {
@@ -100,7 +100,7 @@ function generateOperations(
 function generateFault(
   picker: RandomPicker,
   kinds: readonly (typeof FAULT_KINDS)[number][],
-  { nodes, restAtMs, servers }: PlanDimensions,
+  { nodes, restAtMs, servers }: ClusterSizeAndDuration,
   areClocksSound: boolean,
 ): LeaseFault[] {
   if (kinds.length === 0) return [];
@@ -163,7 +163,10 @@ function generateFault(
 }
 
 /** Generates server restarts and wipes, hitting at most a minority of the servers per guard period. */
-function generateDataLosses(picker: RandomPicker, { restAtMs, servers }: PlanDimensions): LeaseFault[] {
+function generateDataLosses(
+  picker: RandomPicker,
+  { restAtMs, servers }: ClusterSizeAndDuration,
+): LeaseFault[] {
   const losses: LeaseFault[] = [];
   const minority = (servers - 1) / 2;
   for (
@@ -181,10 +184,10 @@ function generateDataLosses(picker: RandomPicker, { restAtMs, servers }: PlanDim
 }
 
 /** Partitions a lease holder whose clock is far too slow, while another node waits for its name. */
-function generateSlowClockHolder(
+function generateLeaseHolderWithSlowClock(
   picker: RandomPicker,
   names: readonly string[],
-  { restAtMs, servers }: PlanDimensions,
+  { restAtMs, servers }: ClusterSizeAndDuration,
 ): readonly (LeaseOperation | LeaseFault)[] {
   const atMs = picker.between(600, restAtMs);
   const common = { name: picker.pick(names), timeoutMs: 3_000, wait: true } as const;
@@ -215,8 +218,8 @@ function generateDataLossRace(
   picker: RandomPicker,
   losses: readonly LeaseFault[],
   names: readonly string[],
-  { nodes, servers }: PlanDimensions,
-): PlanActions {
+  { nodes, servers }: ClusterSizeAndDuration,
+): OperationsAndFaults {
   const operations: LeaseOperation[] = [];
   const faults: LeaseFault[] = [];
   for (const loss of losses) {

@@ -4,7 +4,7 @@ import {
   SearchLimitError,
 } from "../linearizability-checker.ts";
 
-interface GrantRecord {
+interface GrantedLeaseRecord {
   readonly beganMs: number;
   readonly endedMs: number;
   readonly token: number;
@@ -13,35 +13,35 @@ interface GrantRecord {
 /** Records all nodes' operations on each name, for the linearizability check. */
 export class LeaseHistory {
   readonly #operationsByName = new Map<string, NameOperation[]>();
-  readonly #registeredGrants = new Map<string, GrantRecord[]>();
-  readonly #releasedGrants = new Map<
+  readonly #grantedLeases = new Map<string, GrantedLeaseRecord[]>();
+  readonly #releasedLeases = new Map<
     string,
     Map<number, { readonly beganMs: number; readonly endedMs: number }>
   >();
 
-  add(name: string, operation: NameOperation): void {
+  recordOperation(name: string, operation: NameOperation): void {
     this.#getOrCreateList(this.#operationsByName, name).push(operation);
   }
 
   /** Records a granted lease. @returns why its fencing token is invalid, or undefined if it is valid */
-  register(name: string, registered: GrantRecord, areClocksSound: boolean): string | undefined {
-    const earlier = this.#getOrCreateList(this.#registeredGrants, name);
+  recordGrant(name: string, registered: GrantedLeaseRecord, areClocksSound: boolean): string | undefined {
+    const earlier = this.#getOrCreateList(this.#grantedLeases, name);
     // With clock drift beyond the bound, two acquisitions may overlap, and the earlier one may get its lower token
     // last.
     const before = areClocksSound ? earlier : earlier.filter(({ endedMs }) => endedMs <= registered.beganMs);
     const highest = Math.max(0, ...before.map(({ token }) => token));
     const isDuplicate = earlier.some(({ token }) => token === registered.token);
     earlier.push(registered);
-    this.add(name, { kind: "registered", ...registered });
+    this.recordOperation(name, { kind: "registered", ...registered });
     if (isDuplicate) return "it has been granted before";
     return registered.token > highest ? undefined : `${highest} has been granted before`;
   }
 
   /** Records a release. May be called again for the same token once its end time is known. */
-  release(name: string, token: number, beganMs: number, endedMs: number): void {
+  recordRelease(name: string, token: number, beganMs: number, endedMs: number): void {
     const released =
-      this.#releasedGrants.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
-    this.#releasedGrants.set(name, released.set(token, { beganMs, endedMs }));
+      this.#releasedLeases.get(name) ?? new Map<number, { beganMs: number; endedMs: number }>();
+    this.#releasedLeases.set(name, released.set(token, { beganMs, endedMs }));
   }
 
   /** Yields each name whose history is not linearizable, with the operations that cannot be ordered. */
@@ -63,9 +63,9 @@ export class LeaseHistory {
 
   #completedOperations(name: string): readonly NameOperation[] {
     const operations = [...this.#getOrCreateList(this.#operationsByName, name)];
-    const granted = new Set(this.#getOrCreateList(this.#registeredGrants, name).map(({ token }) => token));
+    const granted = new Set(this.#getOrCreateList(this.#grantedLeases, name).map(({ token }) => token));
     const known = new Set<number>();
-    for (const [token, span] of this.#releasedGrants.get(name) ?? [])
+    for (const [token, span] of this.#releasedLeases.get(name) ?? [])
       operations.push({ kind: "released", token, ...span });
     for (const operation of operations) {
       for (const token of fencingTokensOf(operation)) {

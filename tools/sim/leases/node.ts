@@ -28,11 +28,11 @@ export class SimLeaseNode {
   readonly stateMachine: QuorumMachine;
   readonly #options: SimLeaseNodeOptions;
   #queuedInputs: LeaseInput[] = [];
-  #isStepping = false;
+  #isProcessingInputs = false;
   #activePauseCount = 0;
   #suspendedAtMs: number | undefined;
   #isAlive = true;
-  #lastCommand = 0;
+  #lastCommandId = 0;
   #cancelTimer: Cancel | undefined;
 
   constructor(options: SimLeaseNodeOptions) {
@@ -62,9 +62,9 @@ export class SimLeaseNode {
     return { monotonicMs, wallMs: Math.floor(wallMs) };
   }
 
-  nextCommand(): number {
-    this.#lastCommand += 1;
-    return this.#lastCommand;
+  nextCommandId(): number {
+    this.#lastCommandId += 1;
+    return this.#lastCommandId;
   }
 
   feedInput(input: LeaseInput): void {
@@ -131,15 +131,15 @@ export class SimLeaseNode {
   }
 
   #processInputs(): void {
-    if (this.#isStepping || this.isPaused) return;
-    this.#isStepping = true;
+    if (this.#isProcessingInputs || this.isPaused) return;
+    this.#isProcessingInputs = true;
     if (this.clock.isDrifting) this.#options.onFaultEffect("drift");
     for (let input = this.#takeNextInput(); input !== undefined; input = this.#takeNextInput()) {
       for (const effect of this.stateMachine.step(input, this.now()))
         this.#options.executeEffect(this, effect);
       this.#options.onStepped(this);
     }
-    this.#isStepping = false;
+    this.#isProcessingInputs = false;
     this.rescheduleTimer();
   }
 }

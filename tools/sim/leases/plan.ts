@@ -9,7 +9,7 @@ import { LEASES_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 
 const indexSchema = z.number().int().min(0).max(63);
 const millisecondsSchema = z.number().min(0).max(600_000);
-const operationFields = {
+const commonOperationFields = {
   atMs: millisecondsSchema,
   node: indexSchema,
   name: z.string(),
@@ -19,55 +19,60 @@ const operationFields = {
 /** An operation that application code performs on a name. */
 const operationSchema = z.discriminatedUnion("kind", [
   /** Acquires the name, and releases it after `holdMs`. With `wait`, it queues while another node holds the name. */
-  z.object({ kind: z.literal("acquire"), ...operationFields, wait: z.boolean(), holdMs: millisecondsSchema }),
-  z.object({ kind: z.literal("lookup"), ...operationFields }),
+  z.object({
+    kind: z.literal("acquire"),
+    ...commonOperationFields,
+    wait: z.boolean(),
+    holdMs: millisecondsSchema,
+  }),
+  z.object({ kind: z.literal("lookup"), ...commonOperationFields }),
 ]);
 export type LeaseOperation = z.infer<typeof operationSchema>;
 
-const timingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
-const linkFields = { ...timingFields, node: indexSchema, server: indexSchema };
+const faultTimingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
+const linkFaultFields = { ...faultTimingFields, node: indexSchema, server: indexSchema };
 
 /** An injected fault. Most kinds end after `forMs`. */
 const faultSchema = z.discriminatedUnion("kind", [
   /** Drops all traffic between the node and the server. The node detects it after a third of the fault's duration. */
-  z.object({ kind: z.literal("cut"), ...linkFields }),
+  z.object({ kind: z.literal("cut"), ...linkFaultFields }),
   /** The server's replies are dropped, but the connection stays open. */
-  z.object({ kind: z.literal("mute"), ...linkFields }),
+  z.object({ kind: z.literal("mute"), ...linkFaultFields }),
   /**
    * The node's requests are delayed until the fault ends. Halfway through, the connection breaks, and the new one has
    * no delay.
    */
-  z.object({ kind: z.literal("late"), ...linkFields }),
-  z.object({ kind: z.literal("slow"), ...linkFields, byMs: millisecondsSchema }),
+  z.object({ kind: z.literal("late"), ...linkFaultFields }),
+  z.object({ kind: z.literal("slow"), ...linkFaultFields, byMs: millisecondsSchema }),
   /** The connection to the server closes, and the node reconnects. */
-  z.object({ kind: z.literal("break"), ...linkFields }),
+  z.object({ kind: z.literal("break"), ...linkFaultFields }),
   /** The node's process is paused, while its clocks keep running. */
-  z.object({ kind: z.literal("pause"), ...timingFields, node: indexSchema }),
+  z.object({ kind: z.literal("pause"), ...faultTimingFields, node: indexSchema }),
   /** The node crashes, and a new node replaces it immediately. */
-  z.object({ kind: z.literal("crash"), ...timingFields, node: indexSchema }),
+  z.object({ kind: z.literal("crash"), ...faultTimingFields, node: indexSchema }),
   /** The node's host is suspended, which also stops its monotonic clock. */
-  z.object({ kind: z.literal("suspend"), ...timingFields, node: indexSchema }),
+  z.object({ kind: z.literal("suspend"), ...faultTimingFields, node: indexSchema }),
   /** Messages between the two nodes are dropped in both directions. */
-  z.object({ kind: z.literal("deaf"), ...timingFields, node: indexSchema, other: indexSchema }),
+  z.object({ kind: z.literal("deaf"), ...faultTimingFields, node: indexSchema, other: indexSchema }),
   /** The server is paused. It queues incoming requests and executes them when it resumes. */
-  z.object({ kind: z.literal("serverPause"), ...timingFields, server: indexSchema }),
+  z.object({ kind: z.literal("serverPause"), ...faultTimingFields, server: indexSchema }),
   /**
    * Restarts a server. `older`: with the data it had at its last wall-clock step. `wiped`: it loses all data but keeps
    * running.
    */
   z.object({
     kind: z.literal("restart"),
-    ...timingFields,
+    ...faultTimingFields,
     server: indexSchema,
     data: z.enum(["kept", "older", "lost", "wiped"]),
   }),
   /** The server's wall clock jumps permanently by `byMs`. */
-  z.object({ kind: z.literal("serverStep"), ...timingFields, server: indexSchema, byMs: z.number() }),
-  z.object({ kind: z.literal("step"), ...timingFields, node: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("serverStep"), ...faultTimingFields, server: indexSchema, byMs: z.number() }),
+  z.object({ kind: z.literal("step"), ...faultTimingFields, node: indexSchema, byMs: z.number() }),
   /** The node's clock permanently runs faster or slower by this factor. */
   z.object({
     kind: z.literal("drift"),
-    ...timingFields,
+    ...faultTimingFields,
     node: indexSchema,
     rate: z.number().min(0.1).max(4),
   }),
@@ -85,7 +90,7 @@ const leaseSettingsSchema = z
     }
   });
 
-export const leasePlanSchema = z
+export const leaseTestPlanSchema = z
   .object({
     format: z.literal(1),
     workload: z.literal(LEASES_WORKLOAD),
@@ -120,9 +125,9 @@ export const leasePlanSchema = z
       if ("server" in each && each.server >= servers) missing("faults", index, "server", servers);
     }
   });
-export type LeasePlan = z.infer<typeof leasePlanSchema>;
+export type LeaseTestPlan = z.infer<typeof leaseTestPlanSchema>;
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid lease plan */
-export function parseLeasePlan(text: string): LeasePlan {
-  return parseWorkloadPlan(text, leasePlanSchema, LEASES_WORKLOAD);
+export function parseLeaseTestPlan(text: string): LeaseTestPlan {
+  return parseWorkloadPlan(text, leaseTestPlanSchema, LEASES_WORKLOAD);
 }

@@ -7,42 +7,42 @@ import { InvariantViolation } from "../violation.ts";
 import { LeaseFaultInjector } from "./faults.ts";
 import { LeaseHistory } from "./history.ts";
 import {
-  AT_MOST_ONE_HOLDER,
+  AT_MOST_ONE_LEASE_HOLDER,
   EVERY_COMMAND_COMPLETES,
-  FREE_NAME_IS_GRANTED,
+  FENCING_TOKENS_INCREASE,
+  FREE_LEASE_CAN_BE_ACQUIRED,
   HISTORY_IS_LINEARIZABLE,
-  TOKENS_INCREASE,
 } from "./invariants.ts";
 import type { SimLeaseNode } from "./node.ts";
-import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
-import { describeLeaseEffect, describeLeaseOperation, LeaseTraceWriter } from "./trace-lines.ts";
+import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
+import { describeLeaseOperation, describeLeaseSideEffect, LeaseTraceWriter } from "./trace-lines.ts";
 import { SimulatedLeaseCluster } from "./world.ts";
 
 /** Time for the cluster to settle: longer than a session's TTL plus a guard period, including retries. */
-const SETTLE_PERIOD_MS = 12_000;
+const STABILIZATION_PERIOD_MS = 12_000;
 /** Time for the lease servers' initial setup, before the plan starts. */
 const SERVER_SETUP_PERIOD_MS = 300;
 
 /** Replies that count as coverage points: they show that the node's view of a server was out of date. */
-const COVERED_REPLY_KINDS: ReadonlySet<string> = new Set(["noSession", "stale"]);
+const REPLY_KINDS_TRACKED_FOR_COVERAGE: ReadonlySet<string> = new Set(["noSession", "stale"]);
 
 /**
  * Runs one lease simulation plan.
  *
  * @param tracer receives a readable trace line for each event
  */
-export function runLeasePlan(plan: LeasePlan, tracer?: Tracer): RunResult {
+export function runLeaseTestPlan(plan: LeaseTestPlan, tracer?: Tracer): RunResult {
   return withDeterminismGuard(() => {
     const run = new LeaseSimulationRun(plan, tracer);
     const violation = runAndCatchViolation(run);
-    const { events, injectedFaults } = run;
+    const { eventCount: events, injectedFaults } = run;
     return {
       seed: plan.seed,
       events,
       hash: run.traceHash.value,
       coveragePoints: [...run.coveragePoints].sort(),
       injectedFaults,
-      effectiveFaults: run.effectiveFaults,
+      faultsThatHadEffect: run.faultsThatHadEffect,
       violation,
     };
   });
@@ -53,7 +53,7 @@ function runAndCatchViolation(run: LeaseSimulationRun): ViolationData | undefine
     run.run();
     return undefined;
   } catch (error) {
-    const { atMs } = run;
+    const atMs = run.elapsedMs;
     if (error instanceof InvariantViolation) return { invariant: error.invariant, seen: error.seen, atMs };
     const seen = error instanceof Error ? (error.stack ?? error.message) : String(error);
     return { invariant: NO_EXCEPTION_INVARIANT, seen, atMs };
@@ -71,26 +71,26 @@ interface HeldLease {
 class LeaseSimulationRun {
   readonly coveragePoints = new Set<string>();
   readonly traceHash = new TraceHash();
-  events = 0;
-  readonly #plan: LeasePlan;
+  eventCount = 0;
+  readonly #testPlan: LeaseTestPlan;
   readonly #cluster: SimulatedLeaseCluster;
   readonly #faultInjector: LeaseFaultInjector;
   readonly #traceWriter: LeaseTraceWriter | undefined;
   readonly #leaseHistory = new LeaseHistory();
   /** Granted leases that are not known to have ended, by name. */
   readonly #heldLeases = new Map<string, Set<HeldLease>>();
-  readonly #openCommands = new Map<
+  readonly #pendingCommands = new Map<
     string,
     { readonly operation: LeaseOperation | undefined; readonly beganMs: number }
   >();
 
-  constructor(plan: LeasePlan, tracer: Tracer | undefined) {
-    this.#plan = plan;
+  constructor(plan: LeaseTestPlan, tracer: Tracer | undefined) {
+    this.#testPlan = plan;
     this.#cluster = new SimulatedLeaseCluster(plan);
-    this.#cluster.onEffect = (node, effect) => this.#onEffect(node, effect);
+    this.#cluster.onEffect = (node, effect) => this.#onSideEffect(node, effect);
     this.#cluster.onStep = () => this.#checkMutualExclusion();
     this.#cluster.onReply = ({ kind }) => {
-      if (COVERED_REPLY_KINDS.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
+      if (REPLY_KINDS_TRACKED_FOR_COVERAGE.has(kind)) this.coveragePoints.add(`answer: ${kind}`);
     };
     this.#faultInjector = new LeaseFaultInjector({
       plan,
@@ -98,12 +98,12 @@ class LeaseSimulationRun {
       crashNode: (node) => this.#crashNode(node),
       recordCoverage: (point) => void this.coveragePoints.add(point),
     });
-    this.#traceWriter = tracer && new LeaseTraceWriter(tracer, () => this.atMs);
+    this.#traceWriter = tracer && new LeaseTraceWriter(tracer, () => this.elapsedMs);
     this.#cluster.traceWriter = this.#traceWriter;
   }
 
   /** The current time, relative to the start of the plan. */
-  get atMs(): number {
+  get elapsedMs(): number {
     return this.#cluster.nowMs - SERVER_SETUP_PERIOD_MS;
   }
 
@@ -111,12 +111,12 @@ class LeaseSimulationRun {
     return this.#faultInjector.injectedFaults;
   }
 
-  get effectiveFaults(): ReadonlySet<LeaseFault["kind"]> {
-    return this.#cluster.effectiveFaults;
+  get faultsThatHadEffect(): ReadonlySet<LeaseFault["kind"]> {
+    return this.#cluster.faultsThatHadEffect;
   }
 
   run(): void {
-    const { faults, operations, restAtMs } = this.#plan;
+    const { faults, operations, restAtMs } = this.#testPlan;
     const world = this.#cluster;
     for (const node of world.nodes) this.#traceWriter?.traceNodeStart(node);
     for (const server of world.servers.keys()) this.#traceWriter?.traceServerStart(server);
@@ -126,19 +126,19 @@ class LeaseSimulationRun {
     for (const fault of faults) world.clock.after(fault.atMs, () => this.#faultInjector.inject(fault));
     world.run(restAtMs);
     this.#faultInjector.endAll();
-    world.run(SETTLE_PERIOD_MS);
+    world.run(STABILIZATION_PERIOD_MS);
     this.#releaseAllLeases();
-    world.run(SETTLE_PERIOD_MS);
-    if (this.#openCommands.size > 0)
-      this.#failInvariant(EVERY_COMMAND_COMPLETES, [...this.#openCommands.keys()].join());
+    world.run(STABILIZATION_PERIOD_MS);
+    if (this.#pendingCommands.size > 0)
+      this.#failInvariant(EVERY_COMMAND_COMPLETES, [...this.#pendingCommands.keys()].join());
     this.#checkNamesAreAcquirable();
-    if (!this.#plan.areClocksSound) return;
+    if (!this.#testPlan.areClocksSound) return;
     for (const [name, unexplained] of this.#leaseHistory.linearizabilityViolations())
       this.#failInvariant(HISTORY_IS_LINEARIZABLE, `${name}: ${unexplained}`);
   }
 
   #failInvariant(invariant: string, seen: string): never {
-    throw new InvariantViolation(invariant, seen, this.atMs);
+    throw new InvariantViolation(invariant, seen, this.elapsedMs);
   }
 
   #startOperation(operation: LeaseOperation): void {
@@ -147,9 +147,9 @@ class LeaseSimulationRun {
     this.#traceWriter?.traceLine(node.nodeIndex, "input", describeLeaseOperation(operation), [
       operation.name,
     ]);
-    const command = node.nextCommand();
+    const command = node.nextCommandId();
     const { kind, name, timeoutMs } = operation;
-    this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
+    this.#pendingCommands.set(commandKey(node, command), { operation, beganMs: this.elapsedMs });
     if (kind === "lookup") node.feedInput({ kind, command, name, timeoutMs });
     else
       node.feedInput({
@@ -162,9 +162,9 @@ class LeaseSimulationRun {
       });
   }
 
-  #onEffect(node: SimLeaseNode, effect: LeaseEffect): void {
-    this.events += 1;
-    this.traceHash.addText(`${node.owner} ${effect.kind} ${this.atMs}`);
+  #onSideEffect(node: SimLeaseNode, effect: LeaseEffect): void {
+    this.eventCount += 1;
+    this.traceHash.addText(`${node.owner} ${effect.kind} ${this.elapsedMs}`);
     if (effect.kind === "send") {
       if (effect.request.kind === "confirm" || effect.request.kind === "attach")
         this.coveragePoints.add(effect.request.kind);
@@ -172,49 +172,53 @@ class LeaseSimulationRun {
         this.coveragePoints.add(effect.request.first ? "first use" : "a server is given a token floor");
       return;
     }
-    if (this.#traceWriter !== undefined) this.#traceEffect(this.#traceWriter, node, effect);
+    if (this.#traceWriter !== undefined) this.#traceSideEffect(this.#traceWriter, node, effect);
     this.coveragePoints.add(effect.kind === "refused" ? `refused: ${effect.refusal.kind}` : effect.kind);
     if (effect.kind === "lost") this.#onLeaseLost(node, effect.name, effect.claim);
     if (!("command" in effect)) return;
     const key = commandKey(node, effect.command);
-    const open = this.#openCommands.get(key);
-    this.#openCommands.delete(key);
+    const open = this.#pendingCommands.get(key);
+    this.#pendingCommands.delete(key);
     if (open === undefined) return;
-    const span = { beganMs: open.beganMs, endedMs: this.atMs };
+    const span = { beganMs: open.beganMs, endedMs: this.elapsedMs };
     const name = open.operation?.name ?? "";
     switch (effect.kind) {
       case "granted":
-        this.#onGranted(node, effect, open.beganMs);
+        this.#onLeaseGranted(node, effect, open.beganMs);
         if (open.operation?.kind === "acquire") this.#scheduleRelease(node, effect, open.operation.holdMs);
         return;
       case "refused":
         if (effect.refusal.kind === "taken")
-          this.#leaseHistory.add(name, { ...span, kind: "taken", tokens: [effect.refusal.vote.token] });
+          this.#leaseHistory.recordOperation(name, {
+            ...span,
+            kind: "taken",
+            tokens: [effect.refusal.vote.token],
+          });
         return;
       case "found":
-        if (effect.holder === undefined) this.#leaseHistory.add(name, { ...span, kind: "free" });
-        else this.#leaseHistory.add(name, { ...span, kind: "found", token: effect.holder.token });
+        if (effect.holder === undefined) this.#leaseHistory.recordOperation(name, { ...span, kind: "free" });
+        else this.#leaseHistory.recordOperation(name, { ...span, kind: "found", token: effect.holder.token });
         return;
       case "released":
         return;
     }
   }
 
-  #onGranted(
+  #onLeaseGranted(
     node: SimLeaseNode,
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     beganMs: number,
   ): void {
-    const broken = this.#leaseHistory.register(
+    const broken = this.#leaseHistory.recordGrant(
       name,
-      { beganMs, endedMs: this.atMs, token },
-      this.#plan.areClocksSound,
+      { beganMs, endedMs: this.elapsedMs, token },
+      this.#testPlan.areClocksSound,
     );
     if (broken !== undefined)
-      this.#failInvariant(TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
+      this.#failInvariant(FENCING_TOKENS_INCREASE, `${name}: ${node.owner} is granted ${token}: ${broken}`);
     const holdings = this.#heldLeases.get(name) ?? new Set<HeldLease>();
     this.#heldLeases.set(name, holdings);
-    holdings.add({ node, name, claim, token, lastHeldMs: this.atMs });
+    holdings.add({ node, name, claim, token, lastHeldMs: this.elapsedMs });
     this.#checkMutualExclusion();
   }
 
@@ -223,26 +227,26 @@ class LeaseSimulationRun {
     { claim, name, token }: LeaseEffect & { kind: "granted" },
     holdMs: number,
   ): void {
-    const until = Math.min(holdMs, this.#plan.restAtMs + SETTLE_PERIOD_MS);
+    const until = Math.min(holdMs, this.#testPlan.restAtMs + STABILIZATION_PERIOD_MS);
     this.#cluster.clock.after(until, () => this.#releaseLease(node, name, claim, token));
   }
 
   #releaseLease(node: SimLeaseNode, name: string, claim: number, token: number): void {
     if (!node.isAlive || node.isPaused) return;
     const isHeld = node.stateMachine.remainingMs(name, claim, node.now()) > 0;
-    const command = node.nextCommand();
-    const beganMs = this.atMs;
+    const command = node.nextCommandId();
+    const beganMs = this.elapsedMs;
     const holding = [...(this.#heldLeases.get(name) ?? [])].find((each) => each.token === token);
     if (isHeld && holding !== undefined) this.#heldLeases.get(name)?.delete(holding);
     const before = this.#cluster.onEffect;
     this.#cluster.onEffect = (from, effect) => {
       before?.(from, effect);
       if (from !== node || effect.kind !== "released" || effect.command !== command || !isHeld) return;
-      const endedMs = effect.confirmed ? this.atMs : Number.POSITIVE_INFINITY;
-      this.#leaseHistory.release(name, token, beganMs, endedMs);
+      const endedMs = effect.confirmed ? this.elapsedMs : Number.POSITIVE_INFINITY;
+      this.#leaseHistory.recordRelease(name, token, beganMs, endedMs);
     };
     node.feedInput({ kind: "release", command, name, claim });
-    if (isHeld) this.#leaseHistory.release(name, token, beganMs, Number.POSITIVE_INFINITY);
+    if (isHeld) this.#leaseHistory.recordRelease(name, token, beganMs, Number.POSITIVE_INFINITY);
   }
 
   #onLeaseLost(node: SimLeaseNode, name: string, claim: number): void {
@@ -253,7 +257,12 @@ class LeaseSimulationRun {
 
   #forgetLease(holding: HeldLease): void {
     this.#heldLeases.get(holding.name)?.delete(holding);
-    this.#leaseHistory.release(holding.name, holding.token, holding.lastHeldMs, Number.POSITIVE_INFINITY);
+    this.#leaseHistory.recordRelease(
+      holding.name,
+      holding.token,
+      holding.lastHeldMs,
+      Number.POSITIVE_INFINITY,
+    );
   }
 
   /** Asks every node whether it still holds its leases, as application code could, and fails if two hold the same name. */
@@ -265,34 +274,36 @@ class LeaseSimulationRun {
         if (!node.isAlive) {
           this.#forgetLease(each);
         } else if (!node.isSuspended && node.stateMachine.remainingMs(name, claim, node.now()) > 0) {
-          each.lastHeldMs = this.atMs;
+          each.lastHeldMs = this.elapsedMs;
           holding.push(each);
         }
       }
       if (holding.length < 2) continue;
       this.coveragePoints.add("two nodes hold one name");
-      if (this.#plan.areClocksSound)
+      if (this.#testPlan.areClocksSound)
         this.#failInvariant(
-          AT_MOST_ONE_HOLDER,
+          AT_MOST_ONE_LEASE_HOLDER,
           `${name}: ${holding.map(({ node, token }) => `${node.owner} with ${token}`).join(" and ")}`,
         );
     }
   }
 
   #crashNode(node: SimLeaseNode): void {
-    const pending = [...this.#openCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
+    const pending = [...this.#pendingCommands.keys()].filter((key) => key.startsWith(`${node.owner} `));
     const holdings = [...this.#heldLeases.values()].flatMap((each) => [...each]);
     if (pending.length > 0 || holdings.some((holding) => holding.node === node))
-      this.#cluster.effectiveFaults.add("crash");
-    for (const key of pending) this.#openCommands.delete(key);
+      this.#cluster.faultsThatHadEffect.add("crash");
+    for (const key of pending) this.#pendingCommands.delete(key);
     node.crash();
   }
 
-  #traceEffect(traceWriter: LeaseTraceWriter, node: SimLeaseNode, effect: LeaseEffect): void {
+  #traceSideEffect(traceWriter: LeaseTraceWriter, node: SimLeaseNode, effect: LeaseEffect): void {
     const pending =
-      "command" in effect ? this.#openCommands.get(commandKey(node, effect.command))?.operation : undefined;
+      "command" in effect
+        ? this.#pendingCommands.get(commandKey(node, effect.command))?.operation
+        : undefined;
     const name = "name" in effect ? effect.name : pending?.name;
-    const text = describeLeaseEffect(effect, name ?? "");
+    const text = describeLeaseSideEffect(effect, name ?? "");
     if (text !== undefined)
       traceWriter.traceLine(node.nodeIndex, effect.kind, text, name === undefined ? [] : [name]);
   }
@@ -306,31 +317,31 @@ class LeaseSimulationRun {
 
   #checkNamesAreAcquirable(): void {
     const node = this.#cluster.nodeAt(0);
-    for (const name of new Set(this.#plan.operations.map((operation) => operation.name))) {
+    for (const name of new Set(this.#testPlan.operations.map((operation) => operation.name))) {
       if (node === undefined) return;
-      const command = node.nextCommand();
+      const command = node.nextCommandId();
       const operation = {
         kind: "acquire",
         atMs: 0,
         node: 0,
         name,
         wait: false,
-        timeoutMs: SETTLE_PERIOD_MS,
+        timeoutMs: STABILIZATION_PERIOD_MS,
         holdMs: 1e9,
       } as const;
-      this.#openCommands.set(commandKey(node, command), { operation, beganMs: this.atMs });
+      this.#pendingCommands.set(commandKey(node, command), { operation, beganMs: this.elapsedMs });
       node.feedInput({
         kind: "acquire",
         command,
         name,
         wait: false,
-        timeoutMs: SETTLE_PERIOD_MS,
+        timeoutMs: STABILIZATION_PERIOD_MS,
         value: Buffer.from(node.owner),
       });
-      this.#cluster.run(SETTLE_PERIOD_MS, () => !this.#openCommands.has(commandKey(node, command)));
+      this.#cluster.run(STABILIZATION_PERIOD_MS, () => !this.#pendingCommands.has(commandKey(node, command)));
       const holdings = [...(this.#heldLeases.get(name) ?? [])];
       if (!holdings.some((holding) => holding.node === node))
-        this.#failInvariant(FREE_NAME_IS_GRANTED, `${name} is not granted to ${node.owner}`);
+        this.#failInvariant(FREE_LEASE_CAN_BE_ACQUIRED, `${name} is not granted to ${node.owner}`);
     }
   }
 }

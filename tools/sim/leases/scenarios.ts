@@ -1,6 +1,6 @@
 import { type LeaseSettings, leaseTimes, majorityOf } from "../../../src/lease/settings.ts";
 import type { RandomPicker } from "../random-picker.ts";
-import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
+import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
 /*
  * Scripted scenarios that could break leases, and that random generation produces only once in thousands of plans. The
@@ -8,23 +8,23 @@ import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
  */
 
 /** The operations and faults of a simulation plan. */
-export interface PlanActions {
+export interface OperationsAndFaults {
   readonly operations: LeaseOperation[];
   readonly faults: LeaseFault[];
 }
 
-export type PlanDimensions = Pick<LeasePlan, "servers" | "nodes" | "restAtMs">;
+export type ClusterSizeAndDuration = Pick<LeaseTestPlan, "servers" | "nodes" | "restAtMs">;
 export type LeaseScenarioGenerator = (
   picker: RandomPicker,
-  dimensions: PlanDimensions,
+  dimensions: ClusterSizeAndDuration,
   settings: LeaseSettings,
-) => PlanActions;
+) => OperationsAndFaults;
 
-const CONTESTED_NAME = "x";
+const CONTESTED_LEASE_NAME = "x";
 /** Upper bound on message delivery time in scripted scenarios, whose plans use short network delays. */
 const MAX_DELIVERY_DELAY_MS = 10;
 
-interface ScenarioRoles {
+interface ScenarioParticipants {
   readonly requestingNode: number;
   readonly competingNode: number;
   /** The lease server that the scenario targets. */
@@ -34,7 +34,10 @@ interface ScenarioRoles {
   readonly minorityServers: readonly number[];
 }
 
-function pickScenarioRoles(picker: RandomPicker, { nodes, servers }: PlanDimensions): ScenarioRoles {
+function pickScenarioParticipants(
+  picker: RandomPicker,
+  { nodes, servers }: ClusterSizeAndDuration,
+): ScenarioParticipants {
   const requestingNode = picker.between(0, nodes - 1);
   const targetServer = picker.between(0, servers - 1);
   const others = Array.from({ length: servers - 1 }, (_, index) => (targetServer + index + 1) % servers);
@@ -61,15 +64,13 @@ function delayOneMessage(atMs: number, node: number, server: number, byMs: numbe
  * 4. The delayed release arrives from the old connection.
  * 5. Another node requests the name from that server and from the servers that have not voted.
  */
-export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
-    picker,
-    dimensions,
-  );
+export const delayedLeaseReleaseScenario: LeaseScenarioGenerator = (picker, dimensions) => {
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+    pickScenarioParticipants(picker, dimensions);
   const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const halfMs = picker.between(280, 450);
   const arrivesMs = atMs + 2 * halfMs;
-  const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 3_000 } as const;
+  const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 3_000 } as const;
   return {
     operations: [
       { ...common, atMs, node: requestingNode, wait: true, holdMs: 100_000 },
@@ -113,16 +114,14 @@ export const delayedReleaseScenario: LeaseScenarioGenerator = (picker, dimension
  * Nodes derive tokens from their wall clocks and remember the highest token they have seen, which hides many bugs. So
  * in half of the runs the first node's wall clock is ahead, and the next node has just restarted.
  */
-export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
-    picker,
-    dimensions,
-  );
+export const fencingTokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions, settings) => {
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+    pickScenarioParticipants(picker, dimensions);
   const { guardMs, requestMs } = leaseTimes(settings);
   const lostMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_500));
   const beganMs = lostMs - picker.between(MAX_DELIVERY_DELAY_MS, 2 * MAX_DELIVERY_DELAY_MS);
   const backMs = lostMs + Math.ceil(guardMs + requestMs) + picker.between(20, 200);
-  const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 1_000 } as const;
+  const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 1_000 } as const;
   const ahead: LeaseFault[] = [
     { kind: "step", atMs: beganMs - 700, forMs: 0, node: requestingNode, byMs: picker.between(2_000, 5_000) },
     { kind: "crash", atMs: backMs - 1, forMs: 0, node: competingNode },
@@ -167,10 +166,10 @@ export const tokenInFlightScenario: LeaseScenarioGenerator = (picker, dimensions
  * 2. The last reply is still in flight when the holder is cut off.
  * 3. Another node waits for the name, and gets it as soon as the holder's lease expires on the servers.
  */
-export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
-  const { requestingNode, competingNode } = pickScenarioRoles(picker, dimensions);
+export const slowLastQuorumReplyScenario: LeaseScenarioGenerator = (picker, dimensions) => {
+  const { requestingNode, competingNode } = pickScenarioParticipants(picker, dimensions);
   const cutMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
-  const common = { kind: "acquire", name: CONTESTED_NAME, timeoutMs: 3_000 } as const;
+  const common = { kind: "acquire", name: CONTESTED_LEASE_NAME, timeoutMs: 3_000 } as const;
   const servers = Array.from({ length: dimensions.servers }, (_, server) => server);
   return {
     operations: [
@@ -198,15 +197,13 @@ export const slowLastReplyScenario: LeaseScenarioGenerator = (picker, dimensions
  * reconnects, closes its session there and opens another. 3. The slow votes arrive. 4. Another node asks that server and those
  * that have not voted.
  */
-export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
-  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } = pickScenarioRoles(
-    picker,
-    dimensions,
-  );
+export const abandonedQuorumVoteScenario: LeaseScenarioGenerator = (picker, dimensions, { serverStepMs }) => {
+  const { requestingNode, competingNode, targetServer, majorityServers, minorityServers } =
+    pickScenarioParticipants(picker, dimensions);
   const atMs = picker.between(1_200, Math.max(1_200, dimensions.restAtMs - 2_000));
   const common = {
     kind: "acquire",
-    name: CONTESTED_NAME,
+    name: CONTESTED_LEASE_NAME,
     timeoutMs: 3_000,
     wait: false,
     holdMs: 1_000,
@@ -237,8 +234,8 @@ export const abandonedVoteScenario: LeaseScenarioGenerator = (picker, dimensions
 };
 
 export const LEASE_SCENARIOS: readonly LeaseScenarioGenerator[] = [
-  delayedReleaseScenario,
-  tokenInFlightScenario,
-  slowLastReplyScenario,
-  abandonedVoteScenario,
+  delayedLeaseReleaseScenario,
+  fencingTokenInFlightScenario,
+  slowLastQuorumReplyScenario,
+  abandonedQuorumVoteScenario,
 ];

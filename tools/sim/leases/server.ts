@@ -25,12 +25,12 @@ export class SimLeaseServer {
   #queuedRequests: (() => void)[] | undefined;
   #savedState: ServerData | undefined;
   #hasClockJumped = false;
-  readonly #onFaultEffect: SimLeaseServerOptions["onFaultEffect"];
+  readonly #onFaultTookEffect: SimLeaseServerOptions["onFaultEffect"];
 
   constructor({ index, clock, settings, onFaultEffect }: SimLeaseServerOptions) {
     this.index = index;
     this.clock = new SkewedClock(clock);
-    this.#onFaultEffect = onFaultEffect;
+    this.#onFaultTookEffect = onFaultEffect;
     const now = (): number => this.clock.now().wallMs;
     this.#leaseServer = new MemoryLeaseServer({ settings, now, startedMs: now() - INITIAL_UPTIME_MS });
   }
@@ -38,7 +38,7 @@ export class SimLeaseServer {
   /** Executes the request, or queues it while the server is paused. */
   receive(request: LeaseRequest, configuration: string, answer: (reply: LeaseReply) => void): void {
     const run = (): void => {
-      if (this.#hasClockJumped) this.#onFaultEffect("serverStep");
+      if (this.#hasClockJumped) this.#onFaultTookEffect("serverStep");
       this.#hasClockJumped = false;
       answer(this.#leaseServer.execute(request, configuration));
     };
@@ -46,7 +46,7 @@ export class SimLeaseServer {
       run();
       return;
     }
-    this.#onFaultEffect("serverPause");
+    this.#onFaultTookEffect("serverPause");
     this.#queuedRequests.push(run);
   }
 

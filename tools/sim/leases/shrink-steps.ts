@@ -2,13 +2,13 @@ import {
   lastActionEndMs,
   type ShrinkStep,
   type ShrinkSteps,
-  withEarlierQuiescence,
+  withEarlierEndTime,
   withShorterDurations,
 } from "../shrink.ts";
-import type { LeaseFault, LeaseOperation, LeasePlan } from "./plan.ts";
+import type { LeaseFault, LeaseOperation, LeaseTestPlan } from "./plan.ts";
 
 /** Nodes and servers are removed from the end, so that the indexes of the others do not change. */
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeasePlan>[] = [
+const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeaseTestPlan>[] = [
   (plan) => (plan.nodes > 2 ? withNodeCount(plan, 2) : undefined),
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
   (plan) => (plan.servers > 3 ? withServerCount(plan, 3) : undefined),
@@ -18,11 +18,11 @@ const PLAN_SHRINK_STEPS: readonly ShrinkStep<LeasePlan>[] = [
     plan.areClocksSound || plan.faults.some(({ kind }) => kind === "drift")
       ? undefined
       : { ...plan, areClocksSound: true },
-  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
-  (plan) => withEarlierQuiescence(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
+  (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierEndTime(plan, Math.ceil((lastActionEndMs(plan) + plan.restAtMs) / 2)),
 ];
 
-function withNodeCount(plan: LeasePlan, nodes: number): LeasePlan {
+function withNodeCount(plan: LeaseTestPlan, nodes: number): LeaseTestPlan {
   const isRemainingNode = (nodeIndex: number): boolean => nodeIndex < nodes;
   return {
     ...plan,
@@ -32,7 +32,7 @@ function withNodeCount(plan: LeasePlan, nodes: number): LeasePlan {
   };
 }
 
-function withServerCount(plan: LeasePlan, servers: number): LeasePlan {
+function withServerCount(plan: LeaseTestPlan, servers: number): LeaseTestPlan {
   const faults = plan.faults.filter((fault) => !("server" in fault) || fault.server < servers);
   return { ...plan, servers, faults };
 }
@@ -42,7 +42,7 @@ function nodeIndexesUsedBy(fault: LeaseFault): readonly number[] {
 }
 
 /** Moves the highest-numbered node in use to an unused lower index, so that the plan can then drop a node. */
-function withLowerNodeIndexes(plan: LeasePlan): readonly LeasePlan[] {
+function variantsWithLowerNodeIndexes(plan: LeaseTestPlan): readonly LeaseTestPlan[] {
   const used = new Set([
     ...plan.operations.map(({ node }) => node),
     ...plan.faults.flatMap(nodeIndexesUsedBy),
@@ -54,7 +54,7 @@ function withLowerNodeIndexes(plan: LeasePlan): readonly LeasePlan[] {
   return free.map((nodeIndex) => renumberNodes(plan, (node) => (node === last ? nodeIndex : node)));
 }
 
-function renumberNodes(plan: LeasePlan, move: (nodeIndex: number) => number): LeasePlan {
+function renumberNodes(plan: LeaseTestPlan, move: (nodeIndex: number) => number): LeaseTestPlan {
   return {
     ...plan,
     operations: plan.operations.map((each) => ({ ...each, node: move(each.node) })),
@@ -83,9 +83,9 @@ function shrinkOperation(operation: LeaseOperation): LeaseOperation[] {
 }
 
 /** The steps that the shrinker tries in order to minimize a failing lease plan. */
-export const LEASE_SHRINK_STEPS: ShrinkSteps<LeasePlan> = {
+export const LEASE_SHRINK_STEPS: ShrinkSteps<LeaseTestPlan> = {
   changes: PLAN_SHRINK_STEPS,
-  withLowerNodeIndexes,
+  variantsWithLowerNodeIndexes,
   faults: shrinkFault,
   operations: shrinkOperation,
 };

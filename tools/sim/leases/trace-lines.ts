@@ -11,7 +11,7 @@ export function diagramLaneOfServer(server: number): number {
   return FIRST_SERVER_DIAGRAM_LANE + server;
 }
 
-export function laneTitle(laneIndex: number): string {
+export function diagramLaneTitle(laneIndex: number): string {
   return laneIndex < FIRST_SERVER_DIAGRAM_LANE
     ? `n${laneIndex}`
     : `s${laneIndex - FIRST_SERVER_DIAGRAM_LANE}`;
@@ -176,7 +176,7 @@ export function describeLeaseOperation(operation: LeaseOperation): string {
 }
 
 /** Returns undefined for messages, which are traced on arrival instead. */
-export function describeLeaseEffect(effect: LeaseEffect, name: string): string | undefined {
+export function describeLeaseSideEffect(effect: LeaseEffect, name: string): string | undefined {
   switch (effect.kind) {
     case "send":
     case "ask":

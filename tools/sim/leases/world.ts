@@ -50,19 +50,19 @@ export class SimulatedLeaseCluster {
   requestFilter: (node: SimLeaseNode, server: number, effect: LeaseEffect & { kind: "send" }) => boolean =
     () => true;
   /** The fault kinds that have actually affected a node or a server. */
-  readonly effectiveFaults = new Set<LeaseFault["kind"]>();
+  readonly faultsThatHadEffect = new Set<LeaseFault["kind"]>();
   traceWriter: LeaseTraceWriter | undefined;
-  readonly #delayMs: readonly [number, number];
+  readonly #networkDelayRangeMs: readonly [number, number];
   readonly #random: Random;
   readonly #serverLinksByNode = new Map<SimLeaseNode, ServerLink[]>();
   /** Pairs of nodes whose messages to each other are dropped. */
-  readonly #blockedPairs = new Set<string>();
+  readonly #blockedNodePairs = new Set<string>();
 
-  readonly #onFaultEffect = (kind: LeaseFault["kind"]): void => void this.effectiveFaults.add(kind);
+  readonly #onFaultTookEffect = (kind: LeaseFault["kind"]): void => void this.faultsThatHadEffect.add(kind);
 
   constructor(options: LeaseClusterOptions = {}) {
     this.settings = { ...DEFAULT_LEASE_SETTINGS, ...options.settings };
-    this.#delayMs = options.delayMs ?? [0.2, 2];
+    this.#networkDelayRangeMs = options.delayMs ?? [0.2, 2];
     this.#random = new SeededRandom(options.seed ?? "leases");
     this.servers = Array.from(
       { length: options.servers ?? 3 },
@@ -71,7 +71,7 @@ export class SimulatedLeaseCluster {
           index,
           clock: this.clock,
           settings: this.settings,
-          onFaultEffect: this.#onFaultEffect,
+          onFaultEffect: this.#onFaultTookEffect,
         }),
     );
     for (let node = 0; node < (options.nodes ?? 2); node += 1) this.start();
@@ -101,8 +101,8 @@ export class SimulatedLeaseCluster {
         settings,
         servers: this.servers.length,
       },
-      onFaultEffect: this.#onFaultEffect,
-      executeEffect: (from, effect) => this.#executeEffect(from, effect),
+      onFaultEffect: this.#onFaultTookEffect,
+      executeEffect: (from, effect) => this.#executeSideEffect(from, effect),
       onStepped: (stepped) => this.onStep?.(stepped),
     });
     this.nodes.push(node);
@@ -181,13 +181,13 @@ export class SimulatedLeaseCluster {
   /** Blocks or unblocks messages between two nodes, in both directions. */
   setPeersBlocked(one: SimLeaseNode, other: SimLeaseNode, isBlocked: boolean): void {
     for (const pair of [`${one.owner} ${other.owner}`, `${other.owner} ${one.owner}`]) {
-      if (isBlocked) this.#blockedPairs.add(pair);
-      else this.#blockedPairs.delete(pair);
+      if (isBlocked) this.#blockedNodePairs.add(pair);
+      else this.#blockedNodePairs.delete(pair);
     }
   }
 
   randomDelayMs(): number {
-    const [least, most] = this.#delayMs;
+    const [least, most] = this.#networkDelayRangeMs;
     return least + fraction(this.#random) * (most - least);
   }
 
@@ -196,7 +196,7 @@ export class SimulatedLeaseCluster {
       const link = this.linkBetween(node, server);
       if (link.isUp || !node.isAlive) return;
       if (link.isCut) {
-        this.#onFaultEffect("cut");
+        this.#onFaultTookEffect("cut");
         return;
       }
       link.isUp = true;
@@ -208,7 +208,7 @@ export class SimulatedLeaseCluster {
     });
   }
 
-  #executeEffect(node: SimLeaseNode, effect: LeaseEffect): void {
+  #executeSideEffect(node: SimLeaseNode, effect: LeaseEffect): void {
     switch (effect.kind) {
       case "send":
         this.#sendToServer(node, effect);
@@ -237,7 +237,7 @@ export class SimulatedLeaseCluster {
     const link = this.linkBetween(node, server);
     if (!link.isUp || !this.requestFilter(node, server, effect)) return;
     if (link.isCut) {
-      this.#onFaultEffect("cut");
+      this.#onFaultTookEffect("cut");
       this.traceWriter?.traceRequest(node, server, request, "lost");
       return;
     }
@@ -254,11 +254,11 @@ export class SimulatedLeaseCluster {
       );
     };
     if (heldRequests !== undefined) {
-      this.#onFaultEffect("late");
+      this.#onFaultTookEffect("late");
       heldRequests.push(arrive);
       return;
     }
-    if (link.extraDelayMs > 0) this.#onFaultEffect("slow");
+    if (link.extraDelayMs > 0) this.#onFaultTookEffect("slow");
     link.requestsUntilMs = Math.max(
       link.requestsUntilMs,
       this.nowMs + this.randomDelayMs() + link.extraDelayMs,
@@ -283,11 +283,11 @@ export class SimulatedLeaseCluster {
     this.onReply?.(reply);
     this.traceWriter?.traceServerState(server, this.servers[server]?.isReady === true);
     if (link.isCut || link.isDroppingReplies) {
-      this.#onFaultEffect(link.isCut ? "cut" : "mute");
+      this.#onFaultTookEffect(link.isCut ? "cut" : "mute");
       this.traceWriter?.traceReply(node, server, request, reply, "lost");
       return;
     }
-    if (link.extraDelayMs > 0) this.#onFaultEffect("slow");
+    if (link.extraDelayMs > 0) this.#onFaultTookEffect("slow");
     link.repliesUntilMs = Math.max(
       link.repliesUntilMs,
       this.nowMs + this.randomDelayMs() + link.extraDelayMs,
@@ -308,9 +308,9 @@ export class SimulatedLeaseCluster {
     const other = this.nodes.find(({ owner }) => owner === to);
     if (other === undefined) return;
     this.clock.after(this.randomDelayMs(), () => {
-      const isBlocked = this.#blockedPairs.has(`${from.owner} ${to}`);
+      const isBlocked = this.#blockedNodePairs.has(`${from.owner} ${to}`);
       const isDelivered = other.isAlive && !other.isPaused && !isBlocked;
-      if (isBlocked) this.#onFaultEffect("deaf");
+      if (isBlocked) this.#onFaultTookEffect("deaf");
       this.traceWriter?.tracePeerMessage(from, other, text, about, isDelivered);
       if (isDelivered) arrive(other);
     });

@@ -36,7 +36,7 @@ export class FaultInjector {
         this.#restartBus(fault);
         return;
       case "successor":
-        this.#startSuccessor(fault);
+        this.#startReplacementNode(fault);
         return;
       case "repeat":
       case "narrow":
@@ -58,12 +58,12 @@ export class FaultInjector {
     if (fault.kind === "restart") {
       this.#recordFaultPeriod(fault.kind, [fault.node], node === undefined ? 0 : 15_000);
       this.#cluster.startNode(fault.node);
-      this.#cluster.effectiveFaults.add("restart");
+      this.#cluster.faultsThatHadEffect.add("restart");
       return;
     }
     if (node === undefined) return;
-    if ((fault.kind === "crash" || fault.kind === "depart") && node.hasLiveState)
-      this.#cluster.effectiveFaults.add(fault.kind);
+    if ((fault.kind === "crash" || fault.kind === "depart") && node.hasNamesGroupsOrRequests)
+      this.#cluster.faultsThatHadEffect.add(fault.kind);
     switch (fault.kind) {
       case "disconnect":
       case "slowConsumer": {
@@ -97,7 +97,7 @@ export class FaultInjector {
       case "step":
         node.clock.stepWall(fault.byMs);
         // The jump changes the timestamps of the node's later messages.
-        if (node.isReady && fault.byMs !== 0) this.#cluster.effectiveFaults.add("step");
+        if (node.isReady && fault.byMs !== 0) this.#cluster.faultsThatHadEffect.add("step");
         return;
     }
   }
@@ -106,7 +106,7 @@ export class FaultInjector {
    * Starts a node under another node's name, but only if that node is disconnected or has been paused for the full
    * failure timeout.
    */
-  #startSuccessor({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
+  #startReplacementNode({ kind, node, of }: Extract<Fault, { kind: "successor" }>): void {
     const world: SimulatedCluster = this.#cluster;
     const former = world.nodeAt(of);
     if (former === undefined) return;
@@ -118,7 +118,7 @@ export class FaultInjector {
     if (former.isConnected && !(former.isPaused && isSilent)) return;
     this.#recordFaultPeriod(kind, [node, of], 0);
     world.startNode(node, nameOfNode(former.id));
-    world.effectiveFaults.add(kind);
+    world.faultsThatHadEffect.add(kind);
   }
 
   /** Shuts a node down gracefully. Like `stop()`, it first hands over its arbiter role, with the same time limit. */
@@ -146,7 +146,7 @@ export class FaultInjector {
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
     this.#recordFaultPeriod(fault.kind, undefined, fault.forMs + fault.spreadMs);
     const jitter = this.#cluster.random.fork(`bus restart:${fault.atMs}`);
-    for (const node of this.#cluster.presentNodes) {
+    for (const node of this.#cluster.runningNodes) {
       node.dropConnection(fault.kind);
       this.#cluster.clock.after(fraction(jitter) * 50, () => node.noticeDisconnect());
       this.#cluster.clock.after(fault.forMs + fraction(jitter) * fault.spreadMs, () => node.reconnect());
@@ -178,7 +178,7 @@ export class FaultInjector {
 
   /** Ends the faults that are still active. Generated plans end them in time, but handwritten plans may not. */
   endAll(): void {
-    for (const node of this.#cluster.presentNodes) {
+    for (const node of this.#cluster.runningNodes) {
       if (node.isPaused) node.resume();
       node.reconnect();
     }

@@ -13,7 +13,7 @@ export interface NetworkEndpoint {
   /** Incremented when the connection drops, which loses all frames in flight. */
   disconnectCount: number;
   /** The kind of fault that caused the last disconnect. */
-  droppedBy: Fault["kind"];
+  disconnectCause: Fault["kind"];
 }
 
 interface DirectedLink {
@@ -31,27 +31,27 @@ interface DirectedLink {
  * each other, and a broadcast reaches its receivers at different times. Frames sent while disconnected are silently
  * lost.
  */
-export class Network {
+export class SimulatedNetwork {
   readonly #clock: VirtualClock;
   readonly #random: Random;
-  readonly #delayMs: readonly [number, number];
+  readonly #delayRangeMs: readonly [number, number];
   readonly #directedLinks: DirectedLink[][] = [];
   /** How many active partitions separate each pair of nodes. */
   readonly #partitionCounts: number[][] = [];
-  readonly #effectiveFaults: Set<Fault["kind"]>;
+  readonly #faultsThatHadEffect: Set<Fault["kind"]>;
   #blackHolePartitionCount = 0;
 
-  /** @param effectiveFaults collects the kinds of fault that lost or delayed a frame */
+  /** @param faultsThatHadEffect collects the kinds of fault that lost or delayed a frame */
   constructor(
     clock: VirtualClock,
     random: Random,
     delayMs: readonly [number, number],
-    effectiveFaults: Set<Fault["kind"]>,
+    faultsThatHadEffect: Set<Fault["kind"]>,
   ) {
     this.#clock = clock;
     this.#random = random;
-    this.#delayMs = delayMs;
-    this.#effectiveFaults = effectiveFaults;
+    this.#delayRangeMs = delayMs;
+    this.#faultsThatHadEffect = faultsThatHadEffect;
   }
 
   canReach(from: NetworkEndpoint, to: NetworkEndpoint): boolean {
@@ -63,7 +63,7 @@ export class Network {
     for (const [index, side] of sides.entries()) {
       for (const [otherIndex, other] of sides.entries()) {
         if (index === otherIndex) continue;
-        for (const left of side) for (const right of other) this.#countPartition(left, right, by);
+        for (const left of side) for (const right of other) this.#adjustPartitionCount(left, right, by);
       }
     }
   }
@@ -82,31 +82,35 @@ export class Network {
   /** @param lost called instead of `arrive` if a fault drops the frame */
   send(from: NetworkEndpoint, to: NetworkEndpoint, arrive: () => void, lost?: () => void): void {
     const link = this.#linkBetween(from.nodeIndex, to.nodeIndex);
-    const fault = this.#droppingFault(from, to, link);
+    const fault = this.#faultThatDropsFrame(from, to, link);
     if (fault !== undefined) this.#shouldLoseFrame(fault, lost);
     if (fault !== undefined || !to.isAlive) return;
     const fromDrops = from.disconnectCount;
     const toDrops = to.disconnectCount;
     this.#deliverLater(link, 0, () => {
       if (!to.isAlive) return;
-      if (to.disconnectCount !== toDrops) this.#shouldLoseFrame(to.droppedBy, lost);
-      else if (from.disconnectCount !== fromDrops) this.#shouldLoseFrame(from.droppedBy, lost);
+      if (to.disconnectCount !== toDrops) this.#shouldLoseFrame(to.disconnectCause, lost);
+      else if (from.disconnectCount !== fromDrops) this.#shouldLoseFrame(from.disconnectCause, lost);
       else if (!this.#canReach(from.nodeIndex, to.nodeIndex)) this.#shouldLoseFrame("cut", lost);
       else arrive();
     });
   }
 
   /** Returns the kind of fault that would drop a frame sent now, if any. */
-  #droppingFault(from: NetworkEndpoint, to: NetworkEndpoint, link: DirectedLink): Fault["kind"] | undefined {
-    if (!from.isConnected) return from.droppedBy;
+  #faultThatDropsFrame(
+    from: NetworkEndpoint,
+    to: NetworkEndpoint,
+    link: DirectedLink,
+  ): Fault["kind"] | undefined {
+    if (!from.isConnected) return from.disconnectCause;
     if (!to.isAlive) return undefined;
-    if (!to.isConnected) return to.droppedBy;
+    if (!to.isConnected) return to.disconnectCause;
     if (!this.#canReach(from.nodeIndex, to.nodeIndex)) return "cut";
     return link.lossRates.some((share) => fraction(link.lossRandom) < share) ? "deaf" : undefined;
   }
 
   #shouldLoseFrame(by: Fault["kind"], lost: (() => void) | undefined): void {
-    this.#effectiveFaults.add(by);
+    this.#faultsThatHadEffect.add(by);
     lost?.();
   }
 
@@ -117,19 +121,23 @@ export class Network {
     nodeIndex: number,
     absent: () => void,
   ): void {
-    if (!this.seesSubscriber(from, to, nodeIndex))
-      this.reply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
+    if (!this.serverSeesNodeConnected(from, to, nodeIndex))
+      this.deliverServerReply(from, absent, this.#linkBetween(nodeIndex, from.nodeIndex).lastDeliveryAtMs);
   }
 
   /** True if the server of `from` believes that `to` is connected. */
-  seesSubscriber(from: NetworkEndpoint, to: NetworkEndpoint | undefined, nodeIndex: number): boolean {
+  serverSeesNodeConnected(
+    from: NetworkEndpoint,
+    to: NetworkEndpoint | undefined,
+    nodeIndex: number,
+  ): boolean {
     return this.#canReach(from.nodeIndex, nodeIndex)
       ? to?.isAlive === true && to.isConnected
       : this.#blackHolePartitionCount > 0;
   }
 
   /** Delivers a reply of the node's own server. */
-  reply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
+  deliverServerReply(to: NetworkEndpoint, arrive: () => void, notBeforeMs = 0): void {
     if (!to.isConnected) return;
     const { disconnectCount: drops } = to;
     this.#deliverLater(this.#linkBetween(-1, to.nodeIndex), notBeforeMs, () => {
@@ -139,8 +147,8 @@ export class Network {
 
   #deliverLater(link: DirectedLink, notBeforeMs: number, run: () => void): void {
     const nowMs = this.#clock.now().monotonicMs;
-    const [minMs, maxMs] = this.#delayMs;
-    if (link.extraDelayMs > 0) this.#effectiveFaults.add("clog");
+    const [minMs, maxMs] = this.#delayRangeMs;
+    if (link.extraDelayMs > 0) this.#faultsThatHadEffect.add("clog");
     const delayMs = minMs + fraction(link.random) * (maxMs - minMs) + link.extraDelayMs;
     const atMs = Math.max(nowMs + delayMs, link.lastDeliveryAtMs, notBeforeMs);
     link.lastDeliveryAtMs = atMs;
@@ -151,7 +159,7 @@ export class Network {
     return (this.#partitionCounts[left]?.[right] ?? 0) === 0;
   }
 
-  #countPartition(left: number, right: number, by: 1 | -1): void {
+  #adjustPartitionCount(left: number, right: number, by: 1 | -1): void {
     const row = this.#partitionCounts[left] ?? [];
     row[right] = (row[right] ?? 0) + by;
     this.#partitionCounts[left] = row;

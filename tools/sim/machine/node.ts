@@ -7,10 +7,10 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Answer, FailureDetection, NodeEffect, NodeInput } from "../../../src/machine/types.ts";
 import { SkewedClock } from "../../../src/testing/skewed-clock.ts";
 import type { VirtualClock } from "../../../src/testing/virtual-clock.ts";
-import type { Fault, Plan } from "../plan.ts";
+import type { Fault, TestPlan } from "../plan.ts";
 import type { NetworkEndpoint } from "./network.ts";
 
-type EffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
+type SideEffectOfKind<K extends NodeEffect["kind"]> = Extract<NodeEffect, { kind: K }>;
 
 /** A request to a node's state machine, with its outcome. */
 export interface TrackedRequest {
@@ -31,20 +31,20 @@ const ROUNDING_TOLERANCE_MS = 1e-6;
 
 /** The environment that a simulated node runs in. `SimulatedCluster` implements it. */
 export interface SimNodeEnvironment {
-  readonly plan: Plan;
+  readonly plan: TestPlan;
   readonly random: Random;
   readonly clock: VirtualClock;
   readonly nowMs: number;
   readonly eventCount: number;
   /** The kinds of fault that had an observable effect. */
-  readonly effectiveFaults: Set<Fault["kind"]>;
-  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
-  afterEffects(node: SimNode, input: NodeInput): void;
+  readonly faultsThatHadEffect: Set<Fault["kind"]>;
+  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void;
+  afterSideEffectsApplied(node: SimNode, input: NodeInput): void;
   onNodeReady(node: SimNode): void;
   onNodeEnded(node: SimNode): void;
   probeNodeLiveness(from: SimNode, to: NodeId): void;
-  probeSubscribers(from: SimNode): void;
-  runResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
+  probeBroadcastSubscribers(from: SimNode): void;
+  runConflictResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void;
   transmitMessages(
     from: SimNode,
     to: NodeId | undefined,
@@ -59,15 +59,15 @@ export class SimNode implements NetworkEndpoint {
   readonly stateMachine: NodeMachine;
   readonly clock: SkewedClock;
   /** Every process that ever ran on this node, with its exit reason if it has exited. */
-  readonly processes = new Map<Pid, EffectOfKind<"exit">["reason"] | undefined>();
+  readonly processes = new Map<Pid, SideEffectOfKind<"exit">["reason"] | undefined>();
   /** The running processes, by their index in the plan. Each one that exits is replaced by a new one. */
   readonly pids: Pid[] = [];
   /** The process that exited last at each index. */
-  readonly formerPids: Pid[] = [];
+  readonly lastExitedPids: Pid[] = [];
   readonly requests = new Map<number, TrackedRequest>();
   isConnected = true;
   disconnectCount = 0;
-  droppedBy: Fault["kind"] = "disconnect";
+  disconnectCause: Fault["kind"] = "disconnect";
   isAlive = true;
   isReady = false;
   /** True once a graceful shutdown has begun. The node then accepts no new work. */
@@ -78,18 +78,18 @@ export class SimNode implements NetworkEndpoint {
   readonly serverId: string;
   readonly #environment: SimNodeEnvironment;
   readonly #random: Random;
-  readonly #turnDurationMs: readonly [number, number];
-  #assumesConnected = true;
+  readonly #eventLoopTurnDurationMs: readonly [number, number];
+  #believesItIsConnected = true;
   #connectionEpoch = 1;
   #lastProcessSerial = 0;
   #lastRequestId = 0;
   #lastMonitorId = 0;
   #cancelTick: Cancel | undefined;
-  #tickAtMs: number | undefined;
+  #nextTickAtMs: number | undefined;
   #queuedInputs: NodeInput[] = [];
-  #isStepping = false;
-  #isInTurn = false;
-  #hasWrittenInTurn = false;
+  #isProcessingInputs = false;
+  #isInEventLoopTurn = false;
+  #hasWrittenInThisLoopTurn = false;
   #outgoingMessages: { to: NodeId | undefined; scope: string | undefined; messages: ClusterMessage[] }[] = [];
   #cachedCounters:
     | { readonly atEvent: number; readonly counters: Readonly<Record<string, number>> }
@@ -97,7 +97,7 @@ export class SimNode implements NetworkEndpoint {
   /** True once the node receives the broadcasts of the cluster. */
   isSubscribed = false;
   /** Inputs that arrived while the node was paused. Undefined if it is not paused. */
-  #pausedInputs: NodeInput[] | undefined;
+  #inputsQueuedWhilePaused: NodeInput[] | undefined;
   #overdueTimers: (() => void)[] = [];
 
   constructor(
@@ -107,7 +107,7 @@ export class SimNode implements NetworkEndpoint {
     failureDetection: FailureDetection,
   ) {
     this.#environment = world;
-    this.#turnDurationMs = world.plan.turnMs;
+    this.#eventLoopTurnDurationMs = world.plan.turnMs;
     this.#random = world.random.fork(`turns:${id}`);
     this.clock = new SkewedClock(world.clock);
     this.startedAtMs = world.nowMs;
@@ -121,7 +121,7 @@ export class SimNode implements NetworkEndpoint {
   }
 
   get isPaused(): boolean {
-    return this.#pausedInputs !== undefined;
+    return this.#inputsQueuedWhilePaused !== undefined;
   }
 
   /** The state machine's counters. They are expensive to compute, so they are cached until the next step. */
@@ -134,27 +134,27 @@ export class SimNode implements NetworkEndpoint {
 
   feedInput(input: NodeInput): void {
     if (!this.isAlive) return;
-    if (this.#pausedInputs !== undefined) {
-      this.#pausedInputs.push(input);
+    if (this.#inputsQueuedWhilePaused !== undefined) {
+      this.#inputsQueuedWhilePaused.push(input);
       return;
     }
-    if (this.#isStepping) {
+    if (this.#isProcessingInputs) {
       this.#queuedInputs.push(input);
       return;
     }
-    this.#isStepping = true;
+    this.#isProcessingInputs = true;
     for (let next: NodeInput | undefined = input; next !== undefined; next = this.#queuedInputs.shift())
       this.#stepStateMachine(next);
-    this.#isStepping = false;
-    this.#beginTurn();
+    this.#isProcessingInputs = false;
+    this.#beginEventLoopTurn();
     this.#scheduleTick();
   }
 
   #stepStateMachine(input: NodeInput): void {
     const effects = this.stateMachine.step(input, this.clock.now());
-    this.#environment.afterStep(this, input, effects);
-    for (const effect of effects) this.#applyEffect(effect);
-    this.#environment.afterEffects(this, input);
+    this.#environment.afterStateTransition(this, input, effects);
+    for (const effect of effects) this.#applySideEffect(effect);
+    this.#environment.afterSideEffectsApplied(this, input);
   }
 
   spawn(): Pid {
@@ -171,7 +171,7 @@ export class SimNode implements NetworkEndpoint {
   }
 
   /** Terminates a process and spawns a replacement at the same index. */
-  exit(pid: Pid, reason: EffectOfKind<"exit">["reason"]): void {
+  exit(pid: Pid, reason: SideEffectOfKind<"exit">["reason"]): void {
     if (!this.isRunning(pid)) return;
     this.processes.set(pid, reason);
     this.feedInput({ kind: "exited", pid, reason });
@@ -206,30 +206,31 @@ export class SimNode implements NetworkEndpoint {
   }
 
   pause(): void {
-    this.#pausedInputs ??= [];
+    this.#inputsQueuedWhilePaused ??= [];
   }
 
   /** Resumes a paused node. As in production, buffered input is handled before expired timers. */
   resume(): void {
-    const pausedInputs = this.#pausedInputs;
-    this.#pausedInputs = undefined;
-    if (pausedInputs !== undefined && pausedInputs.length > 0) this.#environment.effectiveFaults.add("pause");
+    const pausedInputs = this.#inputsQueuedWhilePaused;
+    this.#inputsQueuedWhilePaused = undefined;
+    if (pausedInputs !== undefined && pausedInputs.length > 0)
+      this.#environment.faultsThatHadEffect.add("pause");
     for (const input of pausedInputs ?? []) if (input.kind !== "tick") this.feedInput(input);
     this.feedInput({ kind: "tick" });
     for (const run of this.#overdueTimers.splice(0)) run();
   }
 
-  /** Disconnects the node from the bus. The node finds out through `noticeDrop`, or when it reconnects. */
+  /** Disconnects the node from the bus. The node finds out through `noticeDisconnect`, or when it reconnects. */
   dropConnection(by: Fault["kind"]): void {
     if (!this.isConnected) return;
-    this.droppedBy = by;
+    this.disconnectCause = by;
     this.isConnected = false;
     this.disconnectCount += 1;
   }
 
   noticeDisconnect(): void {
-    if (this.isConnected || !this.#assumesConnected || !this.isAlive) return;
-    this.#assumesConnected = false;
+    if (this.isConnected || !this.#believesItIsConnected || !this.isAlive) return;
+    this.#believesItIsConnected = false;
     this.feedInput({ kind: "busDisconnected" });
   }
 
@@ -237,7 +238,7 @@ export class SimNode implements NetworkEndpoint {
     if (this.isConnected || !this.isAlive) return;
     this.noticeDisconnect();
     this.isConnected = true;
-    this.#assumesConnected = true;
+    this.#believesItIsConnected = true;
     this.#connectionEpoch += 1;
     this.feedInput({ kind: "busConnected", epoch: this.#connectionEpoch, serverId: this.serverId });
   }
@@ -245,12 +246,12 @@ export class SimNode implements NetworkEndpoint {
   /** Sends all pending messages and a goodbye, then exits. */
   leaveCluster(): void {
     this.feedInput({ kind: "goodbye" });
-    if (!this.isPaused) this.#endTurn();
+    if (!this.isPaused) this.#endEventLoopTurn();
     this.kill();
   }
 
   /** True if this node's exit would affect anything: it holds a name, has a group member, or has a pending request. */
-  get hasLiveState(): boolean {
+  get hasNamesGroupsOrRequests(): boolean {
     const names = this.stateMachine.names(DEFAULT_SCOPE);
     const groups = this.stateMachine.groups(DEFAULT_SCOPE);
     return (
@@ -278,7 +279,7 @@ export class SimNode implements NetworkEndpoint {
   }
 
   rescheduleTick(): void {
-    this.#tickAtMs = undefined;
+    this.#nextTickAtMs = undefined;
     this.#scheduleTick();
   }
 
@@ -293,7 +294,7 @@ export class SimNode implements NetworkEndpoint {
     this.feedInput({ kind: "abandon", request: tracked.request });
   }
 
-  #applyEffect(effect: NodeEffect): void {
+  #applySideEffect(effect: NodeEffect): void {
     switch (effect.kind) {
       case "send":
         // A node ignores its own frames, so a message to itself would be lost.
@@ -305,16 +306,16 @@ export class SimNode implements NetworkEndpoint {
         this.#appendToOutbox(undefined, effect.scope, effect.message);
         return;
       case "probe":
-        if (this.#assumesConnected) this.#environment.probeNodeLiveness(this, effect.node);
+        if (this.#believesItIsConnected) this.#environment.probeNodeLiveness(this, effect.node);
         return;
       case "probeSubscribers":
-        if (this.#assumesConnected) this.#environment.probeSubscribers(this);
+        if (this.#believesItIsConnected) this.#environment.probeBroadcastSubscribers(this);
         return;
       case "subscribe":
         this.isSubscribed = true;
         return;
       case "wrote":
-        this.#hasWrittenInTurn = true;
+        this.#hasWrittenInThisLoopTurn = true;
         return;
       case "answer": {
         const tracked = this.requests.get(effect.request);
@@ -331,7 +332,7 @@ export class SimNode implements NetworkEndpoint {
         this.#replaceProcess(effect.pid);
         return;
       case "resolve":
-        this.#environment.runResolver(this, effect);
+        this.#environment.runConflictResolver(this, effect);
         return;
       case "ready":
         this.isReady = true;
@@ -358,7 +359,7 @@ export class SimNode implements NetworkEndpoint {
     const next = makePid(this.id, this.#lastProcessSerial);
     this.processes.set(next, undefined);
     this.pids[index] = next;
-    this.formerPids[index] = pid;
+    this.lastExitedPids[index] = pid;
     this.feedInput({ kind: "spawned", pid: next });
   }
 
@@ -368,28 +369,29 @@ export class SimNode implements NetworkEndpoint {
    */
   #appendToOutbox(to: NodeId | undefined, scope: string | undefined, message: ClusterMessage): void {
     // As in production, drop messages while the node knows that it is disconnected. Log replication repairs the gap.
-    if (!this.#assumesConnected) return;
+    if (!this.#believesItIsConnected) return;
     const last = this.#outgoingMessages.at(-1);
     if (last !== undefined && last.to === to && last.scope === scope) last.messages.push(message);
     else this.#outgoingMessages.push({ to, scope, messages: [message] });
   }
 
-  #beginTurn(): void {
-    if (this.#isInTurn || (this.#outgoingMessages.length === 0 && !this.#hasWrittenInTurn)) return;
-    this.#isInTurn = true;
-    const [min, max] = this.#turnDurationMs;
-    if (max === 0) this.#endTurn();
+  #beginEventLoopTurn(): void {
+    if (this.#isInEventLoopTurn || (this.#outgoingMessages.length === 0 && !this.#hasWrittenInThisLoopTurn))
+      return;
+    this.#isInEventLoopTurn = true;
+    const [min, max] = this.#eventLoopTurnDurationMs;
+    if (max === 0) this.#endEventLoopTurn();
     else
       this.#environment.clock.after(min + fraction(this.#random) * (max - min), () => {
-        if (this.isAlive && !this.isPaused) this.#endTurn();
-        else this.#isInTurn = false;
+        if (this.isAlive && !this.isPaused) this.#endEventLoopTurn();
+        else this.#isInEventLoopTurn = false;
       });
   }
 
-  #endTurn(): void {
-    if (this.#hasWrittenInTurn) this.feedInput({ kind: "flush" });
-    this.#hasWrittenInTurn = false;
-    this.#isInTurn = false;
+  #endEventLoopTurn(): void {
+    if (this.#hasWrittenInThisLoopTurn) this.feedInput({ kind: "flush" });
+    this.#hasWrittenInThisLoopTurn = false;
+    this.#isInEventLoopTurn = false;
     const frames = this.#outgoingMessages;
     if (frames.length === 0) return;
     this.#outgoingMessages = [];
@@ -403,21 +405,21 @@ export class SimNode implements NetworkEndpoint {
   /** As in production, keep a timer that is too early: an extra wake-up is cheaper than resetting it after each step. */
   #scheduleTick(): void {
     const dueMs = this.stateMachine.deadlineMs;
-    if (dueMs === undefined || (this.#tickAtMs !== undefined && this.#tickAtMs <= dueMs)) return;
+    if (dueMs === undefined || (this.#nextTickAtMs !== undefined && this.#nextTickAtMs <= dueMs)) return;
     this.#cancelTick?.();
-    this.#tickAtMs = dueMs;
+    this.#nextTickAtMs = dueMs;
     this.#cancelTick = this.#environment.clock.after(this.clock.globalDelayUntil(dueMs), this.#onTickTimer);
   }
 
   readonly #onTickTimer = (): void => {
-    this.#tickAtMs = undefined;
+    this.#nextTickAtMs = undefined;
     const dueMs = this.stateMachine.deadlineMs;
     if (!this.isAlive || dueMs === undefined) return;
     if (this.clock.now().monotonicMs + ROUNDING_TOLERANCE_MS < dueMs) {
       this.#scheduleTick();
       return;
     }
-    if (this.clock.isDrifting) this.#environment.effectiveFaults.add("drift");
+    if (this.clock.isDrifting) this.#environment.faultsThatHadEffect.add("drift");
     this.feedInput({ kind: "tick" });
   };
 }

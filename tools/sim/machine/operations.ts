@@ -7,7 +7,7 @@ import type { SimNode } from "./node.ts";
 import type { SimulatedCluster } from "./world.ts";
 
 /** Scopes that only some nodes open, keyed by the group that is used in each. */
-export const EXTRA_SCOPES: ReadonlyMap<string, string> = new Map([
+export const EXTRA_NAMESPACES: ReadonlyMap<string, string> = new Map([
   ["g", "aside"],
   ["h", "further aside"],
 ]);
@@ -30,7 +30,7 @@ export class OperationRunner {
       case "register":
       case "takeover":
       case "transfer":
-        this.#requestName(node, operation);
+        this.#requestNameRegistration(node, operation);
         return;
       case "unregister":
         this.#unregister(node, operation);
@@ -57,23 +57,21 @@ export class OperationRunner {
       }
       case "join":
       case "leave":
-        this.#joinOrLeave(node, operation);
+        this.#joinOrLeaveGroup(node, operation);
         return;
       case "updateMember":
-        this.#updateMember(node, operation);
+        this.#updateGroupMember(node, operation);
         return;
-      case "crowd": {
-        const { process } = operation;
+      case "crowd":
         for (let index = 0; index < operation.groups; index += 1)
-          this.#joinOrLeave(node, { ...operation, kind: "join", group: `crowd ${index}`, process, meta: 0 });
+          this.#joinOrLeaveGroup(node, { ...operation, kind: "join", group: `crowd ${index}`, meta: 0 });
         return;
-      }
       case "monitor":
       case "monitorNode":
-        this.#startMonitor(node, operation);
+        this.#startProcessMonitor(node, operation);
         return;
       case "aside":
-        this.#joinInExtraScope(node, operation);
+        this.#joinGroupInExtraNamespace(node, operation);
         return;
       case "say":
       case "ask":
@@ -93,7 +91,7 @@ export class OperationRunner {
     }
   }
 
-  #requestName(
+  #requestNameRegistration(
     node: SimNode,
     { kind, name, owner, process }: Extract<Operation, { kind: "register" | "takeover" | "transfer" }>,
   ): void {
@@ -136,7 +134,7 @@ export class OperationRunner {
     this.#cluster.requests.push(node.submitRequest(make));
   }
 
-  #joinOrLeave(node: SimNode, operation: Extract<Operation, { kind: "join" | "leave" }>): void {
+  #joinOrLeaveGroup(node: SimNode, operation: Extract<Operation, { kind: "join" | "leave" }>): void {
     const pids = [operation.process, ...(operation.with ?? [])]
       .map((process) => node.pids[process])
       .filter((pid) => pid !== undefined && node.isRunning(pid)) as Pid[];
@@ -148,9 +146,12 @@ export class OperationRunner {
   }
 
   /** Joins a group in an extra scope, opening the scope first if needed. */
-  #joinInExtraScope(node: SimNode, { as, of, process }: Extract<Operation, { kind: "aside" }>): void {
+  #joinGroupInExtraNamespace(
+    node: SimNode,
+    { as, of, process }: Extract<Operation, { kind: "aside" }>,
+  ): void {
     const pid = node.pids[process];
-    const scope = EXTRA_SCOPES.get(of);
+    const scope = EXTRA_NAMESPACES.get(of);
     if (as !== "member" || scope === undefined) return;
     if (pid === undefined || !node.isRunning(pid) || node.isLeaving) return;
     if (node.stateMachine.groups(scope) === undefined)
@@ -158,7 +159,7 @@ export class OperationRunner {
     node.feedInput({ kind: "join", scope, group: of, pids: [pid], meta: undefined });
   }
 
-  #updateMember(node: SimNode, operation: Extract<Operation, { kind: "updateMember" }>): void {
+  #updateGroupMember(node: SimNode, operation: Extract<Operation, { kind: "updateMember" }>): void {
     const pid = node.pids[operation.process];
     const { group } = operation;
     if (pid === undefined || node.stateMachine.groups(DEFAULT_SCOPE)?.has(group, pid) !== true) return;
@@ -166,7 +167,10 @@ export class OperationRunner {
     node.feedInput({ kind: "updateMember", scope: DEFAULT_SCOPE, group, pid, meta });
   }
 
-  #startMonitor(node: SimNode, operation: Extract<Operation, { kind: "monitor" | "monitorNode" }>): void {
+  #startProcessMonitor(
+    node: SimNode,
+    operation: Extract<Operation, { kind: "monitor" | "monitorNode" }>,
+  ): void {
     const { forMs = 0 } = operation;
     let make: (monitor: number) => NodeInput;
     if (operation.kind === "monitorNode") {
@@ -175,7 +179,7 @@ export class OperationRunner {
       make = (monitor) => ({ kind: "monitorNode", monitor, node: watched });
     } else {
       const owner = this.#cluster.nodeAt(operation.owner);
-      const former = operation.former === true ? owner?.formerPids[operation.process] : undefined;
+      const former = operation.former === true ? owner?.lastExitedPids[operation.process] : undefined;
       const pid = former ?? owner?.pids[operation.process];
       if (pid === undefined) return;
       make = (monitor) => ({ kind: "monitor", monitor, pid });

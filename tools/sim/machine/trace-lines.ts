@@ -29,7 +29,7 @@ export interface TraceLine {
 export type Tracer = (line: TraceLine) => void;
 
 /** Emits trace lines for the input of a step and for each of its effects. */
-export function traceStep(
+export function traceStateTransition(
   world: TracedCluster,
   tracer: Tracer,
   node: SimNode,
@@ -40,12 +40,12 @@ export function traceStep(
   if (input.kind === "frame") {
     const from = world.nodeOf(input.from)?.nodeIndex;
     traceMessages(input.messages, (text, about) => tracer({ ...common, kind: "receive", text, about, from }));
-  } else if (!UNTRACED_INPUTS.has(input.kind)) {
+  } else if (!INPUTS_OMITTED_FROM_TRACE.has(input.kind)) {
     tracer({ ...common, kind: "input", ...describeForTrace(input.kind, input) });
   }
   for (const effect of effects) {
-    if (UNTRACED_EFFECTS.has(effect.kind)) continue;
-    tracer({ ...common, kind: effect.kind, ...describeEffect(node, effect) });
+    if (SIDE_EFFECTS_OMITTED_FROM_TRACE.has(effect.kind)) continue;
+    tracer({ ...common, kind: effect.kind, ...describeSideEffect(node, effect) });
   }
 }
 
@@ -79,17 +79,23 @@ export function describeFault(fault: Fault): string {
 /** Periodic messages, which the trace leaves out. */
 const PERIODIC_MESSAGES: ReadonlySet<string> = new Set(["beat", "pulse", "watchCheck"]);
 
-const UNTRACED_INPUTS: ReadonlySet<string> = new Set(["tick", "flush", "watching", "spawned"]);
+const INPUTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set(["tick", "flush", "watching", "spawned"]);
 
 /** Effects that the trace leaves out. A message is traced where it arrives or is lost, not where it is sent. */
-const UNTRACED_EFFECTS: ReadonlySet<string> = new Set(["probe", "log", "wrote", "send", "broadcast"]);
+const SIDE_EFFECTS_OMITTED_FROM_TRACE: ReadonlySet<string> = new Set([
+  "probe",
+  "log",
+  "wrote",
+  "send",
+  "broadcast",
+]);
 
 interface TraceDescription {
   readonly text: string;
   readonly about: readonly string[];
 }
 
-function describeEffect(node: SimNode, effect: NodeEffect): TraceDescription {
+function describeSideEffect(node: SimNode, effect: NodeEffect): TraceDescription {
   if (effect.kind === "answer") {
     const command = node.requests.get(effect.request)?.command;
     const { answer } = effect;

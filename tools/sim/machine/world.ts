@@ -9,23 +9,23 @@ import { DEFAULT_TIMES } from "../../../src/monitor/settings.ts";
 import type { Clash } from "../../../src/resolve/types.ts";
 import { VirtualClock } from "../../../src/testing/virtual-clock.ts";
 import type { Invariant } from "../invariant.ts";
-import type { Fault, Plan } from "../plan.ts";
+import type { Fault, TestPlan } from "../plan.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
-import { Network } from "./network.ts";
+import { SimulatedNetwork } from "./network.ts";
 import { SimNode, type TrackedRequest } from "./node.ts";
-import { simulateResolver } from "./simulated-resolver.ts";
-import { type Tracer, traceMessages, traceStep } from "./trace-lines.ts";
+import { simulateConflictResolver } from "./simulated-resolver.ts";
+import { type Tracer, traceMessages, traceStateTransition } from "./trace-lines.ts";
 
 /** A run with more events than this counts as a livelock. Correct runs stay far below it. */
 const LIVELOCK_EVENT_LIMIT = 200_000;
 
 /** How long a node waits for an arbiter before it asks the next one. */
-export const ARBITER_TIMEOUT_MS = 3_000;
+export const NAME_COORDINATOR_TIMEOUT_MS = 3_000;
 
 /** Inputs and effects that an application cannot observe. */
-const INTERNAL_INPUTS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
-const INTERNAL_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
+const INPUTS_HIDDEN_FROM_USERS: ReadonlySet<NodeInput["kind"]> = new Set(["tick", "frame", "flush"]);
+const SIDE_EFFECTS_HIDDEN_FROM_USERS: ReadonlySet<NodeEffect["kind"]> = new Set([
   "send",
   "broadcast",
   "probe",
@@ -35,7 +35,7 @@ const INTERNAL_EFFECTS: ReadonlySet<NodeEffect["kind"]> = new Set([
 ]);
 
 /** One call of a clash resolver, with the winner that it chose. */
-export interface ResolverCall {
+export interface ConflictResolverCall {
   readonly node: SimNode;
   readonly clash: Clash;
   readonly atMs: number;
@@ -72,45 +72,50 @@ type InvariantHook<K extends keyof Invariant> = NonNullable<Invariant[K]>;
 export class SimulatedCluster {
   readonly clock = new VirtualClock();
   readonly random: Random;
-  readonly network: Network;
+  readonly network: SimulatedNetwork;
   readonly trace = new TraceHash();
   /** Every node incarnation that was started, including dead ones. */
   readonly allNodes: SimNode[] = [];
-  readonly resolverCalls: ResolverCall[] = [];
+  readonly conflictResolverCalls: ConflictResolverCall[] = [];
   readonly faultPeriods: FaultPeriod[] = [];
   /** Every request, in order. */
   readonly requests: TrackedRequest[] = [];
   /** How often each kind of fault was injected. */
   readonly injectedFaults = new Map<Fault["kind"], number>();
   /** The kinds of fault that had an observable effect: a lost or late message, unfinished work, or a wrong clock. */
-  readonly effectiveFaults = new Set<Fault["kind"]>();
+  readonly faultsThatHadEffect = new Set<Fault["kind"]>();
   readonly coveragePoints = new Set<string>();
   eventCount = 0;
-  readonly #presentNodes = new Map<number, SimNode>();
+  readonly #runningNodes = new Map<number, SimNode>();
   readonly #nodesById = new Map<NodeId, SimNode>();
   readonly #invariants: readonly Invariant[];
-  readonly #stepHooks: readonly InvariantHook<"afterStep">[];
-  readonly #visibleStepHooks: readonly InvariantHook<"afterVisibleStep">[];
-  readonly #effectHooks: readonly InvariantHook<"afterEffects">[];
+  readonly #stateTransitionHooks: readonly InvariantHook<"afterStateTransition">[];
+  readonly #userVisibleEventHooks: readonly InvariantHook<"afterUserVisibleEvent">[];
+  readonly #sideEffectHooks: readonly InvariantHook<"afterSideEffectsApplied">[];
   readonly #sendHooks: readonly InvariantHook<"afterSend">[];
   readonly #clusterOptions: SimulatedClusterOptions;
   readonly #tracer: SimulatedClusterOptions["tracer"];
-  readonly #userRandom: Random;
+  readonly #randomForUserCode: Random;
   #nodeStartCount = 0;
 
   constructor(
-    readonly plan: Plan,
+    readonly plan: TestPlan,
     hooks: SimulatedClusterOptions,
   ) {
     this.random = new SeededRandom(plan.seed);
-    this.network = new Network(this.clock, this.random.fork("network"), plan.delayMs, this.effectiveFaults);
-    this.#userRandom = this.random.fork("user code");
+    this.network = new SimulatedNetwork(
+      this.clock,
+      this.random.fork("network"),
+      plan.delayMs,
+      this.faultsThatHadEffect,
+    );
+    this.#randomForUserCode = this.random.fork("user code");
     this.#clusterOptions = hooks;
     this.#tracer = hooks.tracer;
     this.#invariants = hooks.invariants.map((make) => make(this));
-    this.#stepHooks = collectInvariantHooks(this.#invariants, "afterStep");
-    this.#visibleStepHooks = collectInvariantHooks(this.#invariants, "afterVisibleStep");
-    this.#effectHooks = collectInvariantHooks(this.#invariants, "afterEffects");
+    this.#stateTransitionHooks = collectInvariantHooks(this.#invariants, "afterStateTransition");
+    this.#userVisibleEventHooks = collectInvariantHooks(this.#invariants, "afterUserVisibleEvent");
+    this.#sideEffectHooks = collectInvariantHooks(this.#invariants, "afterSideEffectsApplied");
     this.#sendHooks = collectInvariantHooks(this.#invariants, "afterSend");
   }
 
@@ -119,12 +124,12 @@ export class SimulatedCluster {
   }
 
   /** The nodes that are currently running. */
-  get presentNodes(): readonly SimNode[] {
-    return [...this.#presentNodes.values()];
+  get runningNodes(): readonly SimNode[] {
+    return [...this.#runningNodes.values()];
   }
 
   nodeAt(nodeIndex: number): SimNode | undefined {
-    return this.#presentNodes.get(nodeIndex);
+    return this.#runningNodes.get(nodeIndex);
   }
 
   nodeOf(id: NodeId): SimNode | undefined {
@@ -132,8 +137,8 @@ export class SimulatedCluster {
   }
 
   /** Runs the final checks of all invariants, long after the last fault. */
-  atQuiescence(): void {
-    for (const invariant of this.#invariants) invariant.atQuiescence?.();
+  checkAtEndOfRun(): void {
+    for (const invariant of this.#invariants) invariant.checkAtEndOfRun?.();
   }
 
   failInvariant(invariant: string, seen: string): never {
@@ -150,7 +155,7 @@ export class SimulatedCluster {
   }
 
   /** Called after a state machine step, before its effects are applied. */
-  afterStep(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
+  afterStateTransition(node: SimNode, input: NodeInput, effects: readonly NodeEffect[]): void {
     this.eventCount += 1;
     if (this.eventCount > (this.#clusterOptions.maxEvents ?? LIVELOCK_EVENT_LIMIT))
       this.failInvariant("no livelock", `${this.eventCount} events`);
@@ -158,22 +163,22 @@ export class SimulatedCluster {
     trace.add(Math.round(this.nowMs * 1_000));
     trace.add(node.nodeIndex * 64 + effects.length);
     trace.add(input.kind.length * 256 + input.kind.charCodeAt(0));
-    let isVisible = !INTERNAL_INPUTS.has(input.kind);
+    let isVisible = !INPUTS_HIDDEN_FROM_USERS.has(input.kind);
     for (const effect of effects) {
       trace.add(effect.kind.length * 256 + effect.kind.charCodeAt(2));
-      isVisible ||= !INTERNAL_EFFECTS.has(effect.kind);
+      isVisible ||= !SIDE_EFFECTS_HIDDEN_FROM_USERS.has(effect.kind);
     }
     // Trace before checking, so that the trace includes the step that violates an invariant.
-    if (this.#tracer !== undefined) traceStep(this, this.#tracer, node, input, effects);
+    if (this.#tracer !== undefined) traceStateTransition(this, this.#tracer, node, input, effects);
     // Skip the checks for ticks without effects, which are a third of all steps.
     if (input.kind === "tick" && effects.length === 0) return;
-    for (const hook of this.#stepHooks) hook(node, input, effects);
-    if (isVisible) for (const hook of this.#visibleStepHooks) hook(node, input, effects);
+    for (const hook of this.#stateTransitionHooks) hook(node, input, effects);
+    if (isVisible) for (const hook of this.#userVisibleEventHooks) hook(node, input, effects);
   }
 
   /** Called after the effects of a step have been applied. */
-  afterEffects(node: SimNode, input: NodeInput): void {
-    for (const hook of this.#effectHooks) hook(node, input);
+  afterSideEffectsApplied(node: SimNode, input: NodeInput): void {
+    for (const hook of this.#sideEffectHooks) hook(node, input);
   }
 
   transmitMessages(
@@ -189,7 +194,7 @@ export class SimulatedCluster {
       if (receiver !== undefined) this.#sendToNode(from, receiver, stamp, messages);
       return;
     }
-    for (const other of this.#presentNodes.values()) {
+    for (const other of this.#runningNodes.values()) {
       if (other !== from && (scope !== undefined || other.isSubscribed))
         this.#sendToNode(from, other, stamp, messages);
     }
@@ -221,16 +226,18 @@ export class SimulatedCluster {
     );
   }
 
-  probeSubscribers(from: SimNode): void {
+  probeBroadcastSubscribers(from: SimNode): void {
     if (!this.#hasSubscribers(from))
-      this.network.reply(from, () => from.feedInput({ kind: "noSubscribers" }));
-    this.network.reply(from, () => from.feedInput({ kind: "noResponders", node: from.id }));
+      this.network.deliverServerReply(from, () => from.feedInput({ kind: "noSubscribers" }));
+    this.network.deliverServerReply(from, () => from.feedInput({ kind: "noResponders", node: from.id }));
   }
 
   #hasSubscribers(from: SimNode): boolean {
-    return [...this.#presentNodes.values()].some(
+    return [...this.#runningNodes.values()].some(
       (other) =>
-        other !== from && other.isSubscribed && this.network.seesSubscriber(from, other, other.nodeIndex),
+        other !== from &&
+        other.isSubscribed &&
+        this.network.serverSeesNodeConnected(from, other, other.nodeIndex),
     );
   }
 
@@ -241,24 +248,25 @@ export class SimulatedCluster {
 
   onNodeEnded(node: SimNode): void {
     this.traceEvent(node.nodeIndex, "ended", `${node.id} ends`);
-    if (this.#presentNodes.get(node.nodeIndex) === node) this.#presentNodes.delete(node.nodeIndex);
+    if (this.#runningNodes.get(node.nodeIndex) === node) this.#runningNodes.delete(node.nodeIndex);
     for (const pid of node.pids) {
       if (node.processes.get(pid) === undefined)
         node.processes.set(pid, { kind: "nodeDown", node: node.id, cause: "disconnected" });
     }
   }
 
-  runResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
+  runConflictResolver(node: SimNode, effect: Extract<NodeEffect, { kind: "resolve" }>): void {
     const { resolver, resolverMs } = this.plan;
-    const roll = fraction(this.#userRandom);
+    const roll = fraction(this.#randomForUserCode);
     const decided =
-      this.#clusterOptions.resolver?.(effect.details) ?? simulateResolver(resolver, effect.details, roll);
+      this.#clusterOptions.resolver?.(effect.details) ??
+      simulateConflictResolver(resolver, effect.details, roll);
     this.recordCoverage(`a resolver runs: ${resolver}`);
     const winner = decided?.kind === "keep" ? decided.winner : decided?.kind === "none" ? "none" : undefined;
-    this.resolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
+    this.conflictResolverCalls.push({ node, clash: effect.details, atMs: this.nowMs, winner });
     if (decided === undefined) return;
     const [least, most] = resolverMs;
-    this.clock.after(least + fraction(this.#userRandom) * (most - least), () =>
+    this.clock.after(least + fraction(this.#randomForUserCode) * (most - least), () =>
       node.feedInput({
         kind: "resolved",
         scope: effect.details.scope,
@@ -269,7 +277,7 @@ export class SimulatedCluster {
   }
 
   /** True if a fault affected any of these nodes during this time span. */
-  wasDisturbed(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
+  hadFaultDuring(fromMs: number, untilMs: number, nodeIndexes?: readonly number[]): boolean {
     return this.faultPeriods.some(
       (each) =>
         each.fromMs <= untilMs &&
@@ -282,7 +290,7 @@ export class SimulatedCluster {
 
   /** Starts a node at this index, killing the one that runs there, if any. */
   startNode(nodeIndex: number, name = `n${nodeIndex}`): SimNode {
-    const former = this.#presentNodes.get(nodeIndex);
+    const former = this.#runningNodes.get(nodeIndex);
     former?.kill();
     this.#nodeStartCount += 1;
     const roll = this.random.fork(`incarnation:${nodeIndex}:${this.#nodeStartCount}`);
@@ -290,12 +298,12 @@ export class SimulatedCluster {
     const id = makeNodeId(name, makeIncarnation(wallMs, [roll.u32(), roll.u32()]));
     const times: FailureDetection = {
       ...DEFAULT_TIMES,
-      arbiterTimeoutMs: ARBITER_TIMEOUT_MS,
+      arbiterTimeoutMs: NAME_COORDINATOR_TIMEOUT_MS,
       probeEveryMs: this.plan.probeEveryMs,
       ...this.#clusterOptions.timingOverrides,
     };
     const node = new SimNode(this, id, nodeIndex, times);
-    this.#presentNodes.set(nodeIndex, node);
+    this.#runningNodes.set(nodeIndex, node);
     this.#nodesById.set(id, node);
     this.allNodes.push(node);
     node.feedInput({

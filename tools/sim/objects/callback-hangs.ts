@@ -16,13 +16,13 @@ interface CallbackHang {
 
 /** Makes user callbacks hang, and checks that their node logs a warning about them. */
 export class CallbackHangInjector {
-  readonly #runContext: ObjectRunContext;
+  readonly #simulationContext: ObjectRunContext;
   readonly #activeHangs = new Set<CallbackHang>();
   /** Hanging callbacks that no warning has named yet. */
   readonly #unreportedHangs = new Set<{ readonly node: string; readonly subject: string }>();
 
   constructor(world: ObjectRunContext) {
-    this.#runContext = world;
+    this.#simulationContext = world;
   }
 
   /** Makes this callback hang on the next node that runs it, until the returned function is called. */
@@ -42,8 +42,8 @@ export class CallbackHangInjector {
     );
     if (hang === undefined) return undefined;
     hang.node = member.name;
-    this.#runContext.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
-    this.#runContext.coverage.add(`${callback} hangs`);
+    this.#simulationContext.recordEvent(member.name, `hangs in ${callback} of ${subject}`);
+    this.#simulationContext.coverage.add(`${callback} hangs`);
     const unreported = { node: member.name, subject };
     this.#unreportedHangs.add(unreported);
     // Wait on the node's own clock, with a second timer after it, so that a node that was paused can catch up.
@@ -51,7 +51,10 @@ export class CallbackHangInjector {
       .then(() => pause(member.clock, 2_000))
       .then(() => {
         if (member.state === "running" && this.#unreportedHangs.has(unreported))
-          this.#runContext.fail(HANGING_CALLBACK_IS_REPORTED, `${callback} of ${subject} on ${member.name}`);
+          this.#simulationContext.fail(
+            HANGING_CALLBACK_IS_REPORTED,
+            `${callback} of ${subject} on ${member.name}`,
+          );
       });
     return new Promise<void>((resolve) => hang.resumeCallbacks.push(resolve)).then(() => {
       this.#unreportedHangs.delete(unreported);
@@ -60,13 +63,13 @@ export class CallbackHangInjector {
   }
 
   loggerOf(node: string): Logger {
-    const logger = this.#runContext.nodes.loggerOf(node);
+    const logger = this.#simulationContext.nodes.loggerOf(node);
     const warn: Logger["warn"] = (details, message) => {
       logger.warn(details, message);
       for (const each of this.#unreportedHangs)
         if (each.node === node && Object.values(details).includes(each.subject)) {
           this.#unreportedHangs.delete(each);
-          this.#runContext.coverage.add("a hang is reported");
+          this.#simulationContext.coverage.add("a hang is reported");
         }
     };
     return { ...logger, warn };

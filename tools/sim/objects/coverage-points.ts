@@ -1,4 +1,4 @@
-import { HANGABLE_CALLBACKS } from "./plan.ts";
+import { CALLBACKS_THAT_MAY_HANG } from "./plan.ts";
 
 /**
  * The coverage points that a batch of object simulations must reach. A missing one means the plans have become too
@@ -29,7 +29,7 @@ export const EXPECTED_OBJECT_COVERAGE: readonly string[] = [
   "onStop calls another object",
   "onAlarm saves, then: crash",
   "onAlarm saves, then: throw",
-  ...HANGABLE_CALLBACKS.map((callback) => `${callback} hangs`),
+  ...CALLBACKS_THAT_MAY_HANG.map((callback) => `${callback} hangs`),
   "a save is superseded",
   "a save fails",
   "an alarm is postponed",

@@ -2,7 +2,7 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { DRAIN_MEETS_DEADLINE } from "./invariants.ts";
 import type { ObjectFault } from "./plan.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
-import type { ObjectSimulation } from "./world.ts";
+import type { DurableObjectSimulation } from "./world.ts";
 
 /** Time until all nodes know that a node hosts objects, even over a slow link. */
 const MAX_HOST_DISCOVERY_TIME_MS = 2_000;
@@ -13,11 +13,11 @@ const STOP_AFTER_DRAIN_TIMEOUT_MS = 2_500;
 /** Injects a plan's faults into the object simulation, and ends them on schedule. */
 export class ObjectFaultInjector {
   readonly injectedFaults = new Map<string, number>();
-  readonly #simulation: ObjectSimulation;
+  readonly #simulation: DurableObjectSimulation;
   readonly #activeFaults = new Set<() => void>();
   #isFaultPhaseOver = false;
 
-  constructor(world: ObjectSimulation) {
+  constructor(world: DurableObjectSimulation) {
     this.#simulation = world;
   }
 
@@ -34,7 +34,7 @@ export class ObjectFaultInjector {
     const { network } = nodes;
     this.#simulation.recordEvent("simulation", `${fault.kind} ${JSON.stringify(fault)}`, "fault");
     const starter =
-      "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.lastStartedOn : undefined;
+      "ofSingleton" in fault && fault.ofSingleton === true ? singletons?.nodeOfLatestInstance : undefined;
     const name = starter?.name ?? ("node" in fault ? `n${fault.node}` : "");
     const member = nodes.at(name);
     const endLater = (end: () => void): void => this.#scheduleFaultEnd(fault.forMs, end);
@@ -48,7 +48,7 @@ export class ObjectFaultInjector {
         const endFault = this.#simulation.beginFault();
         await this.#drainNode(member, fault.kind === "drain" ? fault.deadlineMs : undefined);
         endFault();
-        if (fault.kind === "deploy") this.#simulation.deployToNode(fault.node);
+        if (fault.kind === "deploy") this.#simulation.deployNewVersionToNode(fault.node);
         if (this.#isFaultPhaseOver) await this.#simulation.restartIfDown(fault.node);
         else endLater(() => void this.#simulation.restartIfDown(fault.node));
         return;
@@ -122,7 +122,7 @@ export class ObjectFaultInjector {
     const isSettled = (other: NodeInstance): boolean =>
       other !== member &&
       other.state === "running" &&
-      this.#simulation.hasHosted(other, MAX_HOST_DISCOVERY_TIME_MS);
+      this.#simulation.hasHostedObjectsFor(other, MAX_HOST_DISCOVERY_TIME_MS);
     return this.#simulation.plan.variant !== "memory" || this.#simulation.nodes.present.some(isSettled);
   }
 }

@@ -2,7 +2,12 @@ import { SeededRandom } from "../../../src/kernel/random.ts";
 import { OBJECTS_WORKLOAD } from "../any-plan.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { withOptionalFeatures } from "./optional-features.ts";
-import { MAX_HARMLESS_DELAY_MS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
+import {
+  MAX_HARMLESS_DELAY_MS,
+  type ObjectFault,
+  type ObjectOperation,
+  type ObjectTestPlan,
+} from "./plan.ts";
 import { generateRareScenario, generateScenario } from "./scenarios.ts";
 
 const OBJECT_KEYS = ["a", "b", "c", "d", "e", "f"];
@@ -33,7 +38,7 @@ const RARE_SCENARIO_PROBABILITY = 0.15;
 const MAX_ALARM_AFTER_FAULTS_MS = 20_000;
 
 /** Generates a random plan, typically with many calls to a few objects while their owner nodes join and leave. */
-export function generateObjectPlan(seed: string): ObjectPlan {
+export function generateObjectTestPlan(seed: string): ObjectTestPlan {
   const random = new SeededRandom(seed);
   const picker = new RandomPicker(random.fork("shape"));
   const nodes = picker.between(2, 4);
@@ -121,7 +126,7 @@ function generateOperation(
 function generateFault(
   picker: RandomPicker,
   nodes: number,
-  variant: ObjectPlan["variant"],
+  variant: ObjectTestPlan["variant"],
   restAtMs: number,
 ): ObjectFault {
   // Leases last 10 s, so a node must be away longer than that for another node to take over its objects.

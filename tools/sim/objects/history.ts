@@ -5,10 +5,10 @@ import {
   CALLS_KEEP_ORDER,
   NO_CALL_ON_STALE_OWNER,
   NO_DUPLICATE_EXECUTION,
+  READS_INCLUDE_ACKNOWLEDGED_WRITES,
   READS_RETURN_SAVED_STATE,
   REJECTED_CALLS_HAVE_NO_EFFECT,
   SAVED_ALARMS_FIRE,
-  STRICT_READS_ARE_FRESH,
 } from "./invariants.ts";
 
 /** One entry that a caller asked a list object to append. */
@@ -31,17 +31,17 @@ export interface ListEntry {
 type ReportViolation = (rule: string, seen: string) => InvariantViolation;
 
 /** Records calls and their outcomes, and compares them with the objects' final states. */
-export class ObjectHistory {
+export class ObjectCallHistory {
   readonly #listEntries = new Map<string, ListEntry>();
   /** All entries that any read has returned, by object key. */
   readonly #observedReads = new Map<string, Set<string>>();
   readonly #fencingTokens = new Map<string, bigint>();
-  readonly #isStrict: boolean;
+  readonly #isStronglyConsistent: boolean;
   readonly #reportViolation: ReportViolation;
 
   /** @param isStrict whether an object is guaranteed to have at most one owner at a time */
   constructor(isStrict: boolean, fail: ReportViolation) {
-    this.#isStrict = isStrict;
+    this.#isStronglyConsistent = isStrict;
     this.#reportViolation = fail;
   }
 
@@ -69,7 +69,7 @@ export class ObjectHistory {
     entry.startCount += 1;
     if (entry.startCount > 1 && !entry.named && !entry.isAlarm)
       this.#reportViolation(NO_DUPLICATE_EXECUTION, `${text} began ${entry.startCount} times`);
-    if (token === undefined || !this.#isStrict) return entry.startCount;
+    if (token === undefined || !this.#isStronglyConsistent) return entry.startCount;
     const highest = this.#fencingTokens.get(entry.key) ?? 0n;
     if (token < highest)
       this.#reportViolation(
@@ -81,9 +81,9 @@ export class ObjectHistory {
   }
 
   /** The entries that a read of a strict object must return if it starts now: all that were acknowledged or read before. */
-  requiredEntries(key: string): readonly string[] {
+  entriesThatReadMustReturn(key: string): readonly string[] {
     const read = [...(this.#observedReads.get(key) ?? [])];
-    if (!this.#isStrict) return [];
+    if (!this.#isStronglyConsistent) return [];
     for (const entry of this.#listEntries.values())
       if (entry.key === key && entry.outcomes.has("done") && !entry.isAlarm) read.push(entry.text);
     return read;
@@ -93,7 +93,10 @@ export class ObjectHistory {
   checkRead(key: string, entries: readonly string[], known: readonly string[]): void {
     const missing = known.find((text) => !entries.includes(text));
     if (missing !== undefined)
-      this.#reportViolation(STRICT_READS_ARE_FRESH, `${missing} is not in ${key}: ${entries.join(" ")}`);
+      this.#reportViolation(
+        READS_INCLUDE_ACKNOWLEDGED_WRITES,
+        `${missing} is not in ${key}: ${entries.join(" ")}`,
+      );
     const read = this.#observedReads.get(key) ?? new Set();
     for (const text of entries) read.add(text);
     this.#observedReads.set(key, read);

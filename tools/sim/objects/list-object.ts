@@ -4,15 +4,15 @@ import type { AnyObjectType, Remote, Self } from "../../../src/features/objects/
 import type { CallbackName, ObjectOperation } from "./plan.ts";
 
 /** The type name of all objects in the simulation. */
-export const LIST_TYPE_NAME = "list";
+export const LIST_ACTOR_TYPE_NAME = "list";
 
 /** The key of the object that other objects call from their `onStop`. */
-const ON_STOP_TARGET_KEY = "z";
+const OBJECT_KEY_CALLED_ON_STOP = "z";
 
-type CallEnding = Extract<ObjectOperation, { kind: "add" }>["last"];
+type FinalActionOfCall = Extract<ObjectOperation, { kind: "add" }>["last"];
 type FailureAfterSave = Extract<ObjectOperation, { kind: "alarm" }>["afterSave"];
 
-interface ListObjectState {
+interface ListActorState {
   entries: string[];
   /** The entry that the pending alarm will add, and when. `hasFailed`: the failure planned in `afterSave` has happened. */
   next:
@@ -26,7 +26,7 @@ interface ListObjectState {
 }
 
 /** Declared explicitly, because TypeScript cannot infer a self-referential type. */
-interface CallableListObject extends AnyObjectType {
+interface ListActorProxy extends AnyObjectType {
   readonly definition: {
     readonly calls: {
       ask(self: never, others: readonly string[], text: string): Promise<void>;
@@ -35,7 +35,7 @@ interface CallableListObject extends AnyObjectType {
   };
 }
 
-export interface ListObjectSettings {
+export interface ListActorSettings {
   readonly strict: boolean;
   readonly idleMs: number;
   readonly hasOnStart: boolean;
@@ -51,20 +51,20 @@ export interface ListObjectSettings {
   /** Called when the alarm fires, `lateMs` after it was due. `text` is undefined if no alarm was set. */
   readonly onAlarm: (text: string | undefined, lateMs: number, isRetry: boolean) => void;
   /** The call that `onStop` makes to another object, if any. */
-  readonly onStop: ((other: Remote<CallableListObject>) => Promise<void>) | undefined;
+  readonly onStop: ((other: Remote<ListActorProxy>) => Promise<void>) | undefined;
   readonly recordCoverage: (point: string) => void;
 }
 
 /** Defines the test object: an append-only list, in which lost, duplicated or reordered calls are visible. */
-export function defineListObject(name: string, settings: ListObjectSettings) {
+export function defineListActor(name: string, settings: ListActorSettings) {
   const { maybeHang, hasOnStart, idleMs, recordCoverage, onNestedCall, onBegin, onStop, sleep, strict } =
     settings;
   return defineObject(name, {
-    state: (): ListObjectState => ({ entries: [], next: undefined }),
+    state: (): ListActorState => ({ entries: [], next: undefined }),
     strict,
     idleMs,
     calls: {
-      async add(self, text: string, workMs: number, last: CallEnding): Promise<void> {
+      async add(self, text: string, workMs: number, last: FinalActionOfCall): Promise<void> {
         onBegin(text, self.token);
         const hanging = maybeHang("call", self.key);
         if (hanging !== undefined) await hanging;
@@ -100,7 +100,7 @@ export function defineListObject(name: string, settings: ListObjectSettings) {
         }
         const answered = onNestedCall(self.key, next);
         try {
-          await self.object(objectNamed<CallableListObject>(name), next).ask(rest, text);
+          await self.object(objectNamed<ListActorProxy>(name), next).ask(rest, text);
         } finally {
           answered();
         }
@@ -112,15 +112,15 @@ export function defineListObject(name: string, settings: ListObjectSettings) {
     async onStop(self, why) {
       recordCoverage(`an object stops: ${why}`);
       await maybeHang("onStop", self.key);
-      if (self.key !== ON_STOP_TARGET_KEY)
-        await onStop?.(self.object(objectNamed<CallableListObject>(name), ON_STOP_TARGET_KEY));
+      if (self.key !== OBJECT_KEY_CALLED_ON_STOP)
+        await onStop?.(self.object(objectNamed<ListActorProxy>(name), OBJECT_KEY_CALLED_ON_STOP));
     },
   });
 }
 
 async function handleAlarm(
-  self: Self<ListObjectState>,
-  { crashNode, maybeHang, recordCoverage, onAlarm }: ListObjectSettings,
+  self: Self<ListActorState>,
+  { crashNode, maybeHang, recordCoverage, onAlarm }: ListActorSettings,
 ): Promise<void> {
   const { next } = self.state;
   onAlarm(next?.text, self.nowMs - (next?.atMs ?? 0), next?.hasFailed === true);
@@ -136,4 +136,4 @@ async function handleAlarm(
   self.state.next = undefined;
 }
 
-export type ListObjectType = ReturnType<typeof defineListObject>;
+export type ListActorType = ReturnType<typeof defineListActor>;

@@ -10,32 +10,32 @@ import {
   NO_UNEXPECTED_ERRORS,
   SLOW_STORE_IS_TOLERATED,
 } from "./invariants.ts";
-import { LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
+import { LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
 import { hasOnlyGracefulFaults, type ObjectOperation, objectKeysOf } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
-import { holdStrictName } from "./strict-names.ts";
-import type { ObjectSimulation } from "./world.ts";
+import { acquireAndHoldLeasedName } from "./strict-names.ts";
+import type { DurableObjectSimulation } from "./world.ts";
 
 export const CALL_TIMEOUT_MS = 20_000;
 /** An idle object must answer within this time, even while it moves to another node. */
 const MAX_IDLE_RESPONSE_TIME_MS = 3_000;
 
-type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
+type AddListEntryOperation = Extract<ObjectOperation, { kind: "add" }>;
 
 /** Executes a plan's operations on objects, and records their outcomes. */
 export class ObjectOperationRunner {
-  readonly #simulation: ObjectSimulation;
+  readonly #simulation: DurableObjectSimulation;
   /** The keys of objects whose calls may queue behind a slow call. */
-  readonly #busyKeys: ReadonlySet<string>;
+  readonly #keysOfBusyObjects: ReadonlySet<string>;
   /** Whether a drain deadline may abort running calls. */
   readonly #drainMayAbortCalls: boolean;
   #operationCount = 0;
 
-  constructor(world: ObjectSimulation) {
+  constructor(world: DurableObjectSimulation) {
     this.#simulation = world;
     const { faults, operations } = world.plan;
     const slow = operations.filter((each) => each.kind === "ask" || (each.kind === "add" && each.workMs > 0));
-    this.#busyKeys = new Set(slow.flatMap(objectKeysOf));
+    this.#keysOfBusyObjects = new Set(slow.flatMap(objectKeysOf));
     this.#drainMayAbortCalls = faults.some((fault) => "deadlineMs" in fault);
   }
 
@@ -43,7 +43,7 @@ export class ObjectOperationRunner {
     const member = this.#simulation.nodes.at(`n${operation.node}`);
     const node = this.#nodeAt(operation.node);
     if (member === undefined || node === undefined) return;
-    if (operation.kind === "lock") return void holdStrictName(this.#simulation, member, operation);
+    if (operation.kind === "lock") return void acquireAndHoldLeasedName(this.#simulation, member, operation);
     if (operation.kind === "resign") return this.#simulation.singletonChecker?.leaveAndJoin(member);
     if (operation.kind === "note")
       return void this.#simulation.singletonChecker?.call(member, `at ${operation.atMs}`);
@@ -75,7 +75,7 @@ export class ObjectOperationRunner {
         return this.#awaitOutcome(
           entry,
           node,
-          createListObjectProxy(node, key).ring(text, operation.afterMs, operation.afterSave),
+          createListActorProxy(node, key).ring(text, operation.afterMs, operation.afterSave),
         );
       }
       case "postpone":
@@ -95,7 +95,7 @@ export class ObjectOperationRunner {
         return this.#awaitOutcome(
           entry,
           node,
-          createListObjectProxy(node, key).ask(operation.others, entry.text),
+          createListActorProxy(node, key).ask(operation.others, entry.text),
           isCycle,
         );
       }
@@ -107,11 +107,15 @@ export class ObjectOperationRunner {
     return member?.state === "running" ? member.node : undefined;
   }
 
-  #addListEntry(node: ClusterNode, { key, last, named, workMs }: AddOperation, text: string): Promise<void> {
+  #addListEntry(
+    node: ClusterNode,
+    { key, last, named, workMs }: AddListEntryOperation,
+    text: string,
+  ): Promise<void> {
     const entry = this.#simulation.history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
     // Without a store, an object that stops itself loses its state, so skip that step.
     const isKept = this.#simulation.plan.variant === "memory" && last === "end";
-    const list = createListObjectProxy(node, key, named ? text : undefined);
+    const list = createListActorProxy(node, key, named ? text : undefined);
     return this.#awaitOutcome(entry, node, list.add(text, workMs, isKept ? "return" : last));
   }
 
@@ -123,7 +127,7 @@ export class ObjectOperationRunner {
   ): Promise<void> {
     const { history, hasOnlyGracefulFaults, coverage, nodes } = this.#simulation;
     const { text } = entry;
-    const isBusy = this.#busyKeys.has(entry.key);
+    const isBusy = this.#keysOfBusyObjects.has(entry.key);
     const beganMs = nodes.nowMs;
     try {
       await call;
@@ -159,7 +163,7 @@ export class ObjectOperationRunner {
 
   async #postponeAlarm(node: ClusterNode, key: string, afterMs: number): Promise<void> {
     try {
-      if (await createListObjectProxy(node, key).postpone(afterMs))
+      if (await createListActorProxy(node, key).postpone(afterMs))
         this.#simulation.coverage.add("an alarm is postponed");
     } catch (error) {
       if (!(error instanceof RollcallError)) this.#simulation.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
@@ -173,7 +177,7 @@ export class ObjectOperationRunner {
       faults.every((fault) => fault.kind === "store" && fault.what === "crawl") &&
       hasOnlyGracefulFaults({ faults: [], operations });
     try {
-      await createListObjectProxy(node, key).entries();
+      await createListActorProxy(node, key).entries();
       this.#simulation.coverage.add("a slow store answers");
     } catch (error) {
       if (isOnlySlow) this.#simulation.fail(SLOW_STORE_IS_TOLERATED, `${key}: ${String(error)}`);
@@ -182,9 +186,9 @@ export class ObjectOperationRunner {
 
   async #readList(node: ClusterNode, key: string): Promise<void> {
     const { history } = this.#simulation;
-    const known = history.requiredEntries(key);
+    const known = history.entriesThatReadMustReturn(key);
     try {
-      const entries = await createListObjectProxy(node, key).entries();
+      const entries = await createListActorProxy(node, key).entries();
       this.#simulation.recordEvent(node.name, `reads ${key}: ${entries.join(" ")}`);
       history.checkRead(key, entries, known);
       this.#simulation.coverage.add("a read succeeds");
@@ -194,8 +198,11 @@ export class ObjectOperationRunner {
   }
 }
 
-export function createListObjectProxy(node: ClusterNode, key: string, id?: string): Remote<ListObjectType> {
-  return node.object(objectNamed<ListObjectType>(LIST_TYPE_NAME), key, { timeoutMs: CALL_TIMEOUT_MS, id });
+export function createListActorProxy(node: ClusterNode, key: string, id?: string): Remote<ListActorType> {
+  return node.object(objectNamed<ListActorType>(LIST_ACTOR_TYPE_NAME), key, {
+    timeoutMs: CALL_TIMEOUT_MS,
+    id,
+  });
 }
 
 function callOutcomeOf(error: unknown): Outcome {

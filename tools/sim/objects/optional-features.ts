@@ -2,34 +2,40 @@ import { shardOf } from "../../../src/features/objects/shards.ts";
 import type { Random } from "../../../src/kernel/random.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { HANG_WARNING_DEADLINE_MS } from "./callback-hangs.ts";
-import { LIST_TYPE_NAME } from "./list-object.ts";
-import { HANGABLE_CALLBACKS, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
-import { createAddOperation } from "./scenarios.ts";
+import { LIST_ACTOR_TYPE_NAME } from "./list-object.ts";
+import {
+  CALLBACKS_THAT_MAY_HANG,
+  type ObjectFault,
+  type ObjectOperation,
+  type ObjectTestPlan,
+} from "./plan.ts";
+import { createAddListEntryOperation } from "./scenarios.ts";
 import { SINGLETON_FAILOVER_DEADLINE_MS } from "./singleton-checker.ts";
 
-type PlanFeature = (picker: RandomPicker, plan: ObjectPlan) => ObjectPlan;
+type OptionalTestFeature = (picker: RandomPicker, plan: ObjectTestPlan) => ObjectTestPlan;
 
 /** Three object keys that hash to the same shard. */
 const SAME_SHARD_KEYS: readonly string[] = Array.from({ length: 10_000 }, (_, index) => `g${index}`)
-  .filter((key) => shardOf(LIST_TYPE_NAME, key) === shardOf(LIST_TYPE_NAME, "g0"))
+  .filter((key) => shardOf(LIST_ACTOR_TYPE_NAME, key) === shardOf(LIST_ACTOR_TYPE_NAME, "g0"))
   .slice(0, 3);
 
 /** The optional plan features, each with its probability. The key names the feature's own random stream. */
-const OPTIONAL_FEATURES: Readonly<Record<string, readonly [probability: number, add: PlanFeature]>> = {
-  singleton: [0.3, addSingleton],
-  locks: [0.15, addStrictNames],
-  absence: [0.25, addLongAbsence],
-  failures: [0.25, addFailingCallbacks],
-  longCall: [0.15, addLongCallDuringDrain],
-  hang: [0.2, addHangingCallback],
-  slowStore: [0.1, addSlowStore],
-  endBeforeAlarm: [0.06, addStopBeforeAlarm],
-  onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
-  listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
-};
+const OPTIONAL_FEATURES: Readonly<Record<string, readonly [probability: number, add: OptionalTestFeature]>> =
+  {
+    singleton: [0.3, addSingleton],
+    locks: [0.15, addLeasedNameOperations],
+    absence: [0.25, addLongNodeOutage],
+    failures: [0.25, addFailingCallbacks],
+    longCall: [0.15, addLongCallDuringDrain],
+    hang: [0.2, addHangingCallback],
+    slowStore: [0.1, addSlowStore],
+    endBeforeAlarm: [0.06, addNodeStopBeforeAlarm],
+    onStopCalls: [0.1, (_draw, plan) => ({ ...plan, onStopCalls: true })],
+    listsShards: [0.7, (_draw, plan) => ({ ...plan, listsShards: true })],
+  };
 
 /** Randomly adds singletons, strict names, and callbacks and stores that fail, are slow or hang. */
-export function withOptionalFeatures(random: Random, basePlan: ObjectPlan): ObjectPlan {
+export function withOptionalFeatures(random: Random, basePlan: ObjectTestPlan): ObjectTestPlan {
   let plan = basePlan;
   for (const [name, [probability, add]] of Object.entries(OPTIONAL_FEATURES)) {
     const picker = new RandomPicker(random.fork(name));
@@ -38,11 +44,11 @@ export function withOptionalFeatures(random: Random, basePlan: ObjectPlan): Obje
   return plan;
 }
 
-function withActions(
-  plan: ObjectPlan,
+function withOperationsAndFaults(
+  plan: ObjectTestPlan,
   operations: ObjectOperation[],
   faults: ObjectFault[] = [],
-): ObjectPlan {
+): ObjectTestPlan {
   const inOrder = <T extends { atMs: number }>(all: T[]): T[] =>
     all.sort((one, other) => one.atMs - other.atMs);
   const endsMs = [...operations.map(({ atMs }) => atMs), ...faults.map(({ atMs, forMs }) => atMs + forMs)];
@@ -56,23 +62,23 @@ function withActions(
 
 function pickTimeAndNode(
   picker: RandomPicker,
-  { nodes, restAtMs }: ObjectPlan,
+  { nodes, restAtMs }: ObjectTestPlan,
 ): { atMs: number; node: number } {
   return { atMs: picker.between(0, restAtMs), node: picker.between(0, nodes - 1) };
 }
 
-function addSingleton(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addSingleton(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const operations = Array.from({ length: picker.between(5, 40) }, () => ({
     kind: picker.withProbability(0.3) ? ("resign" as const) : ("note" as const),
     ...pickTimeAndNode(picker, plan),
   }));
   return {
-    ...withActions(plan, operations),
+    ...withOperationsAndFaults(plan, operations),
     singleton: { strict: picker.withProbability(0.5), workMs: picker.pick([0, 20, 700]) },
   };
 }
 
-function addStrictNames(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addLeasedNameOperations(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const operations = Array.from({ length: picker.between(2, 12) }, () => ({
     kind: "lock" as const,
     ...pickTimeAndNode(picker, plan),
@@ -81,22 +87,22 @@ function addStrictNames(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
     holdMs: picker.between(0, picker.pick([100, 3_000, 20_000])),
     by: picker.pick(["release", "exit"] as const),
   }));
-  return withActions(plan, operations);
+  return withOperationsAndFaults(plan, operations);
 }
 
 /** Pauses or partitions a node until other nodes have taken over its singleton and its strict names. */
-function addLongAbsence(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addLongNodeOutage(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const hasNames = plan.singleton !== undefined || plan.operations.some(({ kind }) => kind === "lock");
   if (!hasNames || plan.variant === "memory") return plan;
   const away = { ...pickTimeAndNode(picker, plan), forMs: picker.between(12_000, 16_000) };
   const fault: ObjectFault = picker.withProbability(0.6)
     ? { kind: "pause", ...away, ofSingleton: true }
     : { kind: "cut", ...away, leases: true };
-  return withActions(plan, [], [fault]);
+  return withOperationsAndFaults(plan, [], [fault]);
 }
 
 /** Makes alarms fail after `self.save()`, and calls throw after `self.end({ forget: true })`. */
-function addFailingCallbacks(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addFailingCallbacks(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const ways = plan.variant === "memory" ? (["throw"] as const) : (["throw", "throw", "crash"] as const);
   const operations = plan.operations.map((each): ObjectOperation => {
     if (each.kind === "alarm" && picker.withProbability(0.5))
@@ -107,42 +113,42 @@ function addFailingCallbacks(picker: RandomPicker, plan: ObjectPlan): ObjectPlan
 }
 
 /** Drains a node while one object runs a long call and other objects of the same shard are called. */
-function addLongCallDuringDrain(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addLongCallDuringDrain(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const [busy = "", ...idle] = SAME_SHARD_KEYS;
   const atMs = picker.between(3_000, 8_000);
   const node = picker.between(0, plan.nodes - 1);
   const caller = (node + 1) % plan.nodes;
   const operations = [
-    ...SAME_SHARD_KEYS.map((key) => createAddOperation(key, caller, atMs - 500)),
-    createAddOperation(
+    ...SAME_SHARD_KEYS.map((key) => createAddListEntryOperation(key, caller, atMs - 500)),
+    createAddListEntryOperation(
       busy,
       caller,
       atMs - 100,
       picker.between(4_000, 15_000),
       picker.pick(["return", "poll"] as const),
     ),
-    ...idle.map((key) => createAddOperation(key, caller, atMs + picker.between(0, 4_000))),
+    ...idle.map((key) => createAddListEntryOperation(key, caller, atMs + picker.between(0, 4_000))),
   ];
   const deadlineMs = picker.pick([2_000, 5_000, 30_000]);
-  return withActions(plan, operations, [{ kind: "drain", atMs, forMs: 1_000, node, deadlineMs }]);
+  return withOperationsAndFaults(plan, operations, [{ kind: "drain", atMs, forMs: 1_000, node, deadlineMs }]);
 }
 
 /** Removes all other faults from half of the plans, because some invariants are checked only without them. */
-function maybeWithoutFaults(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function randomlyRemoveAllFaults(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   return picker.withProbability(0.5) ? { ...plan, faults: [] } : plan;
 }
 
-function addHangingCallback(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addHangingCallback(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   const { atMs, node } = pickTimeAndNode(picker, plan);
   if (plan.singleton === undefined) {
-    const callback = picker.pick(HANGABLE_CALLBACKS.slice(2));
+    const callback = picker.pick(CALLBACKS_THAT_MAY_HANG.slice(2));
     const forMs = picker.pick([picker.between(1, HANG_WARNING_DEADLINE_MS), 1.5 * HANG_WARNING_DEADLINE_MS]);
     // These operations trigger each of the object callbacks.
     const operations: ObjectOperation[] = [
       { kind: "alarm", atMs: atMs + 10, node, key: "i", afterMs: 100 },
-      createAddOperation("i", node, atMs + 500, 0, "end"),
+      createAddListEntryOperation("i", node, atMs + 500, 0, "end"),
     ];
-    return withActions(plan, operations, [{ kind: "hang", atMs, forMs, callback }]);
+    return withOperationsAndFaults(plan, operations, [{ kind: "hang", atMs, forMs, callback }]);
   }
   // Every node resigns in turn, so that the singleton has to move wherever it runs.
   const resigns = Array.from({ length: plan.nodes }, (_, nodeIndex) => ({
@@ -150,31 +156,35 @@ function addHangingCallback(picker: RandomPicker, plan: ObjectPlan): ObjectPlan 
     atMs: atMs + 500 * (nodeIndex + 1),
     node: nodeIndex,
   }));
-  const callback = picker.pick(HANGABLE_CALLBACKS.slice(0, 2));
-  return withActions(maybeWithoutFaults(picker, plan), resigns, [
+  const callback = picker.pick(CALLBACKS_THAT_MAY_HANG.slice(0, 2));
+  return withOperationsAndFaults(randomlyRemoveAllFaults(picker, plan), resigns, [
     { kind: "hang", atMs, forMs: SINGLETON_FAILOVER_DEADLINE_MS + 5_000, callback },
   ]);
 }
 
 /** An object stops itself while its alarm is set, and is never called again. */
-function addStopBeforeAlarm(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addNodeStopBeforeAlarm(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = pickTimeAndNode(picker, plan);
   const alarm = { kind: "alarm", atMs, node, key: "j", afterMs: picker.between(3_000, 8_000) } as const;
-  return withActions(maybeWithoutFaults(picker, plan), [
+  return withOperationsAndFaults(randomlyRemoveAllFaults(picker, plan), [
     alarm,
-    createAddOperation("j", node, atMs + 100, 0, "end"),
+    createAddListEntryOperation("j", node, atMs + 100, 0, "end"),
   ]);
 }
 
-function addSlowStore(picker: RandomPicker, plan: ObjectPlan): ObjectPlan {
+function addSlowStore(picker: RandomPicker, plan: ObjectTestPlan): ObjectTestPlan {
   if (plan.variant === "memory") return plan;
   const { atMs, node } = pickTimeAndNode(picker, plan);
   if (picker.withProbability(0.5))
-    return withActions(plan, [], [{ kind: "store", atMs, forMs: picker.between(1, 4_000), what: "hang" }]);
+    return withOperationsAndFaults(
+      plan,
+      [],
+      [{ kind: "store", atMs, forMs: picker.between(1, 4_000), what: "hang" }],
+    );
   const call = { kind: "patient", atMs: atMs + 1, node, key: "h" } as const;
-  return withActions(
-    maybeWithoutFaults(picker, plan),
+  return withOperationsAndFaults(
+    randomlyRemoveAllFaults(picker, plan),
     [call],
     [{ kind: "store", atMs, forMs: 25_000, what: "crawl" }],
   );

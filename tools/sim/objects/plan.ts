@@ -3,7 +3,7 @@ import { OBJECTS_WORKLOAD, parseWorkloadPlan } from "../any-plan.ts";
 
 const millisecondsSchema = z.number().min(0);
 const nodeIndexSchema = z.number().int().min(0);
-const operationFields = { atMs: millisecondsSchema, node: nodeIndexSchema, key: z.string() };
+const commonOperationFields = { atMs: millisecondsSchema, node: nodeIndexSchema, key: z.string() };
 
 /** An operation that application code performs on an object, a singleton or a strict name. */
 const operationSchema = z.discriminatedUnion("kind", [
@@ -13,30 +13,30 @@ const operationSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("add"),
-    ...operationFields,
+    ...commonOperationFields,
     named: z.boolean(),
     again: z.object({ afterMs: millisecondsSchema, node: nodeIndexSchema }).optional(),
     workMs: millisecondsSchema,
     /** How the call ends. With `poll`, its work stops early when `self.signal` aborts. */
     last: z.enum(["return", "throw", "save", "end", "forgetAndThrow", "poll"]),
   }),
-  z.object({ kind: z.literal("read"), ...operationFields }),
+  z.object({ kind: z.literal("read"), ...commonOperationFields }),
   /** A read that must succeed even though the store is very slow. */
-  z.object({ kind: z.literal("patient"), ...operationFields }),
+  z.object({ kind: z.literal("patient"), ...commonOperationFields }),
   /**
    * Sets the object's alarm, which appends an entry. `afterSave`: the failure that follows `self.save()` in the first
    * `onAlarm`.
    */
   z.object({
     kind: z.literal("alarm"),
-    ...operationFields,
+    ...commonOperationFields,
     afterMs: millisecondsSchema,
     afterSave: z.enum(["throw", "crash"]).optional(),
   }),
   /** Reschedules the object's alarm, if it has one. */
-  z.object({ kind: z.literal("postpone"), ...operationFields, afterMs: millisecondsSchema }),
+  z.object({ kind: z.literal("postpone"), ...commonOperationFields, afterMs: millisecondsSchema }),
   /** A chain of calls from object to object, whose last object appends an entry. The chain may contain a cycle. */
-  z.object({ kind: z.literal("ask"), ...operationFields, others: z.array(z.string()).min(1) }),
+  z.object({ kind: z.literal("ask"), ...commonOperationFields, others: z.array(z.string()).min(1) }),
   /** Calls the singleton. */
   z.object({ kind: z.literal("note"), atMs: millisecondsSchema, node: nodeIndexSchema }),
   /** The node withdraws as a candidate for the singleton, and then joins again. */
@@ -55,39 +55,39 @@ const operationSchema = z.discriminatedUnion("kind", [
 export type ObjectOperation = z.infer<typeof operationSchema>;
 
 /** The callbacks that can be made to hang. The first two belong to the singleton, the others to objects. */
-export const HANGABLE_CALLBACKS = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
-export type CallbackName = (typeof HANGABLE_CALLBACKS)[number];
+export const CALLBACKS_THAT_MAY_HANG = ["start", "stop", "call", "onStart", "onStop", "onAlarm"] as const;
+export type CallbackName = (typeof CALLBACKS_THAT_MAY_HANG)[number];
 
-const timingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
+const faultTimingFields = { atMs: millisecondsSchema, forMs: millisecondsSchema };
 
 /** An injected fault, which ends after `forMs`. */
 export const faultSchema = z.discriminatedUnion("kind", [
   /** The node crashes, and a node with the same name starts after `forMs`. */
-  z.object({ kind: z.literal("crash"), ...timingFields, node: nodeIndexSchema }),
+  z.object({ kind: z.literal("crash"), ...faultTimingFields, node: nodeIndexSchema }),
   /** The node shuts down gracefully, and a node with the same name starts after `forMs`. */
   z.object({
     kind: z.literal("drain"),
-    ...timingFields,
+    ...faultTimingFields,
     node: nodeIndexSchema,
     deadlineMs: millisecondsSchema.optional(),
   }),
   /** Like a drain, but the replacement node has a higher `deployment` number. */
-  z.object({ kind: z.literal("deploy"), ...timingFields, node: nodeIndexSchema }),
+  z.object({ kind: z.literal("deploy"), ...faultTimingFields, node: nodeIndexSchema }),
   /** This callback hangs on the next node that runs it, until the fault ends. */
-  z.object({ kind: z.literal("hang"), ...timingFields, callback: z.enum(HANGABLE_CALLBACKS) }),
+  z.object({ kind: z.literal("hang"), ...faultTimingFields, callback: z.enum(CALLBACKS_THAT_MAY_HANG) }),
   /** Pauses a node. `ofSingleton`: pause the node that last started the singleton instead, if there is one. */
   z.object({
     kind: z.literal("pause"),
-    ...timingFields,
+    ...faultTimingFields,
     node: nodeIndexSchema,
     ofSingleton: z.boolean().optional(),
   }),
-  z.object({ kind: z.literal("disconnect"), ...timingFields, node: nodeIndexSchema }),
+  z.object({ kind: z.literal("disconnect"), ...faultTimingFields, node: nodeIndexSchema }),
   /** Partitions the node from all others. With `leases`, it cannot reach the lease servers either. */
-  z.object({ kind: z.literal("cut"), ...timingFields, node: nodeIndexSchema, leases: z.boolean() }),
+  z.object({ kind: z.literal("cut"), ...faultTimingFields, node: nodeIndexSchema, leases: z.boolean() }),
   z.object({
     kind: z.literal("clog"),
-    ...timingFields,
+    ...faultTimingFields,
     node: nodeIndexSchema,
     to: nodeIndexSchema,
     byMs: millisecondsSchema,
@@ -95,7 +95,7 @@ export const faultSchema = z.discriminatedUnion("kind", [
   /** The link from `node` to `to` loses this share of its frames. */
   z.object({
     kind: z.literal("deaf"),
-    ...timingFields,
+    ...faultTimingFields,
     node: nodeIndexSchema,
     to: nodeIndexSchema,
     share: z.number().min(0).max(1),
@@ -103,7 +103,7 @@ export const faultSchema = z.discriminatedUnion("kind", [
   /** The node's clocks run at `rate`, and its wall clock first jumps by `stepMs`. Leases tolerate 1% drift. */
   z.object({
     kind: z.literal("clock"),
-    ...timingFields,
+    ...faultTimingFields,
     node: nodeIndexSchema,
     rate: z.number().positive(),
     stepMs: z.number(),
@@ -115,13 +115,13 @@ export const faultSchema = z.discriminatedUnion("kind", [
    */
   z.object({
     kind: z.literal("store"),
-    ...timingFields,
+    ...faultTimingFields,
     what: z.enum(["stall", "refuse", "loseAnswers", "slow", "double", "rob", "hang", "crawl"]),
   }),
 ]);
 export type ObjectFault = z.infer<typeof faultSchema>;
 
-export const objectPlanSchema = z
+export const objectTestPlanSchema = z
   .object({
     format: z.literal(1),
     workload: z.literal(OBJECTS_WORKLOAD),
@@ -152,7 +152,7 @@ export const objectPlanSchema = z
             message: `there are only ${nodes} nodes, from 0`,
           });
   });
-export type ObjectPlan = z.infer<typeof objectPlanSchema>;
+export type ObjectTestPlan = z.infer<typeof objectTestPlanSchema>;
 
 /** Returns the indexes of the nodes that an operation or fault refers to. */
 export function nodeIndexesUsedBy(each: ObjectOperation | ObjectFault): readonly number[] {
@@ -172,7 +172,7 @@ export const MAX_HARMLESS_DELAY_MS = 90;
 export function hasOnlyGracefulFaults({
   faults,
   operations,
-}: Pick<ObjectPlan, "faults" | "operations">): boolean {
+}: Pick<ObjectTestPlan, "faults" | "operations">): boolean {
   const isGraceful = (each: ObjectFault): boolean =>
     each.kind === "clog"
       ? each.byMs <= MAX_HARMLESS_DELAY_MS
@@ -188,6 +188,6 @@ export function objectKeysOf(operation: ObjectOperation): readonly string[] {
 }
 
 /** @throws SyntaxError if the text is not JSON; Error naming the invalid field if it is not a valid object plan */
-export function parseObjectPlan(text: string): ObjectPlan {
-  return parseWorkloadPlan(text, objectPlanSchema, OBJECTS_WORKLOAD);
+export function parseObjectTestPlan(text: string): ObjectTestPlan {
+  return parseWorkloadPlan(text, objectTestPlanSchema, OBJECTS_WORKLOAD);
 }

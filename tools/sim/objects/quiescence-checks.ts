@@ -7,16 +7,16 @@ import {
   IDLE_OBJECTS_DO_NOT_LEAK,
   ONE_OWNER_PER_SHARD,
 } from "./invariants.ts";
-import { LIST_TYPE_NAME } from "./list-object.ts";
-import { CALL_TIMEOUT_MS, createListObjectProxy } from "./operations.ts";
+import { LIST_ACTOR_TYPE_NAME } from "./list-object.ts";
+import { CALL_TIMEOUT_MS, createListActorProxy } from "./operations.ts";
 import { objectKeysOf } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
-import { checkStrictNamesAcquirable } from "./strict-names.ts";
+import { checkLeasedNamesAcquirable } from "./strict-names.ts";
 import { isStoreNetworkFault } from "./unreliable-store.ts";
-import type { ObjectSimulation } from "./world.ts";
+import type { DurableObjectSimulation } from "./world.ts";
 
 /** Time for the cluster to settle: leases expire, dead nodes are detected, and retries complete. */
-export const SETTLE_PERIOD_MS = 45_000;
+export const STABILIZATION_PERIOD_MS = 45_000;
 const CHECK_TIMEOUT_MS = 60_000;
 /** The check waits for idle objects to be deactivated only if their `idleMs` is at most this. */
 const MAX_AWAITED_IDLE_TIMEOUT_MS = 5_000;
@@ -31,15 +31,15 @@ const ALARM_SEARCH_TIMEOUT_MS = 1_000;
  * Checks, after all faults have ended, that every node can call every object, that all see the same state, and that
  * nothing leaks.
  */
-export async function checkAtQuiescence(world: ObjectSimulation): Promise<void> {
+export async function checkAtQuiescence(world: DurableObjectSimulation): Promise<void> {
   const keys = [...new Set(world.plan.operations.flatMap(objectKeysOf))];
   if (world.singletonChecker !== undefined)
     await awaitWithTimeout(world, world.singletonChecker.checkAtQuiescence(), CHECK_TIMEOUT_MS);
-  await awaitWithTimeout(world, checkStrictNamesAcquirable(world), CHECK_TIMEOUT_MS);
+  await awaitWithTimeout(world, checkLeasedNamesAcquirable(world), CHECK_TIMEOUT_MS);
   const finalEntries = new Map<string, readonly string[]>();
   await awaitWithTimeout(world, checkObjectStates(world, keys, finalEntries), 2 * CALL_TIMEOUT_MS);
   checkShardOwners(world);
-  for (const node of presentNodesOf(world)) {
+  for (const node of runningNodesOf(world)) {
     const { failedSaves, sentOn } = node.stats().objects;
     if (failedSaves > 0) world.coverage.add("a save fails");
     if (sentOn > 0) world.coverage.add("a call is forwarded");
@@ -50,19 +50,19 @@ export async function checkAtQuiescence(world: ObjectSimulation): Promise<void> 
     // A running alarm search has one timer per store request, so wait for it to finish.
     for (let waitedMs = 0; waitedMs < ALARM_SEARCH_TIMEOUT_MS && hasExcessTimers(world); waitedMs += 100)
       await world.nodes.runFor(100);
-    for (const node of presentNodesOf(world)) checkNoLeaks(world, node);
+    for (const node of runningNodesOf(world)) checkNoLeaks(world, node);
     await awaitWithTimeout(world, checkReloadedStates(world, finalEntries), CALL_TIMEOUT_MS);
   }
   await awaitWithTimeout(world, stopAllNodes(world), CHECK_TIMEOUT_MS);
 }
 
-function presentNodesOf({ nodes }: ObjectSimulation): readonly ClusterNode[] {
+function runningNodesOf({ nodes }: DurableObjectSimulation): readonly ClusterNode[] {
   return nodes.present.flatMap(({ node }) => node ?? []);
 }
 
 /** Advances virtual time until the promise settles, and fails the run if that takes longer than `withinMs`. */
 async function awaitWithTimeout(
-  world: ObjectSimulation,
+  world: DurableObjectSimulation,
   promise: Promise<void>,
   withinMs: number,
 ): Promise<void> {
@@ -73,7 +73,7 @@ async function awaitWithTimeout(
 }
 
 async function checkObjectStates(
-  world: ObjectSimulation,
+  world: DurableObjectSimulation,
   keys: readonly string[],
   finalEntries: Map<string, readonly string[]>,
 ): Promise<void> {
@@ -82,13 +82,13 @@ async function checkObjectStates(
   // then.
   const named = plan.faults.some((fault) => fault.kind === "store" && isStoreNetworkFault(fault.what));
   for (const key of keys)
-    for (const node of presentNodesOf(world)) {
+    for (const node of runningNodesOf(world)) {
       const text = `${key}:last of ${node.name}`;
       const entry = history.recordCall({ key, text, caller: node.id, named, isAlarm: false });
       try {
-        await createListObjectProxy(node, key, named ? text : undefined).add(text, 0, "return");
+        await createListActorProxy(node, key, named ? text : undefined).add(text, 0, "return");
         history.recordOutcome(entry, "done");
-        const entries = await createListObjectProxy(node, key).entries();
+        const entries = await createListActorProxy(node, key).entries();
         finalEntries.set(key, entries);
         history.checkFinalState(key, entries);
       } catch (error) {
@@ -97,10 +97,10 @@ async function checkObjectStates(
     }
 }
 
-function checkShardOwners(world: ObjectSimulation): void {
-  for (const node of presentNodesOf(world)) {
+function checkShardOwners(world: DurableObjectSimulation): void {
+  for (const node of runningNodesOf(world)) {
     const hosts = node.groups
-      .members(groupOf(LIST_TYPE_NAME))
+      .members(groupOf(LIST_ACTOR_TYPE_NAME))
       .map((host) => ({ host, meta: hostMetaOf(host) }));
     for (let shard = 0; shard < SHARDS; shard += 1) {
       const owners = hosts.filter(({ meta }) => meta !== undefined && hasBit(meta.shards, shard));
@@ -113,11 +113,11 @@ function checkShardOwners(world: ObjectSimulation): void {
   }
 }
 
-function hasExcessTimers({ nodes }: ObjectSimulation): boolean {
+function hasExcessTimers({ nodes }: DurableObjectSimulation): boolean {
   return nodes.clock.pending > MAX_IDLE_TIMERS * nodes.present.length;
 }
 
-function checkNoLeaks(world: ObjectSimulation, node: ClusterNode): void {
+function checkNoLeaks(world: DurableObjectSimulation, node: ClusterNode): void {
   const { mailboxes, monitors, objects, pendingCalls, processes } = node.stats();
   const leaked = Object.entries({
     objects: objects.active,
@@ -134,19 +134,19 @@ function checkNoLeaks(world: ObjectSimulation, node: ClusterNode): void {
 
 /** Checks that deactivated objects still have their entries when they are loaded again. */
 async function checkReloadedStates(
-  world: ObjectSimulation,
+  world: DurableObjectSimulation,
   finalEntries: ReadonlyMap<string, readonly string[]>,
 ): Promise<void> {
-  const [node] = presentNodesOf(world);
+  const [node] = runningNodesOf(world);
   if (node === undefined) return;
   for (const [key, before] of finalEntries) {
-    const entries = await createListObjectProxy(node, key).entries();
+    const entries = await createListActorProxy(node, key).entries();
     if (entries.join(" ") !== before.join(" "))
       world.fail(ACKNOWLEDGED_WRITES_PERSIST, `${key} was ${before.join(" ")}, and is ${entries.join(" ")}`);
   }
 }
 
-async function stopAllNodes(world: ObjectSimulation): Promise<void> {
+async function stopAllNodes(world: DurableObjectSimulation): Promise<void> {
   const { nodes } = world;
   for (const member of nodes.present) if (member.node !== undefined) await nodes.stop(member, true);
   // No subscription that a node made for its objects may outlive the node.

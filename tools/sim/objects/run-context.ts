@@ -1,15 +1,15 @@
 import type { SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
-import type { ObjectPlan } from "./plan.ts";
+import type { ObjectTestPlan } from "./plan.ts";
 
 /** The state that the checkers of one object simulation share. */
 export interface ObjectRunContext {
   readonly nodes: SimulatedCluster;
-  readonly plan: ObjectPlan;
+  readonly plan: ObjectTestPlan;
   readonly coverage: Set<string>;
   /** Whether the plan's only faults are graceful shutdowns and slightly slow links. */
   readonly hasOnlyGracefulFaults: boolean;
   /** Whether clock drift stays within the bound that leases assume. */
-  readonly isDriftWithinBound: boolean;
+  readonly isClockDriftWithinBound: boolean;
   fail(invariant: string, seen: string): void;
   recordEvent(source: string, what: string): void;
 }

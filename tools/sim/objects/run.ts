@@ -4,23 +4,23 @@ import { NO_EXCEPTION_INVARIANT, type RunResult } from "../run.ts";
 import { InvariantViolation } from "../violation.ts";
 import { ObjectFaultInjector } from "./faults.ts";
 import { ObjectOperationRunner } from "./operations.ts";
-import type { ObjectPlan } from "./plan.ts";
-import { checkAtQuiescence, SETTLE_PERIOD_MS } from "./quiescence-checks.ts";
+import type { ObjectTestPlan } from "./plan.ts";
+import { checkAtQuiescence, STABILIZATION_PERIOD_MS } from "./quiescence-checks.ts";
 import { stackTraceOf } from "./run-context.ts";
-import { ObjectSimulation } from "./world.ts";
+import { DurableObjectSimulation } from "./world.ts";
 
 /**
  * Runs one object plan on real nodes. Only one run at a time per OS process, because it replaces the global timers and
  * clock.
  */
-export function runObjectPlan(plan: ObjectPlan, tracer?: Tracer): Promise<RunResult> {
-  return runObjectSimulation(new ObjectSimulation(plan, tracer), executePlan);
+export function runObjectPlan(plan: ObjectTestPlan, tracer?: Tracer): Promise<RunResult> {
+  return runObjectSimulation(new DurableObjectSimulation(plan, tracer), executeTestPlan);
 }
 
 /** Runs `execute` with real time and randomness blocked, and reports the first invariant violation. */
-export async function runObjectSimulation<W extends ObjectSimulation>(
+export async function runObjectSimulation<W extends DurableObjectSimulation>(
   world: W,
-  executePlan: (world: W, faults: ObjectFaultInjector) => Promise<void>,
+  executeTestPlan: (world: W, faults: ObjectFaultInjector) => Promise<void>,
 ): Promise<RunResult> {
   const faults = new ObjectFaultInjector(world);
   const guard = new DeterminismGuard((problem, cause) =>
@@ -28,7 +28,7 @@ export async function runObjectSimulation<W extends ObjectSimulation>(
   );
   guard.install();
   try {
-    await executePlan(world, faults);
+    await executeTestPlan(world, faults);
   } catch (error) {
     if (!(error instanceof InvariantViolation)) world.fail(NO_EXCEPTION_INVARIANT, stackTraceOf(error));
   } finally {
@@ -43,12 +43,12 @@ export async function runObjectSimulation<W extends ObjectSimulation>(
     hash: trace.value,
     coveragePoints: [...coverage].sort(),
     injectedFaults,
-    effectiveFaults: new Set(injectedFaults.keys()),
+    faultsThatHadEffect: new Set(injectedFaults.keys()),
     violation: violation && { invariant: violation.invariant, seen: violation.seen, atMs: violation.atMs },
   };
 }
 
-async function executePlan(world: ObjectSimulation, faults: ObjectFaultInjector): Promise<void> {
+async function executeTestPlan(world: DurableObjectSimulation, faults: ObjectFaultInjector): Promise<void> {
   const { nodes, plan } = world;
   const operations = new ObjectOperationRunner(world);
   for (let nodeIndex = 0; nodeIndex < plan.nodes; nodeIndex += 1) void world.start(nodeIndex);
@@ -57,6 +57,6 @@ async function executePlan(world: ObjectSimulation, faults: ObjectFaultInjector)
   for (const fault of plan.faults) nodes.clock.after(fault.atMs, () => void faults.inject(fault));
   await nodes.runFor(plan.restAtMs);
   faults.endAll();
-  await nodes.runFor(SETTLE_PERIOD_MS);
+  await nodes.runFor(STABILIZATION_PERIOD_MS);
   await checkAtQuiescence(world);
 }

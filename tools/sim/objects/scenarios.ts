@@ -18,22 +18,22 @@ interface ScenarioOptions {
 }
 
 /** Time until an isolated node has released its strict objects, so that a call it then makes times out. */
-const ISOLATED_CALL_DELAY_MS = [12_000, 16_000] as const;
+const CALL_DELAY_AFTER_ISOLATION_MS = [12_000, 16_000] as const;
 const OUTAGE_DURATION_MS = 38_000;
 
 /** Roughly the duration of a lease. The pauses below last longer than that. */
 const LEASE_DURATION_MS = 9_000;
 const LONG_PAUSE_DURATION_RANGE_MS = [13_000, 18_000] as const;
 
-type AddOperation = Extract<ObjectOperation, { kind: "add" }>;
+type AddListEntryOperation = Extract<ObjectOperation, { kind: "add" }>;
 
-export function createAddOperation(
+export function createAddListEntryOperation(
   key: string,
   node: number,
   atMs: number,
   workMs = 0,
-  last: AddOperation["last"] = "return",
-): AddOperation {
+  last: AddListEntryOperation["last"] = "return",
+): AddListEntryOperation {
   return { kind: "add", atMs, node, key, named: false, workMs, last };
 }
 
@@ -59,7 +59,7 @@ function generateCallBurstDuringDrain(
   // With "end", the object stops after each call and is reactivated by the next.
   const last = picker.pick(["return", "end"] as const);
   const operations = Array.from({ length: picker.between(4, 30) }, (_, index) =>
-    createAddOperation(key, node, atMs + index * everyMs, picker.pick([0, 0, 0, 20]), last),
+    createAddListEntryOperation(key, node, atMs + index * everyMs, picker.pick([0, 0, 0, 20]), last),
   );
   const leaves = {
     kind: "drain",
@@ -78,10 +78,11 @@ function generateIdleObjectAlarm(
   const node = picker.between(0, nodes - 1);
   const afterMs = picker.between(500, 28_000);
   const operations: ObjectOperation[] = [
-    createAddOperation(key, node, atMs),
+    createAddListEntryOperation(key, node, atMs),
     { kind: "alarm", atMs: atMs + 50, node, key, afterMs },
   ];
-  if (picker.withProbability(0.4)) operations.push(createAddOperation(key, node, atMs + 100, 0, "end"));
+  if (picker.withProbability(0.4))
+    operations.push(createAddListEntryOperation(key, node, atMs + 100, 0, "end"));
   return { operations, faults: [], endsAtMs: 0 };
 }
 
@@ -99,7 +100,7 @@ function generateAlarmBeforeHandover(
     afterMs: picker.between(15_000, 24_000),
   };
   const operations: ObjectOperation[] = [
-    createAddOperation(key, other, atMs + awayMs / 2),
+    createAddListEntryOperation(key, other, atMs + awayMs / 2),
     { kind: "alarm", node: other, key, ...alarm },
   ];
   return { operations, faults: [{ kind: "drain", atMs, forMs: awayMs, node }], endsAtMs: 0 };
@@ -114,7 +115,7 @@ function generatePostponedAlarm(
   const node = picker.between(0, nodes - 1);
   const operations: ObjectOperation[] = [
     { kind: "alarm", atMs, node, key, afterMs: 200 },
-    createAddOperation(key, node, atMs + 100, 300),
+    createAddListEntryOperation(key, node, atMs + 100, 300),
     {
       kind: "postpone",
       atMs: atMs + picker.between(110, 190),
@@ -135,12 +136,12 @@ function generatePauseBeyondLease(
   const forMs = picker.between(...LONG_PAUSE_DURATION_RANGE_MS);
   const node = picker.between(0, nodes - 1);
   const before = Array.from({ length: picker.between(2, 5) }, () =>
-    createAddOperation(key, node, atMs - picker.between(10, 100), picker.between(100, 500)),
+    createAddListEntryOperation(key, node, atMs - picker.between(10, 100), picker.between(100, 500)),
   );
   const meanwhile = Array.from({ length: picker.between(1, 3) }, () =>
-    createAddOperation(key, (node + 1) % nodes, atMs + picker.between(LEASE_DURATION_MS, forMs)),
+    createAddListEntryOperation(key, (node + 1) % nodes, atMs + picker.between(LEASE_DURATION_MS, forMs)),
   );
-  const operations = [createAddOperation(key, node, atMs - 1_000), ...before, ...meanwhile];
+  const operations = [createAddListEntryOperation(key, node, atMs - 1_000), ...before, ...meanwhile];
   return { operations, faults: [{ kind: "pause", atMs, forMs, node }], endsAtMs: atMs + forMs };
 }
 
@@ -149,7 +150,7 @@ export function generateRareScenario(
   picker: RandomPicker,
   options: Omit<ScenarioOptions, "isStrict">,
 ): ObjectScenario {
-  return picker.pick([generateLongIsolation, generateRollingRestart])(picker, options);
+  return picker.pick([generateLongNodeIsolation, generateRollingRestart])(picker, options);
 }
 
 /** Restarts every node within seconds, while the store receives duplicates of the previous owners' requests. */
@@ -165,7 +166,7 @@ function generateRollingRestart(
     (_, node) => ({ kind: "drain", atMs: atMs + (node + 1) * everyMs, forMs: 100, node }) as const,
   );
   const operations = Array.from({ length: 4 * (nodes + 2) }, (_, index) =>
-    createAddOperation(key, index % nodes, atMs + Math.round((index * everyMs) / 4)),
+    createAddListEntryOperation(key, index % nodes, atMs + Math.round((index * everyMs) / 4)),
   );
   return {
     operations,
@@ -175,13 +176,15 @@ function generateRollingRestart(
 }
 
 /** Isolates a node for so long that its call to a strict object finds no owner and times out. */
-function generateLongIsolation(
+function generateLongNodeIsolation(
   picker: RandomPicker,
   { key, nodes, restAtMs }: Omit<ScenarioOptions, "isStrict">,
 ): ObjectScenario {
   const atMs = picker.between(1_000, restAtMs);
   const node = picker.between(0, nodes - 1);
-  const operations = [createAddOperation(key, node, atMs + picker.between(...ISOLATED_CALL_DELAY_MS))];
+  const operations = [
+    createAddListEntryOperation(key, node, atMs + picker.between(...CALL_DELAY_AFTER_ISOLATION_MS)),
+  ];
   const alone = { atMs, forMs: OUTAGE_DURATION_MS, node };
   const fault = picker.withProbability(0.5)
     ? ({ kind: "disconnect", ...alone } as const)

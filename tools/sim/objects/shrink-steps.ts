@@ -2,22 +2,22 @@ import {
   lastActionEndMs,
   type ShrinkStep,
   type ShrinkSteps,
-  withEarlierQuiescence,
+  withEarlierEndTime,
   withShorterDurations,
 } from "../shrink.ts";
-import { nodeIndexesUsedBy, type ObjectFault, type ObjectOperation, type ObjectPlan } from "./plan.ts";
+import { nodeIndexesUsedBy, type ObjectFault, type ObjectOperation, type ObjectTestPlan } from "./plan.ts";
 
-const PLAN_SHRINK_STEPS: readonly ShrinkStep<ObjectPlan>[] = [
+const PLAN_SHRINK_STEPS: readonly ShrinkStep<ObjectTestPlan>[] = [
   (plan) => (plan.nodes > 1 ? withNodeCount(plan, plan.nodes - 1) : undefined),
   (plan) => (plan.delayMs[1] > 1 ? { ...plan, delayMs: [1, 1] } : undefined),
   (plan) => (plan.idleMs < 60_000 ? { ...plan, idleMs: 60_000 } : undefined),
   (plan) => (plan.variant === "strict" ? { ...plan, variant: "available" } : undefined),
   (plan) => (plan.singleton === undefined ? undefined : { ...plan, singleton: undefined }),
-  (plan) => withEarlierQuiescence(plan, lastActionEndMs(plan)),
+  (plan) => withEarlierEndTime(plan, lastActionEndMs(plan)),
 ];
 
 /** Nodes are removed from the end, so that the indexes of the others do not change. */
-function withNodeCount(plan: ObjectPlan, nodes: number): ObjectPlan {
+function withNodeCount(plan: ObjectTestPlan, nodes: number): ObjectTestPlan {
   return {
     ...plan,
     nodes,
@@ -49,9 +49,9 @@ function shrinkFault(fault: ObjectFault): ObjectFault[] {
 }
 
 /** The steps that the shrinker tries in order to minimize a failing object plan. */
-export const OBJECT_SHRINK_STEPS: ShrinkSteps<ObjectPlan> = {
+export const OBJECT_SHRINK_STEPS: ShrinkSteps<ObjectTestPlan> = {
   changes: PLAN_SHRINK_STEPS,
-  withLowerNodeIndexes: () => [],
+  variantsWithLowerNodeIndexes: () => [],
   faults: shrinkFault,
   operations: shrinkOperation,
 };

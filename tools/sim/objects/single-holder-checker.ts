@@ -1,5 +1,5 @@
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { AT_MOST_ONE_HOLDER, TOKENS_INCREASE } from "./invariants.ts";
+import { AT_MOST_ONE_LEASE_HOLDER, FENCING_TOKENS_INCREASE } from "./invariants.ts";
 import type { ObjectRunContext } from "./run-context.ts";
 
 /** A short interval, so that this timer is the first to fire after a process pause. */
@@ -13,25 +13,25 @@ interface NameOwnership {
 }
 
 /** Checks that a name has one holder at a time, from the viewpoint of a resource that the name protects. */
-export class SingleHolderChecker {
-  readonly #runContext: ObjectRunContext;
-  readonly #lastOwnerships = new Map<
+export class MutualExclusionChecker {
+  readonly #simulationContext: ObjectRunContext;
+  readonly #lastOwnerByName = new Map<
     string,
     { readonly member: NodeInstance; readonly hold: NameOwnership }
   >();
 
   constructor(world: ObjectRunContext) {
-    this.#runContext = world;
+    this.#simulationContext = world;
   }
 
   trackOwnership(member: NodeInstance, name: string, hold: NameOwnership): void {
-    const last = this.#lastOwnerships.get(name);
-    this.#lastOwnerships.set(name, { member, hold });
+    const last = this.#lastOwnerByName.get(name);
+    this.#lastOwnerByName.set(name, { member, hold });
     if (last !== undefined) {
       const [before, token] = [last.hold.token, hold.token];
       if (before !== undefined && (token === undefined || token <= before))
-        this.#runContext.fail(
-          TOKENS_INCREASE,
+        this.#simulationContext.fail(
+          FENCING_TOKENS_INCREASE,
           `${name} has token ${token} on ${member.name}, after ${before}`,
         );
       // Querying a paused node would wake it, so its next simulated write does the check instead.
@@ -39,17 +39,17 @@ export class SingleHolderChecker {
     }
     const write = (): void => {
       this.#checkSingleHolder(member, name, hold);
-      const { nodes, plan } = this.#runContext;
+      const { nodes, plan } = this.#simulationContext;
       if (!hold.signal.aborted && nodes.nowMs < plan.restAtMs) member.clock.after(WRITE_INTERVAL_MS, write);
     };
     write();
   }
 
   #checkSingleHolder(member: NodeInstance, name: string, hold: NameOwnership): void {
-    const last = this.#lastOwnerships.get(name);
+    const last = this.#lastOwnerByName.get(name);
     if (last?.hold !== hold && member.state !== "gone" && hold.isHeld())
-      this.#runContext.fail(
-        AT_MOST_ONE_HOLDER,
+      this.#simulationContext.fail(
+        AT_MOST_ONE_LEASE_HOLDER,
         `${member.name} still holds ${name}, after ${last?.member.name} got it`,
       );
   }

@@ -4,15 +4,15 @@ import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { CallbackHangInjector } from "./callback-hangs.ts";
 import {
-  AT_MOST_ONE_HOLDER,
+  AT_MOST_ONE_LEASE_HOLDER,
   EXACTLY_ONE_SINGLETON_RUNS,
   HANGING_SINGLETON_FAILS_OVER,
   NO_UNEXPECTED_ERRORS,
   SINGLETON_STATE_IS_HANDED_OVER,
 } from "./invariants.ts";
-import { hasOnlyGracefulFaults, type ObjectPlan } from "./plan.ts";
+import { hasOnlyGracefulFaults, type ObjectTestPlan } from "./plan.ts";
 import { type ObjectRunContext, stackTraceOf } from "./run-context.ts";
-import type { SingleHolderChecker } from "./single-holder-checker.ts";
+import type { MutualExclusionChecker } from "./single-holder-checker.ts";
 
 const SINGLETON_NAME = "journal";
 /** Time until all nodes know about a new candidate for the singleton. */
@@ -22,7 +22,7 @@ export const SINGLETON_FAILOVER_DEADLINE_MS = 35_000;
 
 type SingletonContext = ObjectRunContext & {
   readonly hangInjector: CallbackHangInjector;
-  readonly holderChecker: SingleHolderChecker;
+  readonly mutualExclusionChecker: MutualExclusionChecker;
 };
 
 interface SingletonCandidate {
@@ -36,29 +36,31 @@ interface SingletonCandidate {
  * Runs and checks one singleton, for which all nodes are candidates. Its state is a list: each instance appends its
  * node's name, and each call appends an entry.
  */
-export class SingletonChecker {
-  readonly #runContext: SingletonContext;
-  readonly #singletonSettings: NonNullable<ObjectPlan["singleton"]>;
+export class ClusterSingletonChecker {
+  readonly #simulationContext: SingletonContext;
+  readonly #singletonSettings: NonNullable<ObjectTestPlan["singleton"]>;
   readonly #candidatesByNode = new Map<NodeInstance, SingletonCandidate>();
   readonly #singletonInstances: { readonly member: NodeInstance; readonly signal: AbortSignal }[] = [];
   /** The state that the last `stop` returned, and the candidates that could receive it. */
-  #lastHandover: { readonly entries: string; readonly successors: readonly SingletonCandidate[] } | undefined;
+  #lastStateHandover:
+    | { readonly entries: string; readonly successors: readonly SingletonCandidate[] }
+    | undefined;
   /** Entries acknowledged by the current instance, or by the earlier instances whose state it inherited. */
-  #acknowledgedEntries: string[] = [];
+  #acknowledgedWrites: string[] = [];
   /** Describes the singleton's `start` or `stop` callback that is currently running. */
   #runningCallback: string | undefined;
   /** Whether hanging callbacks are the plan's only faults. */
-  readonly #hasOnlyHangFaults: boolean;
+  readonly #areHangsTheOnlyFaults: boolean;
 
-  constructor(world: SingletonContext, settings: NonNullable<ObjectPlan["singleton"]>) {
-    this.#runContext = world;
+  constructor(world: SingletonContext, settings: NonNullable<ObjectTestPlan["singleton"]>) {
+    this.#simulationContext = world;
     this.#singletonSettings = settings;
     const { faults, operations } = world.plan;
-    this.#hasOnlyHangFaults =
+    this.#areHangsTheOnlyFaults =
       faults.every(({ kind }) => kind === "hang") && hasOnlyGracefulFaults({ faults: [], operations });
   }
 
-  get lastStartedOn(): NodeInstance | undefined {
+  get nodeOfLatestInstance(): NodeInstance | undefined {
     return this.#singletonInstances.at(-1)?.member;
   }
 
@@ -75,7 +77,7 @@ export class SingletonChecker {
     this.#candidatesByNode.set(member, {
       member,
       singleton,
-      sinceMs: this.#runContext.nodes.nowMs,
+      sinceMs: this.#simulationContext.nodes.nowMs,
       isLeaving: false,
     });
   }
@@ -95,10 +97,11 @@ export class SingletonChecker {
         this.#singletonSettings.strict ? { strictName: SINGLETON_NAME } : { name: SINGLETON_NAME },
         entry,
       );
-      this.#runContext.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
+      this.#simulationContext.recordEvent(name, `is told that ${SINGLETON_NAME} has ${entry}`);
       return true;
     } catch (error) {
-      if (!(error instanceof RollcallError)) this.#runContext.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
+      if (!(error instanceof RollcallError))
+        this.#simulationContext.fail(NO_UNEXPECTED_ERRORS, stackTraceOf(error));
       return false;
     }
   }
@@ -111,28 +114,28 @@ export class SingletonChecker {
     );
     const claimingToRun = candidates.filter(({ singleton }) => singleton.runsHere);
     if (running.length !== 1 || claimingToRun.length !== 1)
-      this.#runContext.fail(
+      this.#simulationContext.fail(
         EXACTLY_ONE_SINGLETON_RUNS,
         `${running.length} are running, ${claimingToRun.length} report running`,
       );
     for (const { member } of candidates)
       if (!(await this.call(member, "last")))
-        this.#runContext.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
+        this.#simulationContext.fail(EXACTLY_ONE_SINGLETON_RUNS, `${member.name} cannot call it`);
     for (const candidate of candidates) candidate.isLeaving = true;
     await Promise.all(candidates.map(({ singleton }) => singleton.leave()));
   }
 
   async #startInstance(member: NodeInstance, role: Role<string[]>): Promise<Running<string[]>> {
     if (member.state === "gone") return {};
-    const world = this.#runContext;
+    const world = this.#simulationContext;
     const { strict, workMs } = this.#singletonSettings;
     world.recordEvent(member.name, `starts ${SINGLETON_NAME} with ${role.handed}`);
     world.coverage.add(`a singleton starts: ${strict ? "strict" : "available"}`);
-    if (strict ? world.isDriftWithinBound : world.hasOnlyGracefulFaults)
-      world.holderChecker.trackOwnership(member, SINGLETON_NAME, role);
-    if (strict && this.#hasOnlyHangFaults && this.#runningCallback !== undefined)
+    if (strict ? world.isClockDriftWithinBound : world.hasOnlyGracefulFaults)
+      world.mutualExclusionChecker.trackOwnership(member, SINGLETON_NAME, role);
+    if (strict && this.#areHangsTheOnlyFaults && this.#runningCallback !== undefined)
       world.fail(
-        AT_MOST_ONE_HOLDER,
+        AT_MOST_ONE_LEASE_HOLDER,
         `${member.name} starts ${SINGLETON_NAME} during ${this.#runningCallback}`,
       );
     this.#checkHandedOverState(member, role.handed);
@@ -145,45 +148,49 @@ export class SingletonChecker {
       handle: async (entry) => {
         await pause(member.clock, workMs);
         entries.push(String(entry));
-        this.#acknowledgedEntries.push(String(entry));
+        this.#acknowledgedWrites.push(String(entry));
       },
       stop: async () => {
         const state = [...entries];
         await this.#runCallback(member, "stop");
-        const lost = this.#acknowledgedEntries.find((entry) => !state.includes(entry));
+        const lost = this.#acknowledgedWrites.find((entry) => !state.includes(entry));
         if (world.hasOnlyGracefulFaults && lost !== undefined)
           world.fail(SINGLETON_STATE_IS_HANDED_OVER, `${lost} came after stop() began`);
-        this.#lastHandover = { entries: state.join(), successors: this.#successorsOf(member) };
+        this.#lastStateHandover = { entries: state.join(), successors: this.#failoverCandidatesFor(member) };
         return state;
       },
     };
   }
 
   #checkHandedOverState(member: NodeInstance, handed: readonly string[] | undefined): void {
-    const lastHandover = this.#lastHandover;
-    this.#lastHandover = undefined;
-    if (handed === undefined) this.#acknowledgedEntries = [];
-    else this.#runContext.coverage.add("a singleton's state is handed over");
+    const lastHandover = this.#lastStateHandover;
+    this.#lastStateHandover = undefined;
+    if (handed === undefined) this.#acknowledgedWrites = [];
+    else this.#simulationContext.coverage.add("a singleton's state is handed over");
     const expectsState = handed !== undefined || lastHandover?.successors.some(isActiveCandidate) === true;
-    if (this.#runContext.hasOnlyGracefulFaults && expectsState && handed?.join() !== lastHandover?.entries)
-      this.#runContext.fail(
+    if (
+      this.#simulationContext.hasOnlyGracefulFaults &&
+      expectsState &&
+      handed?.join() !== lastHandover?.entries
+    )
+      this.#simulationContext.fail(
         SINGLETON_STATE_IS_HANDED_OVER,
         `${member.name} got ${handed}, and not ${lastHandover?.entries}`,
       );
   }
 
   async #runCallback(member: NodeInstance, callback: "start" | "stop"): Promise<void> {
-    const { hangInjector, nodes } = this.#runContext;
+    const { hangInjector, nodes } = this.#simulationContext;
     const hanging = hangInjector.maybeHang(member, callback, SINGLETON_NAME);
     let isOver = false;
     this.#runningCallback = `${callback} on ${member.name}`;
-    if (hanging !== undefined && this.#hasOnlyHangFaults && !this.#singletonSettings.strict) {
+    if (hanging !== undefined && this.#areHangsTheOnlyFaults && !this.#singletonSettings.strict) {
       const started = this.#singletonInstances.length;
       nodes.clock.after(SINGLETON_FAILOVER_DEADLINE_MS, () => {
         if (isOver || nodes.present.length === 1) return;
-        this.#runContext.coverage.add("a singleton fails over after a hang");
+        this.#simulationContext.coverage.add("a singleton fails over after a hang");
         if (this.#singletonInstances.length === started)
-          this.#runContext.fail(
+          this.#simulationContext.fail(
             HANGING_SINGLETON_FAILS_OVER,
             `${callback} has hung on ${member.name} for ${SINGLETON_FAILOVER_DEADLINE_MS} ms`,
           );
@@ -194,8 +201,8 @@ export class SingletonChecker {
     this.#runningCallback = undefined;
   }
 
-  #successorsOf(member: NodeInstance): readonly SingletonCandidate[] {
-    const knownMs = this.#runContext.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
+  #failoverCandidatesFor(member: NodeInstance): readonly SingletonCandidate[] {
+    const knownMs = this.#simulationContext.nodes.nowMs - MAX_CANDIDATE_DISCOVERY_TIME_MS;
     return [...this.#candidatesByNode.values()].filter(
       (each) => each.member !== member && each.sinceMs < knownMs,
     );

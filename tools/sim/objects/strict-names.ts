@@ -1,18 +1,18 @@
 import { pause } from "../../../src/kernel/clock.ts";
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { AT_MOST_ONE_HOLDER, NO_UNEXPECTED_ERRORS, STRICT_NAMES_ARE_ACQUIRABLE } from "./invariants.ts";
+import { AT_MOST_ONE_LEASE_HOLDER, LEASED_NAMES_ARE_ACQUIRABLE, NO_UNEXPECTED_ERRORS } from "./invariants.ts";
 import type { ObjectOperation } from "./plan.ts";
 import { stackTraceOf } from "./run-context.ts";
-import type { ObjectSimulation } from "./world.ts";
+import type { DurableObjectSimulation } from "./world.ts";
 
 type LockOperation = Pick<Extract<ObjectOperation, { kind: "lock" }>, "name" | "wait" | "holdMs" | "by">;
 
 const ACQUIRE_TIMEOUT_MS = 10_000;
 
 /** Spawns a process that acquires a strict name, holds it, and releases it. @returns whether it got the name */
-export async function holdStrictName(
-  world: ObjectSimulation,
+export async function acquireAndHoldLeasedName(
+  world: DurableObjectSimulation,
   member: NodeInstance,
   { by, holdMs, name, wait }: LockOperation,
 ): Promise<boolean> {
@@ -23,11 +23,17 @@ export async function holdStrictName(
     const lease = await node.strictNames.register(name, process, { wait, timeoutMs: ACQUIRE_TIMEOUT_MS });
     world.recordEvent(member.name, `holds ${name} with token ${lease.token}`);
     world.coverage.add("a strict name is held");
-    if (world.isDriftWithinBound && lease.isHeld()) world.holderChecker.trackOwnership(member, name, lease);
+    if (world.isClockDriftWithinBound && lease.isHeld())
+      world.mutualExclusionChecker.trackOwnership(member, name, lease);
     await pause(member.clock, holdMs, lease.signal);
     const found = await node.strictNames.lookup(name);
-    if (world.isDriftWithinBound && member.state !== "gone" && lease.isHeld() && found?.token !== lease.token)
-      world.fail(AT_MOST_ONE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
+    if (
+      world.isClockDriftWithinBound &&
+      member.state !== "gone" &&
+      lease.isHeld() &&
+      found?.token !== lease.token
+    )
+      world.fail(AT_MOST_ONE_LEASE_HOLDER, `${member.name} holds ${name}, and looks up ${found?.pid}`);
     if (by === "release") await lease.release();
     return true;
   } catch (error) {
@@ -40,10 +46,10 @@ export async function holdStrictName(
 }
 
 /** Checks that, after all faults have ended, each node in turn can acquire each strict name. */
-export async function checkStrictNamesAcquirable(world: ObjectSimulation): Promise<void> {
+export async function checkLeasedNamesAcquirable(world: DurableObjectSimulation): Promise<void> {
   const names = new Set(world.plan.operations.flatMap((each) => (each.kind === "lock" ? each.name : [])));
   for (const name of names)
     for (const member of world.nodes.present)
-      if (!(await holdStrictName(world, member, { name, wait: true, holdMs: 0, by: "exit" })))
-        world.fail(STRICT_NAMES_ARE_ACQUIRABLE, `${member.name} cannot get ${name}`);
+      if (!(await acquireAndHoldLeasedName(world, member, { name, wait: true, holdMs: 0, by: "exit" })))
+        world.fail(LEASED_NAMES_ARE_ACQUIRABLE, `${member.name} cannot get ${name}`);
 }

@@ -29,12 +29,12 @@ export class UnreliableObjectStore implements ObjectStore {
   dueShards?: NonNullable<ObjectStore["dueShards"]>;
   readonly #clock: Clock;
   readonly #randomSource: Random;
-  readonly #onSuperseded: (what: "claim" | "save") => void;
+  readonly #onOwnershipLost: (what: "claim" | "save") => void;
   readonly #activeFaults = new Set<StoreNetworkFault>();
 
   /** @param onSuperseded called when a request is rejected because the object has a newer owner */
   constructor(clock: Clock, random: Random, onSuperseded: (what: "claim" | "save") => void) {
-    this.#onSuperseded = onSuperseded;
+    this.#onOwnershipLost = onSuperseded;
     this.store = new SimulatedObjects(clock, random.fork("itself"));
     this.#clock = clock;
     this.#randomSource = random;
@@ -51,15 +51,15 @@ export class UnreliableObjectStore implements ObjectStore {
   }
 
   claim(...args: Parameters<ObjectStore["claim"]>): ReturnType<ObjectStore["claim"]> {
-    return this.#deliverRequest(() => this.#reportIfSuperseded("claim", this.store.claim(...args)));
+    return this.#deliverRequest(() => this.#reportIfOwnershipLost("claim", this.store.claim(...args)));
   }
 
   save(...args: Parameters<ObjectStore["save"]>): ReturnType<ObjectStore["save"]> {
     return this.#deliverRequest(async () => {
-      const answer = await this.#reportIfSuperseded("save", this.store.save(...args));
+      const answer = await this.#reportIfOwnershipLost("save", this.store.save(...args));
       if (this.#activeFaults.has("rob") && fraction(this.#randomSource) < 0.3) {
         void pause(this.#clock, MAX_TAKEOVER_DELAY_MS * fraction(this.#randomSource) ** 3).then(() =>
-          this.#claimAsOtherOwner(args[0]),
+          this.#simulateTakeoverByOtherOwner(args[0]),
         );
         if (fraction(this.#randomSource) < 0.5) throw new Error("The answer was lost.");
       }
@@ -72,18 +72,18 @@ export class UnreliableObjectStore implements ObjectStore {
   }
 
   /** Adds the optional `dueShards` method to this store. */
-  enableDueShards(): void {
+  enableDueAlarmQueryByShard(): void {
     this.dueShards = (type, beforeMs) => this.#deliverRequest(() => this.store.dueShards(type, beforeMs));
   }
 
   /** Claims the object as another owner, which then never uses it. */
-  #claimAsOtherOwner(id: ObjectId): void {
+  #simulateTakeoverByOtherOwner(id: ObjectId): void {
     this.store.claim(id, undefined).catch(() => undefined);
   }
 
-  async #reportIfSuperseded<T>(what: "claim" | "save", request: Promise<T>): Promise<T> {
+  async #reportIfOwnershipLost<T>(what: "claim" | "save", request: Promise<T>): Promise<T> {
     const answer = await request;
-    if (answer === "superseded") this.#onSuperseded(what);
+    if (answer === "superseded") this.#onOwnershipLost(what);
     return answer;
   }
 

@@ -1,6 +1,6 @@
 import type { Key } from "../../../src/features/objects/store.ts";
 
-interface WaitEdge {
+interface WaitForEdge {
   readonly caller: string;
   readonly callee: string;
   readonly sinceMs: number;
@@ -11,22 +11,22 @@ interface WaitEdge {
  * time.
  */
 export class WaitForGraph {
-  readonly #waitEdges = new Set<WaitEdge>();
+  readonly #waitEdges = new Set<WaitForEdge>();
 
   /** Records that one object waits for another. Call `end` on the result when the call settles. */
-  recordWait(caller: Key, callee: Key, sinceMs: number): { readonly wait: WaitEdge; end(): void } {
+  recordWait(caller: Key, callee: Key, sinceMs: number): { readonly wait: WaitForEdge; end(): void } {
     const wait = { caller: String(caller), callee: String(callee), sinceMs };
     this.#waitEdges.add(wait);
     return { wait, end: () => void this.#waitEdges.delete(wait) };
   }
 
   /** Returns the cycle that this call is part of, or undefined if the call has ended or is in no cycle. */
-  cycleOf(wait: WaitEdge): readonly WaitEdge[] | undefined {
-    const cycle: WaitEdge[] = [];
-    let next: WaitEdge | undefined = this.#waitEdges.has(wait) ? wait : undefined;
+  cycleOf(wait: WaitForEdge): readonly WaitForEdge[] | undefined {
+    const cycle: WaitForEdge[] = [];
+    let next: WaitForEdge | undefined = this.#waitEdges.has(wait) ? wait : undefined;
     while (next !== undefined && !cycle.includes(next)) {
       cycle.push(next);
-      const { callee }: WaitEdge = next;
+      const { callee }: WaitForEdge = next;
       next = [...this.#waitEdges].find(({ caller }) => caller === callee);
     }
     return next === wait ? cycle : undefined;

@@ -8,18 +8,18 @@ import { NO_EXCEPTION_INVARIANT } from "../run.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
 import { CallbackHangInjector } from "./callback-hangs.ts";
-import { ObjectHistory } from "./history.ts";
+import { ObjectCallHistory } from "./history.ts";
 import {
   ALARMS_FIRE_ON_TIME,
   CALL_CYCLES_ARE_REJECTED,
   GRACEFUL_RESTARTS_FAIL_NO_CALL,
   NO_DUPLICATE_EXECUTION,
 } from "./invariants.ts";
-import { defineListObject, LIST_TYPE_NAME, type ListObjectType } from "./list-object.ts";
-import { hasOnlyGracefulFaults, type ObjectPlan, objectKeysOf } from "./plan.ts";
+import { defineListActor, LIST_ACTOR_TYPE_NAME, type ListActorType } from "./list-object.ts";
+import { hasOnlyGracefulFaults, type ObjectTestPlan, objectKeysOf } from "./plan.ts";
 import type { ObjectRunContext } from "./run-context.ts";
-import { SingleHolderChecker } from "./single-holder-checker.ts";
-import { SingletonChecker } from "./singleton-checker.ts";
+import { MutualExclusionChecker } from "./single-holder-checker.ts";
+import { ClusterSingletonChecker } from "./singleton-checker.ts";
 import { UnreliableObjectStore } from "./unreliable-store.ts";
 import { WaitForGraph } from "./wait-for-graph.ts";
 
@@ -38,28 +38,28 @@ const MAX_ALARM_DELAY_MS = 3_000;
  * The simulated cluster of one object plan: its nodes, their shared store and lease servers, and the recorded
  * observations.
  */
-export class ObjectSimulation implements ObjectRunContext {
+export class DurableObjectSimulation implements ObjectRunContext {
   readonly nodes: SimulatedCluster;
-  readonly plan: ObjectPlan;
-  readonly history: ObjectHistory;
+  readonly plan: ObjectTestPlan;
+  readonly history: ObjectCallHistory;
   readonly store: UnreliableObjectStore;
   readonly leases: CuttableLeases;
   readonly trace = new TraceHash();
   readonly coverage = new Set<string>();
   readonly hangInjector: CallbackHangInjector = new CallbackHangInjector(this);
-  readonly holderChecker: SingleHolderChecker = new SingleHolderChecker(this);
-  readonly singletonChecker: SingletonChecker | undefined;
+  readonly mutualExclusionChecker: MutualExclusionChecker = new MutualExclusionChecker(this);
+  readonly singletonChecker: ClusterSingletonChecker | undefined;
   readonly hasOnlyGracefulFaults: boolean;
-  readonly isDriftWithinBound: boolean;
+  readonly isClockDriftWithinBound: boolean;
   violation: InvariantViolation | undefined;
   readonly #waitForGraph = new WaitForGraph();
   readonly #deploymentsByNode = new Map<number, number>();
-  readonly #hostedAtMs = new Map<NodeInstance, number>();
+  readonly #hostingStartTimesMs = new Map<NodeInstance, number>();
   readonly #hasExactClocks: boolean;
   #activeFaultCount = 0;
   #faultFreeFromMs = STARTUP_PERIOD_MS;
 
-  constructor(plan: ObjectPlan, tracer: Tracer | undefined) {
+  constructor(plan: ObjectTestPlan, tracer: Tracer | undefined) {
     this.plan = plan;
     const onLogLine =
       tracer &&
@@ -77,17 +77,18 @@ export class ObjectSimulation implements ObjectRunContext {
     });
     const clocks = plan.faults.filter((fault) => fault.kind === "clock");
     this.hasOnlyGracefulFaults = hasOnlyGracefulFaults(plan);
-    this.singletonChecker = plan.singleton && new SingletonChecker(this, plan.singleton);
-    this.isDriftWithinBound = clocks.every(({ rate }) => Math.abs(rate - 1) < MAX_CLOCK_DRIFT);
+    this.singletonChecker = plan.singleton && new ClusterSingletonChecker(this, plan.singleton);
+    this.isClockDriftWithinBound = clocks.every(({ rate }) => Math.abs(rate - 1) < MAX_CLOCK_DRIFT);
     this.#hasExactClocks = clocks.length === 0;
-    this.history = new ObjectHistory(plan.variant === "strict" && this.isDriftWithinBound, (...why) =>
-      this.fail(...why),
+    this.history = new ObjectCallHistory(
+      plan.variant === "strict" && this.isClockDriftWithinBound,
+      (...why) => this.fail(...why),
     );
     const { clock, random } = this.nodes;
     this.store = new UnreliableObjectStore(clock, random.fork("store"), (what) =>
       this.coverage.add(`a ${what} is superseded`),
     );
-    if (plan.listsShards === true) this.store.enableDueShards();
+    if (plan.listsShards === true) this.store.enableDueAlarmQueryByShard();
     const settings = { ...DEFAULT_LEASE_SETTINGS, serverStepMs: 0 };
     this.leases = new CuttableLeases(LEASE_SERVERS, settings, clock, random.fork("leases"));
   }
@@ -117,7 +118,7 @@ export class ObjectSimulation implements ObjectRunContext {
       const node = await member.started;
       if (member.state !== "running") return;
       this.host(member, node, this.#deploymentsByNode.get(nodeIndex) ?? 0);
-      this.#hostedAtMs.set(member, this.nodes.nowMs);
+      this.#hostingStartTimesMs.set(member, this.nodes.nowMs);
       this.singletonChecker?.join(member);
     } catch (error) {
       this.recordEvent(member.name, `could not start: ${String(error)}`);
@@ -130,7 +131,10 @@ export class ObjectSimulation implements ObjectRunContext {
   /** Sets up a node that has just joined. */
   protected host(member: NodeInstance, node: ClusterNode, deployment: number): void {
     const isStored = this.plan.variant !== "memory";
-    node.host(this.#defineListType(member), isStored ? { deployment, store: this.store } : { deployment });
+    node.host(
+      this.#defineListActorType(member),
+      isStored ? { deployment, store: this.store } : { deployment },
+    );
   }
 
   restartIfDown(nodeIndex: number): Promise<void> | undefined {
@@ -138,13 +142,13 @@ export class ObjectSimulation implements ObjectRunContext {
   }
 
   /** Gives the next node started at this index a higher deployment number than all others. */
-  deployToNode(nodeIndex: number): void {
+  deployNewVersionToNode(nodeIndex: number): void {
     this.#deploymentsByNode.set(nodeIndex, Math.max(0, ...this.#deploymentsByNode.values()) + 1);
   }
 
   /** Whether the node has hosted objects for longer than `forMs`. */
-  hasHosted(member: NodeInstance, forMs: number): boolean {
-    return this.nodes.nowMs - (this.#hostedAtMs.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
+  hasHostedObjectsFor(member: NodeInstance, forMs: number): boolean {
+    return this.nodes.nowMs - (this.#hostingStartTimesMs.get(member) ?? Number.POSITIVE_INFINITY) > forMs;
   }
 
   /** Records an event in the trace and in the run's determinism hash. */
@@ -161,7 +165,7 @@ export class ObjectSimulation implements ObjectRunContext {
   }
 
   /** An alarm queues behind the calls of its own object, and behind those of other objects if its object calls them. */
-  #allowedLateMs(text: string | undefined): number {
+  #allowedAlarmDelayMs(text: string | undefined): number {
     const own = this.plan.operations.filter((each) =>
       objectKeysOf(each).some((key) => text?.startsWith(`${key}:`)),
     );
@@ -186,7 +190,7 @@ export class ObjectSimulation implements ObjectRunContext {
     return Promise.resolve();
   }
 
-  async #callFromOnStop(member: NodeInstance, call: Promise<unknown>): Promise<void> {
+  async #trackCallFromStopHook(member: NodeInstance, call: Promise<unknown>): Promise<void> {
     try {
       await call;
       this.coverage.add("onStop calls another object");
@@ -196,9 +200,9 @@ export class ObjectSimulation implements ObjectRunContext {
     }
   }
 
-  #defineListType(member: NodeInstance): ListObjectType {
+  #defineListActorType(member: NodeInstance): ListActorType {
     const { faults, idleMs, onStopCalls, variant } = this.plan;
-    return defineListObject(LIST_TYPE_NAME, {
+    return defineListActor(LIST_ACTOR_TYPE_NAME, {
       strict: variant === "strict",
       // Without a store, a deactivated object would lose its state.
       idleMs: variant === "memory" ? Number.POSITIVE_INFINITY : idleMs,
@@ -234,11 +238,14 @@ export class ObjectSimulation implements ObjectRunContext {
         this.coverage.add("an alarm fires");
         this.recordEvent(member.name, `is woken for ${text}, ${lateMs} ms late`);
         const isLate =
-          !isRetry && lateMs > this.#allowedLateMs(text) && this.#isFaultFreeSince(this.nodes.nowMs - lateMs);
+          !isRetry &&
+          lateMs > this.#allowedAlarmDelayMs(text) &&
+          this.#isFaultFreeSince(this.nodes.nowMs - lateMs);
         if (this.#hasExactClocks && (lateMs < 0 || isLate))
           this.fail(ALARMS_FIRE_ON_TIME, `${text} fired ${lateMs} ms late`);
       },
-      onStop: onStopCalls === true ? (other) => this.#callFromOnStop(member, other.postpone(0)) : undefined,
+      onStop:
+        onStopCalls === true ? (other) => this.#trackCallFromStopHook(member, other.postpone(0)) : undefined,
       recordCoverage: (point) => this.coverage.add(point),
     });
   }

@@ -4,57 +4,57 @@ import { DEFAULT_SCOPE } from "../../../src/machine/scope-set.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Clash, Resolver, Verdict } from "../../../src/resolve/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { simulateResolver } from "../machine/simulated-resolver.ts";
+import { simulateConflictResolver } from "../machine/simulated-resolver.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
-import { nodeIndexOf, type RunRecord } from "./run-record.ts";
+import { nodeIndexOf, type SimulationRecord } from "./simulation-record.ts";
 
 /** A resolver that takes longer than this may time out, and its verdict is then ignored. */
-const VERDICT_DEADLINE_MS = 4_000;
+const CONFLICT_DECISION_DEADLINE_MS = 4_000;
 
 /** Falsy metadata values that a verdict may give the winner. Other verdicts use a string. */
 const FALSY_METADATA_VALUES = [0, "", false, null] as const;
 
-interface ResolverCall {
+interface ConflictResolverCall {
   readonly member: NodeInstance;
   readonly atMs: number;
   readonly winner: Pid | undefined;
 }
 
 /** Provides the name clash resolvers, which behave as the plan specifies, and checks how the nodes call them. */
-export class ResolverChecker {
-  readonly #runRecord: RunRecord;
+export class ConflictResolverChecker {
+  readonly #simulationRecord: SimulationRecord;
   readonly #randomSource: Random;
-  readonly #isRunning: (pid: Pid) => boolean;
-  readonly #contenderPids = new Set<Pid>();
-  readonly #lastResolverCalls = new Map<string, ResolverCall>();
+  readonly #isProcessRunning: (pid: Pid) => boolean;
+  readonly #conflictingPids = new Set<Pid>();
+  readonly #lastResolverCalls = new Map<string, ConflictResolverCall>();
   /**
    * The IDs of the resolvers that each registration may have, by name and pid. Undefined means the node's default
    * resolver.
    */
   readonly #allowedResolvers = new Map<string, Set<number | undefined>>();
   #resolverCount = 0;
-  #verdictCount = 0;
+  #decisionCount = 0;
   /** The winner and metadata of the last verdict on each name. */
-  readonly #lastVerdicts = new Map<
+  readonly #lastDecisions = new Map<
     string,
     { readonly atMs: number; readonly meta: unknown; readonly winner: Pid; readonly by: NodeInstance }
   >();
 
-  constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord, isRunning: (pid: Pid) => boolean) {
+    this.#simulationRecord = record;
     this.#randomSource = record.world.random.fork("user code");
-    this.#isRunning = isRunning;
+    this.#isProcessRunning = isRunning;
   }
 
   /** True if this process was a contender in a clash that was passed to a resolver. */
-  wasNameContender(pid: Pid): boolean {
-    return this.#contenderPids.has(pid);
+  wasInNameConflict(pid: Pid): boolean {
+    return this.#conflictingPids.has(pid);
   }
 
   /** True if the last verdict on this name chose this process and this metadata. */
-  matchesLastVerdict(name: string, pid: Pid, meta: unknown): boolean {
-    const verdict = this.#lastVerdicts.get(name);
+  matchesLastDecision(name: string, pid: Pid, meta: unknown): boolean {
+    const verdict = this.#lastDecisions.get(name);
     return verdict?.winner === pid && verdict.meta === meta;
   }
 
@@ -85,7 +85,7 @@ export class ResolverChecker {
     const allowedResolvers = new Set(this.#allowedResolvers.get(key)).add(resolverId);
     this.#allowedResolvers.set(key, allowedResolvers);
     return {
-      resolve: isPerName ? this.resolver(() => member, resolverId) : undefined,
+      resolve: isPerName ? this.createResolver(() => member, resolverId) : undefined,
       // From now on only this resolver is valid, unless another request for the name was made in the meantime.
       onGranted: () => {
         if (isPerName && this.#allowedResolvers.get(key) === allowedResolvers)
@@ -99,31 +99,31 @@ export class ResolverChecker {
    *
    * @returns undefined on even-numbered nodes, which use the node's default resolver
    */
-  scopeResolver(member: NodeInstance, scope: string): Resolver | undefined {
+  createNamespaceResolver(member: NodeInstance, scope: string): Resolver | undefined {
     if (nodeIndexOf(member.name) % 2 === 0) return undefined;
-    return this.resolver(() => member, undefined, scope);
+    return this.createResolver(() => member, undefined, scope);
   }
 
   /**
    * @param resolverId set only for a per-name resolver
    * @param forScope set only for a per-scope resolver
    */
-  resolver(
+  createResolver(
     member: () => NodeInstance,
     resolverId?: number,
     forScope?: string,
   ): (clash: Clash) => Promise<Verdict> {
     return async (clash) => {
-      const { resolver, resolverMs } = this.#runRecord.plan;
+      const { resolver, resolverMs } = this.#simulationRecord.plan;
       const hasScopeResolver = clash.scope !== DEFAULT_SCOPE && nodeIndexOf(member().name) % 2 === 1;
       if (forScope !== (hasScopeResolver ? clash.scope : undefined))
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "a scope has its own resolver",
           `${forScope} decides about ${clash.name} in ${clash.scope}`,
         );
-      if (hasScopeResolver) this.#runRecord.recordCoverage("a scope's own resolver decides");
+      if (hasScopeResolver) this.#simulationRecord.recordCoverage("a scope's own resolver decides");
       this.#checkExpectedResolver(member(), clash, resolverId);
-      const outcome = simulateResolver(resolver, clash, fraction(this.#randomSource));
+      const outcome = simulateConflictResolver(resolver, clash, fraction(this.#randomSource));
       this.#recordResolverCall(member(), clash, outcome?.kind === "keep" ? outcome.winner : undefined);
       const [least, most] = resolverMs;
       const ms = least + fraction(this.#randomSource) * (most - least);
@@ -131,14 +131,14 @@ export class ResolverChecker {
       if (outcome === undefined) return new Promise<Verdict>(() => {});
       if (outcome.kind === "keep") {
         const { losers, winner } = outcome;
-        this.#verdictCount += 1;
+        this.#decisionCount += 1;
         const meta =
-          FALSY_METADATA_VALUES[this.#verdictCount % (FALSY_METADATA_VALUES.length + 1)] ??
-          `kept ${this.#verdictCount}`;
+          FALSY_METADATA_VALUES[this.#decisionCount % (FALSY_METADATA_VALUES.length + 1)] ??
+          `kept ${this.#decisionCount}`;
         // Record only verdicts of the default scope, because the second scope may use the same names.
-        if (clash.scope === DEFAULT_SCOPE && ms < VERDICT_DEADLINE_MS)
-          this.#lastVerdicts.set(clash.name, {
-            atMs: this.#runRecord.world.nowMs,
+        if (clash.scope === DEFAULT_SCOPE && ms < CONFLICT_DECISION_DEADLINE_MS)
+          this.#lastDecisions.set(clash.name, {
+            atMs: this.#simulationRecord.world.nowMs,
             meta,
             winner,
             by: member(),
@@ -155,9 +155,9 @@ export class ResolverChecker {
    * Checks that each clash winner has the metadata from the verdict, unless a later write or a fault could have changed
    * it.
    */
-  atQuiescence(names: Names): void {
-    const { plan } = this.#runRecord;
-    for (const [name, { atMs, by, meta, winner }] of this.#lastVerdicts) {
+  checkAtEndOfRun(names: Names): void {
+    const { plan } = this.#simulationRecord;
+    for (const [name, { atMs, by, meta, winner }] of this.#lastDecisions) {
       const found = names.whereis(name);
       // A write that waited for a link between servers may take effect much later.
       const writingMs = plan.network === undefined ? 3_000 : MAX_FAULT_DETECTION_TIME_MS;
@@ -171,12 +171,12 @@ export class ResolverChecker {
         // The resolver's node stopped, possibly before it published the verdict.
         by.state !== "running" ||
         isWritten ||
-        this.#runRecord.wasAffectedByFault(atMs - 500, Number.POSITIVE_INFINITY)
+        this.#simulationRecord.wasAffectedByFault(atMs - 500, Number.POSITIVE_INFINITY)
       )
         continue;
-      this.#runRecord.recordCoverage("a verdict comes with metadata");
+      this.#simulationRecord.recordCoverage("a verdict comes with metadata");
       if (found.meta !== meta)
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "a clash winner has the verdict's metadata",
           `${name} of ${winner}: ${JSON.stringify(found.meta)}, not ${JSON.stringify(meta)}`,
         );
@@ -192,22 +192,22 @@ export class ResolverChecker {
     const [oldest] = contenders;
     if (oldest === undefined || scope !== DEFAULT_SCOPE) return;
     const allowedResolvers = this.#allowedResolvers.get(`${name} ${oldest.pid}`) ?? new Set([undefined]);
-    if (resolverId !== undefined) this.#runRecord.recordCoverage("a name has a resolver of its own");
+    if (resolverId !== undefined) this.#simulationRecord.recordCoverage("a name has a resolver of its own");
     if (!allowedResolvers.has(resolverId) || nodeOfPid(oldest.pid) !== node?.id)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "the resolver of the oldest holder decides",
         `${resolverId} on ${at}, about ${name} of ${oldest.pid}, which has ${[...allowedResolvers].join()}`,
       );
   }
 
   #recordResolverCall(member: NodeInstance, clash: Clash, winner: Pid | undefined): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const { nowMs } = record.world;
     const pids = clash.contenders.map(({ pid }) => pid);
     record.recordObservation(member.name, `judges ${clash.name}: ${pids.join()}`);
     record.recordCoverage(`a resolver runs: ${record.plan.resolver}`);
     record.recordCoverage(`a clash of ${Math.min(pids.length, 3)}`);
-    for (const pid of pids) this.#contenderPids.add(pid);
+    for (const pid of pids) this.#conflictingPids.add(pid);
     if (isPartitionFreePlan(record.plan))
       record.fail("no clash without partition or crash", `${clash.name}: ${pids.join()}`);
     if (pids.length < 2) record.fail("a clash has two contenders", `${clash.name}: ${pids.join()}`);
@@ -218,7 +218,7 @@ export class ResolverChecker {
     const isJustified =
       previous.member.state !== "running" ||
       previous.winner === undefined ||
-      !this.#isRunning(previous.winner) ||
+      !this.#isProcessRunning(previous.winner) ||
       record.wasAffectedByFault(previous.atMs, nowMs);
     // This coverage point is too rare to require in 1,000 runs.
     if (isJustified) record.recordCoverage("a clash is resolved again for a valid reason");

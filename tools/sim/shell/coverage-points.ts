@@ -1,4 +1,4 @@
-import { RESOLVER_BEHAVIOURS } from "../plan.ts";
+import { CONFLICT_RESOLVER_BEHAVIOURS } from "../plan.ts";
 
 /*
  * Coverage points: situations that a batch of shell-tier runs must reach, as seen by programs or in node counters. If no
@@ -143,8 +143,8 @@ const RARE_COVERAGE_POINTS = [
   "two subscriptions each get a message",
 ] as const;
 
-export const EXPECTED_SHELL_COVERAGE: readonly string[] = [
+export const EXPECTED_FULL_NODE_COVERAGE: readonly string[] = [
   ...COMMON_COVERAGE_POINTS,
   ...RARE_COVERAGE_POINTS,
-  ...RESOLVER_BEHAVIOURS.map((behaviour) => `a resolver runs: ${behaviour}`),
+  ...CONFLICT_RESOLVER_BEHAVIOURS.map((behaviour) => `a resolver runs: ${behaviour}`),
 ];

@@ -1,17 +1,17 @@
 import { DuplicateNodeError } from "../../../src/kernel/errors.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** A healthy node rejects a duplicate of its name within this time. */
 const DUPLICATE_REJECTION_DEADLINE_MS = 2_000;
 
 /** Starts a second node with a running node's name, and checks that it fails with an error that identifies the first. */
-export function checkDuplicateNodeName(record: RunRecord, { member, node }: NodeProgram): void {
+export function checkDuplicateNodeName(record: SimulationRecord, { member, node }: SimulatedProgram): void {
   const { world } = record;
   const atMs = world.nowMs;
-  record.duplicateStoppedAtMs.set(node.id, Number.POSITIVE_INFINITY);
-  const end = (): void => void record.duplicateStoppedAtMs.set(node.id, world.nowMs);
+  record.duplicateNodeStopTimesMs.set(node.id, Number.POSITIVE_INFINITY);
+  const end = (): void => void record.duplicateNodeStopTimesMs.set(node.id, world.nowMs);
   const mayBeUnreachable = (): boolean =>
     member.state !== "running" ||
     record.wasAffectedByFault(atMs - MAX_FAULT_DETECTION_TIME_MS, world.nowMs, [member.name]);

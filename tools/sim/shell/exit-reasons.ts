@@ -1,17 +1,17 @@
 import type { ExitReason } from "../../../src/kernel/exit-reason.ts";
 import { nodeOfPid, type Pid, serialOfPid } from "../../../src/kernel/ids.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** The exit reasons that a program can pass to `exit()`. */
 const EXPLICIT_EXIT_REASONS: ReadonlySet<string> = new Set(["normal", "killed", "error"]);
 
 /** Records why each process exited, and checks that every watcher and monitor reports that same reason. */
 export class ExitReasonChecker {
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   readonly #expectedReasons = new Map<Pid, string>();
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
   }
 
   /** Picks an exit reason for a process, cycling through all kinds. */
@@ -41,9 +41,10 @@ export class ExitReasonChecker {
     if (!EXPLICIT_EXIT_REASONS.has(reason.kind) && !mustBeExact) return;
     const reported = formatExitReason(reason);
     const expected = this.#expectedReasons.get(pid);
-    if (reported === expected) this.#runRecord.recordCoverage(`an exit reason is reported: ${reason.kind}`);
+    if (reported === expected)
+      this.#simulationRecord.recordCoverage(`an exit reason is reported: ${reason.kind}`);
     else if (expected !== undefined || EXPLICIT_EXIT_REASONS.has(reason.kind))
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "exit reasons are reported accurately",
         `${reported} of ${pid} on ${observer}, expected ${expected}, from ${nodeOfPid(pid)}`,
       );

@@ -1,28 +1,32 @@
 import type { Operation } from "../plan.ts";
 import type { ExitReasonChecker } from "./exit-reasons.ts";
 import { ListenerCountingSignal } from "./listener-counting-signal.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { RunRecord } from "./run-record.ts";
-import { WatchViews } from "./watch-views.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
+import { WatchedStateMirror } from "./watched-state-mirror.ts";
 
 /**
  * Adds extra watchers to a node, and checks that their events match the tables and that closing them does not affect
  * other watchers. Some read slowly, fall behind and resync.
  */
-export class ExtraWatcherChecker {
-  readonly #runRecord: RunRecord;
+export class MultipleWatchersChecker {
+  readonly #simulationRecord: SimulationRecord;
   readonly #exitReasons: ExitReasonChecker;
-  readonly #permanentWatchers: { readonly program: NodeProgram; readonly views: WatchViews }[] = [];
+  readonly #permanentWatchers: { readonly program: SimulatedProgram; readonly views: WatchedStateMirror }[] =
+    [];
 
-  constructor(record: RunRecord, exitReasons: ExitReasonChecker) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord, exitReasons: ExitReasonChecker) {
+    this.#simulationRecord = record;
     this.#exitReasons = exitReasons;
   }
 
-  openWatcher(program: NodeProgram, { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>): void {
+  openWatcher(
+    program: SimulatedProgram,
+    { by, forMs, one, paceMs }: Extract<Operation, { kind: "look" }>,
+  ): void {
     const { member } = program;
     const cancellation = new ListenerCountingSignal();
-    const views = new WatchViews(this.#runRecord, member, program, {
+    const views = new WatchedStateMirror(this.#simulationRecord, member, program, {
       ...{ exitReasons: this.#exitReasons, watchesOne: one, readDelayMs: paceMs },
       signal: cancellation.signal,
     });
@@ -33,16 +37,16 @@ export class ExtraWatcherChecker {
     const end = (isRepeat = false): void => {
       if (member.state !== "running") return;
       // Frames that a pause held back may arrive in this same turn. Their events are then queued, and not read yet.
-      if (paceMs === 0 && !isRepeat && views.differenceFromTables(program) !== undefined) {
+      if (paceMs === 0 && !isRepeat && views.differenceFromNodeState(program) !== undefined) {
         member.clock.after(1, () => member.clock.endOfTurn(() => end(true)));
         return;
       }
-      if (paceMs === 0) views.compareWithTables(program);
+      if (paceMs === 0) views.compareWithNodeState(program);
       // Close one watch directly first. The signal must still abort the others.
-      if (by === "signal") views.end(1);
+      if (by === "signal") views.closeWatches(1);
       if (by === "signal") member.clock.after(1, () => cancellation.abort());
       else this.#closeAndCheckListeners(program, views, cancellation);
-      this.#runRecord.recordCoverage(`a temporary watch is closed by ${by}`);
+      this.#simulationRecord.recordCoverage(`a temporary watch is closed by ${by}`);
     };
     // After a pause, all overdue timers fire before any promise runs: the watcher has not yet read what earlier ones changed.
     member.clock.after(forMs, () => member.clock.endOfTurn(() => end()));
@@ -50,30 +54,30 @@ export class ExtraWatcherChecker {
 
   /** Closes the watches, and checks that they remove their listeners from the signal, which may be long-lived. */
   #closeAndCheckListeners(
-    { member }: NodeProgram,
-    views: WatchViews,
+    { member }: SimulatedProgram,
+    views: WatchedStateMirror,
     cancellation: ListenerCountingSignal,
   ): void {
-    views.end();
+    views.closeWatches();
     member.clock.after(1, () => {
       if (member.state === "running" && cancellation.listenerCount > 0)
-        this.#runRecord.fail("abort listeners are removed after use", `a watch on ${member.name}`);
+        this.#simulationRecord.fail("abort listeners are removed after use", `a watch on ${member.name}`);
     });
   }
 
-  atQuiescence(programs: readonly NodeProgram[]): void {
+  checkAtEndOfRun(programs: readonly SimulatedProgram[]): void {
     const open = new Map(
-      programs.map((program) => [program, program.views.size + program.filteredWatches.size]),
+      programs.map((program) => [program, program.views.watchCount + program.filteredWatches.openWatchCount]),
     );
     for (const { program, views } of this.#permanentWatchers) {
       if (program.member.state !== "running") continue;
-      if (!views.isReading) views.compareWithTables(program);
-      open.set(program, (open.get(program) ?? 0) + views.size);
+      if (!views.mayHaveUnreadEvents) views.compareWithNodeState(program);
+      open.set(program, (open.get(program) ?? 0) + views.watchCount);
     }
     for (const [{ node }, count] of open) {
       const { watches } = node.stats();
       if (watches !== count)
-        this.#runRecord.fail("watches are counted", `${watches} on ${node.id}, of ${count}`);
+        this.#simulationRecord.fail("watches are counted", `${watches} on ${node.id}, of ${count}`);
     }
   }
 }

@@ -3,24 +3,24 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { describeFault } from "../machine/trace-lines.ts";
 import { isSurvivableFault } from "../network-bounds.ts";
 import type { Fault } from "../plan.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import { nodeNameAt, type RunRecord } from "./run-record.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import { nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
 
 /** Injects the plan's faults, and records how long each one can affect the nodes. */
 export class FaultInjector {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
-  readonly #activeFaultEnders = new Set<() => void>();
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #faultCleanupCallbacks = new Set<() => void>();
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
   injectFault(fault: Fault): void {
     // Only machine-tier plans have this fault. The shell tier starts duplicate nodes with the `namesake` operation.
     if (fault.kind === "successor") return;
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     record.injectedFaults.set(fault.kind, (record.injectedFaults.get(fault.kind) ?? 0) + 1);
     record.recordObservation(
       "node" in fault ? nodeNameAt(fault.node) : "world",
@@ -31,17 +31,21 @@ export class FaultInjector {
     switch (fault.kind) {
       case "cut": {
         const sides = fault.sides.map((side) => side.map(nodeNameAt));
-        this.#recordLastingFault(undefined, fault.forMs, network.cut(sides, { blackHole: fault.blackHole }));
+        this.#recordFaultWithDuration(
+          undefined,
+          fault.forMs,
+          network.cut(sides, { blackHole: fault.blackHole }),
+        );
         return;
       }
       case "deaf": {
         const [from, to] = [nodeNameAt(fault.from), nodeNameAt(fault.to)];
-        this.#recordLastingFault([from, to], fault.forMs, network.deafen(from, to, fault.share));
+        this.#recordFaultWithDuration([from, to], fault.forMs, network.deafen(from, to, fault.share));
         return;
       }
       case "clog": {
         const [from, to] = [nodeNameAt(fault.from), nodeNameAt(fault.to)];
-        this.#recordLastingFault([from, to], fault.forMs, network.clog(from, to, fault.byMs));
+        this.#recordFaultWithDuration([from, to], fault.forMs, network.clog(from, to, fault.byMs));
         return;
       }
       case "repeat":
@@ -65,7 +69,7 @@ export class FaultInjector {
         if (record.world.at(nodeNameAt(fault.node)) === undefined)
           record.recordNodeStart(nodeNameAt(fault.node));
         else record.recordFault([nodeNameAt(fault.node)], 15_000);
-        this.#nodePrograms.start(fault.node);
+        this.#simulatedPrograms.start(fault.node);
         return;
       default:
         this.#injectIntoNode(fault);
@@ -74,8 +78,8 @@ export class FaultInjector {
 
   /** Ends all faults that are still active, so that the cluster can become quiescent. */
   endAll(): void {
-    const { world } = this.#runRecord;
-    for (const end of this.#activeFaultEnders) end();
+    const { world } = this.#simulationRecord;
+    for (const end of this.#faultCleanupCallbacks) end();
     for (const member of world.present) {
       world.resume(member);
       world.network.reconnect(member.name);
@@ -88,7 +92,7 @@ export class FaultInjector {
       { kind: "disconnect" | "slowConsumer" | "pause" | "crash" | "depart" | "drift" | "step" }
     >,
   ): void {
-    const { world } = this.#runRecord;
+    const { world } = this.#simulationRecord;
     const member = world.at(nodeNameAt(fault.node));
     if (member === undefined) return;
     switch (fault.kind) {
@@ -99,19 +103,19 @@ export class FaultInjector {
         this.#disconnectNode(member, fault.forMs, 0);
         return;
       case "pause":
-        this.#runRecord.recordFault([member.name], fault.forMs);
+        this.#simulationRecord.recordFault([member.name], fault.forMs);
         world.pause(member);
         this.#scheduleFaultEnd(fault.forMs, () => world.resume(member));
         return;
       case "crash":
-        this.#runRecord.recordFault([member.name], 0);
+        this.#simulationRecord.recordFault([member.name], 0);
         world.kill(member.name);
         return;
       case "depart":
         if (member.state === "running" && !member.clock.isPaused)
-          void this.#nodePrograms.stop(member, fault.drains);
+          void this.#simulatedPrograms.stop(member, fault.drains);
         else {
-          this.#runRecord.recordFault([member.name], 0);
+          this.#simulationRecord.recordFault([member.name], 0);
           world.kill(member.name);
         }
         return;
@@ -126,8 +130,8 @@ export class FaultInjector {
   }
 
   #disconnectNode({ name }: NodeInstance, forMs: number, noticeMs: number): void {
-    const { network, clock } = this.#runRecord.world;
-    this.#runRecord.recordFault([name], forMs, true);
+    const { network, clock } = this.#simulationRecord.world;
+    this.#simulationRecord.recordFault([name], forMs, true);
     network.disconnectUnnoticed(name);
     if (noticeMs === 0) this.#noticeDisconnect(name);
     else clock.after(noticeMs, () => this.#noticeDisconnect(name));
@@ -135,16 +139,16 @@ export class FaultInjector {
   }
 
   #noticeDisconnect(name: string): void {
-    const { world } = this.#runRecord;
+    const { world } = this.#simulationRecord;
     const member = world.at(name);
-    if (member !== undefined && this.#nodePrograms.promiseTracker.hasPendingRequest(member))
-      this.#runRecord.recordCoverage("the bus disconnects while a request is pending");
+    if (member !== undefined && this.#simulatedPrograms.promiseTracker.hasPendingRequest(member))
+      this.#simulationRecord.recordCoverage("the bus disconnects while a request is pending");
     world.network.noticeDrop(name);
   }
 
   #restartBus(fault: Extract<Fault, { kind: "busRestart" }>): void {
-    const { world } = this.#runRecord;
-    this.#runRecord.recordFault(undefined, fault.forMs + fault.spreadMs, true);
+    const { world } = this.#simulationRecord;
+    this.#simulationRecord.recordFault(undefined, fault.forMs + fault.spreadMs, true);
     const restartRandom = world.random.fork(`bus restart:${fault.atMs}`);
     for (const { name } of world.present) {
       world.network.disconnectUnnoticed(name);
@@ -155,15 +159,15 @@ export class FaultInjector {
     }
   }
 
-  #recordLastingFault(names: readonly string[] | undefined, forMs: number, end: () => void): void {
-    this.#runRecord.recordFault(names, forMs);
+  #recordFaultWithDuration(names: readonly string[] | undefined, forMs: number, end: () => void): void {
+    this.#simulationRecord.recordFault(names, forMs);
     this.#scheduleFaultEnd(forMs, end);
   }
 
   #scheduleFaultEnd(forMs: number, end: () => void): void {
-    this.#activeFaultEnders.add(end);
-    this.#runRecord.world.clock.after(forMs, () => {
-      this.#activeFaultEnders.delete(end);
+    this.#faultCleanupCallbacks.add(end);
+    this.#simulationRecord.world.clock.after(forMs, () => {
+      this.#faultCleanupCallbacks.delete(end);
       end();
     });
   }

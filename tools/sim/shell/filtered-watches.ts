@@ -4,9 +4,9 @@ import type { Scope } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
-type WatchedTables = Pick<Scope, "names" | "groups">;
+type WatchedNamesAndGroups = Pick<Scope, "names" | "groups">;
 type WatchedEvent = NameEvent | GroupEvent;
 
 /** The events that one watch received about one name or group. */
@@ -30,34 +30,34 @@ const WATCHED_GROUPS = ["g", "h", "workers"];
  * scope.
  */
 export class FilteredWatchChecker {
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   readonly #nodeInstance: NodeInstance;
   readonly #eventLogPairs: EventLogPair[] = [];
   #watchCount = 0;
 
-  constructor(record: RunRecord, member: NodeInstance) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord, member: NodeInstance) {
+    this.#simulationRecord = record;
     this.#nodeInstance = member;
   }
 
   /** The number of open watches. */
-  get size(): number {
+  get openWatchCount(): number {
     return this.#watchCount;
   }
 
-  listen(scope: string, { groups, names }: WatchedTables): void {
+  startWatching(scope: string, { groups, names }: WatchedNamesAndGroups): void {
     this.#openWatches(`names in ${scope}`, WATCHED_NAMES, (name) => names.watch(name));
     this.#openWatches(`groups in ${scope}`, WATCHED_GROUPS, (group) => groups.watch(group));
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     for (const { subject: of, unfiltered, filtered } of this.#eventLogPairs) {
       if (unfiltered.isBehind || filtered.isBehind) continue;
       const length = Math.max(unfiltered.entries.length, filtered.entries.length);
       for (let index = 0; index < length; index += 1) {
         const [all, one] = [unfiltered.entries[index], filtered.entries[index]];
         if (all !== one)
-          this.#runRecord.fail(
+          this.#simulationRecord.fail(
             "a filtered watch gets every matching event",
             `${of} on ${this.#nodeInstance.name}: ${one}, but unfiltered ${all}`,
           );
@@ -100,7 +100,8 @@ export class FilteredWatchChecker {
         for (const { key, log } of logs) {
           const about = filterEvent(event, key);
           if (about === undefined) continue;
-          if (event.kind === "clash") this.#runRecord.recordCoverage("a filtered watch reports a clash");
+          if (event.kind === "clash")
+            this.#simulationRecord.recordCoverage("a filtered watch reports a clash");
           log.entries.push(JSON.stringify(about));
         }
       }

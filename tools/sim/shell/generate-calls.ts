@@ -1,11 +1,11 @@
-import type { Operation, Plan } from "../plan.ts";
+import type { Operation, TestPlan } from "../plan.ts";
 import type { RandomPicker } from "../random-picker.ts";
 
 /** The timeouts that callers choose from. */
 export const CALL_TIMEOUT_CHOICES_MS = [30, 200, 1_000, 3_000];
 
 /** Generates calls with short timeouts, half of them around a fault. Some replies exceed the maximum frame size. */
-export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[] {
+export function generateCallsWithTimeouts(picker: RandomPicker, plan: TestPlan): Operation[] {
   const { nodes, processes, restAtMs, faults } = plan;
   if (picker.withProbability(0.4)) return [];
   const callsToFailingNodes = faults.flatMap((fault) => {
@@ -58,7 +58,10 @@ export function generateTimedCalls(picker: RandomPicker, plan: Plan): Operation[
 }
 
 /** One node makes several concurrent calls that time out in a different order than they were made. */
-function generateStaggeredTimeouts(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateStaggeredTimeouts(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   if (picker.withProbability(0.6)) return [];
   const common = {
     kind: "ask",
@@ -81,9 +84,9 @@ function generateStaggeredTimeouts(picker: RandomPicker, { nodes, processes, res
  * One node makes many calls. Some are answered at once and the rest time out, so deadlines are added and removed in
  * random order.
  */
-export function generateMixedDeadlines(
+export function generateCallsWithMixedDeadlines(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
+  { nodes, processes, restAtMs }: TestPlan,
 ): Operation[] {
   if (nodes < 3 || picker.withProbability(0.3)) return [];
   const fromMs = picker.between(400, restAtMs - 100);
@@ -106,7 +109,7 @@ export function generateMixedDeadlines(
  * While process A handles a call, it calls B, and B calls A back. This counts as a call cycle until A moves on to its
  * next message.
  */
-export function generateCallCycle(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+export function generateCallCycle(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Operation[] {
   if (picker.withProbability(0.3)) return [];
   const here = { owner: picker.between(0, nodes - 1), process: 0 };
   const there = { owner: (here.owner + picker.between(1, nodes - 1)) % nodes, process: 0 };

@@ -1,11 +1,11 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
 import { compareByTime } from "../generate.ts";
 import { maxSurvivableFaultMs } from "../network-bounds.ts";
-import type { Fault, Operation, Plan } from "../plan.ts";
+import type { Fault, Operation, TestPlan } from "../plan.ts";
 import { RandomPicker } from "../random-picker.ts";
-import { generateShellPlan } from "./generate.ts";
+import { generateFullNodeTestPlan } from "./generate.ts";
 
-type NetworkSettings = NonNullable<Plan["network"]>;
+type NetworkSettings = NonNullable<TestPlan["network"]>;
 
 const LINK_DELAYS_MS = [2, 40, 150, 500, 1_000] as const;
 /** 4 and 20 Mbit/s, or unlimited. */
@@ -16,11 +16,11 @@ const WARM_UP_PERIOD_MS = 8_000;
 const LINK_FAULT_PERIOD_MS = 12_000;
 const TABLE_ENTRY_BYTES = 5_000;
 /** Larger replies would need such a long allowance for queueing that the timing checks could never fail. */
-const MAX_ANSWER_BYTES = 3_000;
+const MAX_CALL_REPLY_BYTES = 3_000;
 
 /** Generates a plan for real nodes on several bus servers, with high-latency or low-bandwidth links between them. */
-export function generateNetworkPlan(seed: string): Plan {
-  const { frameBytes: _, ...base } = generateShellPlan(seed);
+export function generateNetworkTestPlan(seed: string): TestPlan {
+  const { frameBytes: _, ...base } = generateFullNodeTestPlan(seed);
   const random = new SeededRandom(seed).fork("network plan");
   const picker = (part: string): RandomPicker => new RandomPicker(random.fork(part));
   const afterWarmUp = <T extends { readonly atMs: number }>(each: T): T => ({
@@ -36,11 +36,11 @@ export function generateNetworkPlan(seed: string): Plan {
   const others = picker("others").withProbability(0.3)
     ? base.faults.filter(({ kind }) => kind !== "narrow")
     : [];
-  const starts = generateLateStarts(picker("starts"), plan);
+  const starts = generateLateNodeStarts(picker("starts"), plan);
   return {
     ...plan,
     nodes: plan.nodes - starts.length,
-    operations: [...base.operations.map(withSmallCallReply), ...generateLargeTable(picker("table"))]
+    operations: [...base.operations.map(withSmallCallReply), ...generateLargeRegistry(picker("table"))]
       .map(afterWarmUp)
       .sort(compareByTime),
     faults: [
@@ -67,7 +67,7 @@ function generateNetwork(picker: RandomPicker): NetworkSettings {
 }
 
 /** In half of the plans, the first node runs before the others start. */
-function generateLateStarts(picker: RandomPicker, { nodes }: Plan): Fault[] {
+function generateLateNodeStarts(picker: RandomPicker, { nodes }: TestPlan): Fault[] {
   if (picker.withProbability(0.5)) return [];
   return Array.from({ length: nodes - 1 }, (_, index) => ({
     kind: "restart",
@@ -77,7 +77,7 @@ function generateLateStarts(picker: RandomPicker, { nodes }: Plan): Fault[] {
 }
 
 /** Fills the first node's table, so that fetching it takes a while. */
-function generateLargeTable(picker: RandomPicker): Operation[] {
+function generateLargeRegistry(picker: RandomPicker): Operation[] {
   return Array.from({ length: picker.pick([0, 20, 100]) }, (_, index) => ({
     kind: "bulk",
     atMs: 10 * index,
@@ -91,7 +91,7 @@ function generateLargeTable(picker: RandomPicker): Operation[] {
 
 function generateLinkFaults(
   picker: RandomPicker,
-  plan: Plan & { readonly network: NetworkSettings },
+  plan: TestPlan & { readonly network: NetworkSettings },
 ): Fault[] {
   const { links } = plan.network;
   return Array.from({ length: links.length === 0 ? 0 : picker.pick([0, 1, 1, 2]) }, () => {
@@ -109,7 +109,7 @@ function generateLinkFaults(
 }
 
 /** Starts one more node after the name and group tables have been filled. */
-function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: Plan): Fault[] {
+function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Fault[] {
   const atMs = picker.between(WARM_UP_PERIOD_MS + 1_000, restAtMs);
   // Lower node indexes are reserved for the nodes that other faults start.
   return [{ kind: "restart", atMs, node: nodes + picker.between(3, 5) }];
@@ -117,5 +117,5 @@ function generateLateJoiner(picker: RandomPicker, { nodes, restAtMs }: Plan): Fa
 
 function withSmallCallReply(operation: Operation): Operation {
   if (operation.kind !== "ask") return operation;
-  return { ...operation, answerBytes: Math.min(operation.answerBytes, MAX_ANSWER_BYTES) };
+  return { ...operation, answerBytes: Math.min(operation.answerBytes, MAX_CALL_REPLY_BYTES) };
 }

@@ -1,5 +1,5 @@
 import type { Random } from "../../../src/kernel/random.ts";
-import type { Operation, Plan } from "../plan.ts";
+import type { Operation, TestPlan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 
@@ -10,19 +10,22 @@ export const UNWATCHED_TOPIC = "yard";
 export const MAX_NODE_DISCOVERY_TIME_MS = 2_100;
 
 /** Generates operations that exercise rarely used options. Each workload has its own random stream. */
-export function generateRareOptions(random: Random, plan: Plan): Operation[] {
+export function generateRareOptionOperations(random: Random, plan: TestPlan): Operation[] {
   return [
-    ...generateWorkers(new RandomPicker(random.fork("workers")), plan),
-    ...generateUnwatchedPresences(new RandomPicker(random.fork("unwatched")), plan),
-    ...generateLimitExhaustion(new RandomPicker(random.fork("excess")), plan),
+    ...generateOverloadedWorkers(new RandomPicker(random.fork("workers")), plan),
+    ...generatePresenceWithoutWatchers(new RandomPicker(random.fork("unwatched")), plan),
+    ...generateResourceLimitExhaustion(new RandomPicker(random.fork("excess")), plan),
     ...generateDuplicateNodes(new RandomPicker(random.fork("namesakes")), plan),
-    ...generateNameClaims(new RandomPicker(random.fork("claims")), plan),
-    ...generateMulticalls(new RandomPicker(random.fork("circulars")), plan),
+    ...generateNameLockRequests(new RandomPicker(random.fork("claims")), plan),
+    ...generateCallsToManyProcesses(new RandomPicker(random.fork("circulars")), plan),
   ];
 }
 
 /** Tracks and untracks presences in a topic that has no watchers. Some processes untrack all their topics at once. */
-function generateUnwatchedPresences(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generatePresenceWithoutWatchers(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   if (picker.withProbability(0.5)) return [];
   const fromMs = picker.between(400, restAtMs - 300);
   return Array.from({ length: picker.between(4, 20) }, (): Operation => {
@@ -48,20 +51,23 @@ function generateUnwatchedPresences(picker: RandomPicker, { nodes, processes, re
 }
 
 /** Generates an operation that exhausts a node's resource limits. */
-function generateLimitExhaustion(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+function generateResourceLimitExhaustion(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Operation[] {
   if (picker.withProbability(0.8)) return [];
   return [{ kind: "useUp", atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) }];
 }
 
 /** Starts a node with a duplicate name. Only in fault-free plans, because it could validly replace an unreachable node. */
-function generateDuplicateNodes(picker: RandomPicker, plan: Plan): Operation[] {
+function generateDuplicateNodes(picker: RandomPicker, plan: TestPlan): Operation[] {
   if (!isLosslessPlan(plan) || picker.withProbability(0.4)) return [];
   const { nodes, restAtMs } = plan;
   return [{ kind: "namesake", atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) }];
 }
 
 /** Processes compete for names as locks. Most wait for the name, and some of those time out. */
-function generateNameClaims(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateNameLockRequests(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   if (picker.withProbability(0.4)) return [];
   const fromMs = picker.between(400, Math.max(400, restAtMs - 1_500));
   return Array.from({ length: picker.between(2, 8) }, (): Operation => {
@@ -82,7 +88,10 @@ function generateNameClaims(picker: RandomPicker, { nodes, processes, restAtMs }
 }
 
 /** Generates multicalls to lists of pids, some of which have already exited. */
-function generateMulticalls(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateCallsToManyProcesses(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   const pickProcess = () => ({
     owner: picker.between(0, nodes - 1),
     process: picker.between(0, processes - 1),
@@ -99,7 +108,10 @@ function generateMulticalls(picker: RandomPicker, { nodes, processes, restAtMs }
 }
 
 /** Generates worker processes that get more tasks than their mailboxes hold. Some tasks make them exit. */
-function generateWorkers(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateOverloadedWorkers(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   if (picker.withProbability(0.4)) return [];
   return Array.from({ length: picker.between(1, 2) }, (): Operation => {
     const tasks = Array.from({ length: picker.between(4, 14) }, () => ({

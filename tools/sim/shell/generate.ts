@@ -1,23 +1,23 @@
 import { SeededRandom } from "../../../src/kernel/random.ts";
-import { compareByTime, generateClusterPlan } from "../generate.ts";
-import { type Fault, type Operation, type Plan, SUBSCRIBER_KINDS } from "../plan.ts";
+import { compareByTime, generateClusterTestPlan } from "../generate.ts";
+import { type Fault, type Operation, SUBSCRIBER_KINDS, type TestPlan } from "../plan.ts";
 import { isLosslessPlan, isPartitionFreePlan } from "../plan-predicates.ts";
 import { RandomPicker } from "../random-picker.ts";
 import { generateSplitBrain } from "../scenarios.ts";
 import {
   CALL_TIMEOUT_CHOICES_MS,
   generateCallCycle,
-  generateMixedDeadlines,
-  generateTimedCalls,
+  generateCallsWithMixedDeadlines,
+  generateCallsWithTimeouts,
 } from "./generate-calls.ts";
-import { generateRareOptions } from "./generate-rare-options.ts";
-import { generateReregistrations, generateScenario, generateThirdPartyTransfer } from "./scenarios.ts";
+import { generateRareOptionOperations } from "./generate-rare-options.ts";
+import { generateNameTransferByThirdParty, generateReregistrations, generateScenario } from "./scenarios.ts";
 
 /** The topics used for presence and pub/sub. Every node watches the presences of all of them. */
 export const PUBSUB_TOPICS = ["room", "hall"] as const;
 
 /** A name that is registered once, and whose metadata all nodes then update. */
-export const UPDATED_NAME = "tally";
+export const NAME_FOR_METADATA_UPDATES = "tally";
 
 /** Small maximum frame sizes that an operator might configure on the bus. */
 const SMALL_FRAME_LIMITS = [4_096, 16_384, 65_536] as const;
@@ -26,15 +26,15 @@ const SMALL_FRAME_LIMITS = [4_096, 16_384, 65_536] as const;
  * The longest gap between two changes of a name's holder. Chosen so that some requests overlap and others complete
  * first.
  */
-const MAX_HOLDER_CHANGE_GAP_MS = 300;
+const MAX_TIME_BETWEEN_OWNER_CHANGES_MS = 300;
 
 /**
  * Generates a plan for real nodes. It extends the machine tier's plan for the same seed. This tier runs a hundred times
  * fewer plans, so it makes its key cases frequent: name clashes, and names that change holder while processes send to
  * them.
  */
-export function generateShellPlan(seed: string): Plan {
-  const plan = generateClusterPlan(seed);
+export function generateFullNodeTestPlan(seed: string): TestPlan {
+  const plan = generateClusterTestPlan(seed);
   const random = new SeededRandom(seed).fork("shells");
   const pickerFor = (stream: string): RandomPicker => new RandomPicker(random.fork(stream));
   const hasCut = plan.faults.some(({ kind }) => kind === "cut");
@@ -46,23 +46,23 @@ export function generateShellPlan(seed: string): Plan {
   const presences = generatePresences(pickerFor("presences"), plan);
   const holderChanges = generateNameHolderChanges(pickerFor("relays"), plan, plan.faults);
   const pubSub = generatePubSub(pickerFor("talks"), plan);
-  const timedCalls = generateTimedCalls(pickerFor("asks"), plan);
-  const bulk = generateLargeEntries(pickerFor("bulk"), plan);
+  const timedCalls = generateCallsWithTimeouts(pickerFor("asks"), plan);
+  const bulk = generateLargeMetadataWrites(pickerFor("bulk"), plan);
   const fragmentLoss = generateFragmentLoss(pickerFor("torn"), plan);
   const rare = generateRareOperations(pickerFor("rare"), plan);
   const extraWatchers = generateExtraWatchers(pickerFor("onlookers"), plan);
   const updateRace = generateConcurrentUpdates(pickerFor("tally"), plan);
-  const secondScopeOperations = generateSecondScopeOperations(pickerFor("asides"), plan);
+  const secondNamespaceOperations = generateSecondNamespaceOperations(pickerFor("asides"), plan);
   const lossyWrites = generateWritesOnLossyLink(pickerFor("unheard"), plan);
   const joinThenSend = generateJoinThenSend(pickerFor("news"), plan);
   const outage = generateBusOutage(pickerFor("outage"), plan);
-  const thirdPartyTransfer = generateThirdPartyTransfer(pickerFor("third hand"), plan);
+  const thirdPartyTransfer = generateNameTransferByThirdParty(pickerFor("third hand"), plan);
   const scenario = generateScenario(pickerFor("stories"), plan);
   const busy = pickerFor("busy");
   // Only one of these two workloads per plan, so that other calls are not blocked for too long.
   const busyCalls = busy.withProbability(0.5)
     ? generateCallCycle(busy, plan)
-    : generateMixedDeadlines(busy, plan);
+    : generateCallsWithMixedDeadlines(busy, plan);
   const added = [
     ...[...(split?.operations ?? []), ...reregistrations, ...holderChanges, ...presences, ...pubSub],
     ...[
@@ -72,7 +72,7 @@ export function generateShellPlan(seed: string): Plan {
       ...rare,
       ...extraWatchers,
       ...updateRace,
-      ...secondScopeOperations,
+      ...secondNamespaceOperations,
       ...lossyWrites,
     ],
     ...[
@@ -81,7 +81,7 @@ export function generateShellPlan(seed: string): Plan {
       ...thirdPartyTransfer,
       ...busyCalls,
       ...scenario.operations,
-      ...generateRareOptions(random, plan),
+      ...generateRareOptionOperations(random, plan),
     ],
   ];
   const watchPicker = pickerFor("looks");
@@ -105,7 +105,7 @@ export function generateShellPlan(seed: string): Plan {
 }
 
 /** A process joins a group and sends a message in the same turn. The receiver must already see the join. */
-function generateJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
   return Array.from({ length: picker.between(0, 4) }, (_, index): Operation[] => {
     const common = {
       atMs: picker.between(600, restAtMs),
@@ -125,8 +125,8 @@ function generateJoinThenSend(picker: RandomPicker, { nodes, processes, restAtMs
 /** Pauses a node until it is declared down. When it resumes, it receives calls that have already failed. */
 function generateLongPause(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
-): Pick<Plan, "operations" | "faults"> | undefined {
+  { nodes, processes, restAtMs }: TestPlan,
+): Pick<TestPlan, "operations" | "faults"> | undefined {
   if (restAtMs < 12_000 || picker.withProbability(0.8)) return undefined;
   const node = picker.between(0, nodes - 1);
   const forMs = picker.between(9_000, 10_500);
@@ -150,7 +150,7 @@ function generateLongPause(
  * In an otherwise fault-free plan, one node or all nodes lose the bus while processes keep sending. No message may be
  * lost.
  */
-function generateBusOutage(picker: RandomPicker, plan: Plan): Pick<Plan, "operations" | "faults"> {
+function generateBusOutage(picker: RandomPicker, plan: TestPlan): Pick<TestPlan, "operations" | "faults"> {
   if (!isLosslessPlan(plan) || picker.withProbability(0.6)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const node = picker.between(0, nodes - 1);
@@ -181,7 +181,10 @@ function generateBusOutage(picker: RandomPicker, plan: Plan): Pick<Plan, "operat
 }
 
 /** Several nodes update the metadata of one name concurrently, so most of the updates conflict. */
-function generateConcurrentUpdates(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateConcurrentUpdates(
+  picker: RandomPicker,
+  { nodes, processes, restAtMs }: TestPlan,
+): Operation[] {
   if (picker.withProbability(0.6)) return [];
   const node = picker.between(0, nodes - 1);
   const process = picker.between(0, processes - 1);
@@ -190,14 +193,20 @@ function generateConcurrentUpdates(picker: RandomPicker, { nodes, processes, res
     kind: "update" as const,
     atMs: Math.min(restAtMs, atMs + picker.between(0, 30)),
     node: picker.between(0, nodes - 1),
-    name: UPDATED_NAME,
+    name: NAME_FOR_METADATA_UPDATES,
     meta: 0,
   }));
-  return [{ kind: "register", atMs: 450, node, name: UPDATED_NAME, owner: node, process }, ...updates];
+  return [
+    { kind: "register", atMs: 450, node, name: NAME_FOR_METADATA_UPDATES, owner: node, process },
+    ...updates,
+  ];
 }
 
 /** While a link drops frames, the sending node joins groups and calls `settled()`. */
-function generateWritesOnLossyLink(picker: RandomPicker, { faults, processes, restAtMs }: Plan): Operation[] {
+function generateWritesOnLossyLink(
+  picker: RandomPicker,
+  { faults, processes, restAtMs }: TestPlan,
+): Operation[] {
   return faults.flatMap((fault) => {
     if (fault.kind !== "deaf" || picker.withProbability(0.3)) return [];
     const atMs = Math.min(restAtMs, fault.atMs + picker.between(0, fault.forMs));
@@ -211,9 +220,9 @@ function generateWritesOnLossyLink(picker: RandomPicker, { faults, processes, re
 }
 
 /** Processes register, join and exchange messages in a second scope, using names that the default scope also has. */
-function generateSecondScopeOperations(
+function generateSecondNamespaceOperations(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
+  { nodes, processes, restAtMs }: TestPlan,
 ): Operation[] {
   if (picker.withProbability(0.5)) return [];
   const fromMs = picker.between(600, Math.max(600, restAtMs - 800));
@@ -238,7 +247,7 @@ function generateSecondScopeOperations(
 }
 
 /** Adds extra watchers to nodes that already have some. Most are temporary, and some read slowly. */
-function generateExtraWatchers(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+function generateExtraWatchers(picker: RandomPicker, { nodes, restAtMs }: TestPlan): Operation[] {
   return Array.from({ length: picker.between(0, 5) }, () => ({
     kind: "look",
     atMs: picker.between(400, restAtMs),
@@ -263,7 +272,7 @@ const RARE_OPERATIONS = [
 const GLOBAL_NAMES = ["x", "y", "z"];
 
 /** Generates less common operations, so that every invariant is exercised. */
-function generateRareOperations(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generateRareOperations(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
   return Array.from({ length: picker.between(0, 24) }, (): Operation => {
     const common = { atMs: picker.between(400, restAtMs), node: picker.between(0, nodes - 1) };
     const process = picker.between(0, processes - 1);
@@ -286,10 +295,10 @@ function generateRareOperations(picker: RandomPicker, { nodes, processes, restAt
 }
 
 /** Generates entries with very large metadata, on a bus whose frame limit is small or shrinks during the run. */
-function generateLargeEntries(
+function generateLargeMetadataWrites(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
-): Pick<Plan, "frameBytes" | "operations" | "faults"> {
+  { nodes, processes, restAtMs }: TestPlan,
+): Pick<TestPlan, "frameBytes" | "operations" | "faults"> {
   if (picker.withProbability(0.5)) return { operations: [], faults: [] };
   const operations = Array.from({ length: picker.between(1, 12) }, (): Operation => {
     const as = picker.pick(["name", "member"] as const);
@@ -312,8 +321,8 @@ function generateLargeEntries(
 /** Splits a large message into small frames and drops some of them, so that the whole message must be resent. */
 function generateFragmentLoss(
   picker: RandomPicker,
-  plan: Plan,
-): Pick<Plan, "frameBytes" | "operations" | "faults"> {
+  plan: TestPlan,
+): Pick<TestPlan, "frameBytes" | "operations" | "faults"> {
   if (isPartitionFreePlan(plan) || picker.withProbability(0.8)) return { operations: [], faults: [] };
   const { nodes, processes, restAtMs } = plan;
   const from = picker.between(0, nodes - 1);
@@ -328,7 +337,7 @@ function generateFragmentLoss(
 }
 
 /** Tracks, updates and untracks presences under a few keys, so that processes share keys and have several each. */
-function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
   if (picker.withProbability(0.4)) return [];
   return Array.from(
     { length: picker.between(5, 40) },
@@ -349,7 +358,7 @@ function generatePresences(picker: RandomPicker, { nodes, processes, restAtMs }:
  * Subscribes and unsubscribes processes and listeners while others broadcast. Some bursts overflow a slow listener's
  * mailbox.
  */
-function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Plan): Operation[] {
+function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: TestPlan): Operation[] {
   if (picker.withProbability(0.4)) return [];
   const common = (fromMs = 400) => ({
     atMs: picker.between(fromMs, restAtMs),
@@ -381,21 +390,25 @@ function generatePubSub(picker: RandomPicker, { nodes, processes, restAtMs }: Pl
 }
 
 /** Passes a name from process to process by takeover and transfer. Half of the time, this overlaps with a fault. */
-function generateNameHolderChanges(picker: RandomPicker, plan: Plan, faults: readonly Fault[]): Operation[] {
+function generateNameHolderChanges(
+  picker: RandomPicker,
+  plan: TestPlan,
+  faults: readonly Fault[],
+): Operation[] {
   if (picker.withProbability(0.3)) return [];
   return Array.from({ length: picker.between(1, 3) }, (_, index) => {
     const at =
       faults.length > 0 && picker.withProbability(0.5)
-        ? picker.pick(faults).atMs - MAX_HOLDER_CHANGE_GAP_MS
+        ? picker.pick(faults).atMs - MAX_TIME_BETWEEN_OWNER_CHANGES_MS
         : undefined;
     const fromMs = at ?? picker.between(400, plan.restAtMs - 1_200);
-    return generateNameHolderChain(picker, plan, `relay ${index}`, Math.max(400, fromMs));
+    return generateSuccessiveNameHolders(picker, plan, `relay ${index}`, Math.max(400, fromMs));
   }).flat();
 }
 
-function generateNameHolderChain(
+function generateSuccessiveNameHolders(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
+  { nodes, processes, restAtMs }: TestPlan,
   name: string,
   fromMs: number,
 ): Operation[] {
@@ -412,14 +425,14 @@ function generateNameHolderChain(
     const sender = holder();
     operations.push({
       kind: "say",
-      atMs: atMs + picker.between(0, MAX_HOLDER_CHANGE_GAP_MS),
+      atMs: atMs + picker.between(0, MAX_TIME_BETWEEN_OWNER_CHANGES_MS),
       node: sender.owner,
       process: sender.process,
       how,
       to: { name },
       times: picker.between(1, 4),
     });
-    atMs += picker.between(0, MAX_HOLDER_CHANGE_GAP_MS);
+    atMs += picker.between(0, MAX_TIME_BETWEEN_OWNER_CHANGES_MS);
   }
   return operations.filter((operation) => operation.atMs <= restAtMs);
 }

@@ -1,11 +1,11 @@
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
-interface HandlerSlots {
+interface HandlerConcurrencyState {
   /** How many messages the process may handle at once. */
   readonly limit: number;
-  activeCount: number;
+  runningHandlerCount: number;
   /** Since when the process has had capacity for another message. */
   freeSinceMs: number;
 }
@@ -16,52 +16,57 @@ const MAX_PEER_DISCOVERY_TIME_MS = 2_000;
 const FAULT_RECOVERY_PERIOD_MS = 8_000;
 
 /** Checks that each process runs at most `concurrency` handlers, and that no message waits while a handler slot is free. */
-export class ConcurrencyChecker {
-  readonly #runRecord: RunRecord;
-  readonly #slotsByPid = new Map<Pid, HandlerSlots>();
+export class HandlerConcurrencyChecker {
+  readonly #simulationRecord: SimulationRecord;
+  readonly #slotsByPid = new Map<Pid, HandlerConcurrencyState>();
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
   }
 
   /** Records a new process and its concurrency limit. */
   addProcess(pid: Pid, limit: number): void {
-    this.#slotsByPid.set(pid, { limit, activeCount: 0, freeSinceMs: this.#runRecord.world.nowMs });
+    this.#slotsByPid.set(pid, {
+      limit,
+      runningHandlerCount: 0,
+      freeSinceMs: this.#simulationRecord.world.nowMs,
+    });
   }
 
   /** The number of handlers that the process is running. */
-  activeCount(pid: Pid): number {
-    return this.#slotsByPid.get(pid)?.activeCount ?? 0;
+  runningHandlerCount(pid: Pid): number {
+    return this.#slotsByPid.get(pid)?.runningHandlerCount ?? 0;
   }
 
-  limitOf(pid: Pid): number {
+  concurrencyLimitOf(pid: Pid): number {
     return this.#slotsByPid.get(pid)?.limit ?? 1;
   }
 
   recordHandlerStart(pid: Pid): void {
     const slots = this.#slotsByPid.get(pid);
     if (slots === undefined) return;
-    slots.activeCount += 1;
-    const { activeCount, limit } = slots;
-    if (activeCount > limit)
-      this.#runRecord.fail(
+    slots.runningHandlerCount += 1;
+    const { runningHandlerCount, limit } = slots;
+    if (runningHandlerCount > limit)
+      this.#simulationRecord.fail(
         "no more handlers at once than `concurrency`",
-        `${activeCount} of ${pid}, not ${limit}`,
+        `${runningHandlerCount} of ${pid}, not ${limit}`,
       );
-    if (activeCount > 1) this.#runRecord.recordCoverage("a process runs two handlers at once");
-    if (activeCount > 2) this.#runRecord.recordCoverage("a process runs three handlers at once");
+    if (runningHandlerCount > 1) this.#simulationRecord.recordCoverage("a process runs two handlers at once");
+    if (runningHandlerCount > 2)
+      this.#simulationRecord.recordCoverage("a process runs three handlers at once");
   }
 
   recordHandlerEnd(pid: Pid): void {
     const slots = this.#slotsByPid.get(pid);
     if (slots === undefined) return;
-    if (slots.activeCount >= slots.limit) slots.freeSinceMs = this.#runRecord.world.nowMs;
-    slots.activeCount -= 1;
+    if (slots.runningHandlerCount >= slots.limit) slots.freeSinceMs = this.#simulationRecord.world.nowMs;
+    slots.runningHandlerCount -= 1;
   }
 
   /** Checks that a message was delayed only by the network and by waiting for a free handler slot. */
   checkNotDelayed(pid: Pid, what: string, from: NodeInstance, sentAtMs: number): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const to = record.members.get(nodeOfPid(pid));
     const slots = this.#slotsByPid.get(pid);
     if (to === undefined || slots === undefined) return;

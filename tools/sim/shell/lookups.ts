@@ -2,24 +2,24 @@ import { TimeoutError } from "../../../src/kernel/errors.ts";
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { PickStrategy } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs and checks lookups: waiting for a name to get a holder, and picking a member of a group. */
-export class LookupChecker {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
+export class NameAndGroupLookupChecker {
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
-  waitFor({ node, member }: NodeProgram, { name, withinMs }: OperationOfKind<"waitFor">): void {
-    const record = this.#runRecord;
+  waitForName({ node, member }: SimulatedProgram, { name, withinMs }: OperationOfKind<"waitFor">): void {
+    const record = this.#simulationRecord;
     const { nowMs } = record.world;
     const held = node.names.whereis(name)?.pid;
     const waiting = node.names.waitFor(name, { timeoutMs: withinMs }).then(
@@ -39,10 +39,10 @@ export class LookupChecker {
         record.recordCoverage("waitFor ends without a holder");
       },
     );
-    this.#nodePrograms.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
+    this.#simulatedPrograms.promiseTracker.trackPromise(member, `waitFor ${name}`, waiting);
   }
 
-  pick(program: NodeProgram, { group }: OperationOfKind<"pick">): void {
+  pickGroupMember(program: SimulatedProgram, { group }: OperationOfKind<"pick">): void {
     const { groups, id } = program.node;
     const members = groups.members(group);
     const pids = members.map(({ pid }) => pid);
@@ -53,34 +53,37 @@ export class LookupChecker {
       groups.count(group) !== pids.length ||
       groups.count(group, { node: id }) !== here.length
     )
-      this.#runRecord.fail("all read methods agree", `members of ${group} on ${program.member.name}`);
-    this.#checkPick(program, group, "nearest", here.length > 0 ? here : pids);
-    this.#checkPick(program, group, "random", pids);
-    const roundRobinPicks = pids.map(() => this.#checkPick(program, group, "roundRobin", pids));
+      this.#simulationRecord.fail("all read methods agree", `members of ${group} on ${program.member.name}`);
+    this.#checkPickedMember(program, group, "nearest", here.length > 0 ? here : pids);
+    this.#checkPickedMember(program, group, "random", pids);
+    const roundRobinPicks = pids.map(() => this.#checkPickedMember(program, group, "roundRobin", pids));
     if (new Set(roundRobinPicks).size !== pids.length)
-      this.#runRecord.fail("round robin picks every member", `${roundRobinPicks.join()} of ${pids.join()}`);
+      this.#simulationRecord.fail(
+        "round robin picks every member",
+        `${roundRobinPicks.join()} of ${pids.join()}`,
+      );
     const strategy = { hash: program.member.name };
-    const picked = this.#checkPick(program, group, strategy, pids);
-    for (const other of this.#nodePrograms.allPrograms) {
+    const picked = this.#checkPickedMember(program, group, strategy, pids);
+    for (const other of this.#simulatedPrograms.allPrograms) {
       if (other.member.state !== "running") continue;
       const known = other.node.groups.members(group).map(({ pid }) => pid);
       if (known.toSorted().join() !== pids.toSorted().join()) continue;
       if (other.node.groups.pick(group, strategy)?.pid !== picked)
-        this.#runRecord.fail("nodes with equal members pick the same one for a key", group);
+        this.#simulationRecord.fail("nodes with equal members pick the same one for a key", group);
       if (other !== program && pids.length > 1)
-        this.#runRecord.recordCoverage("two nodes pick a member for one key");
+        this.#simulationRecord.recordCoverage("two nodes pick a member for one key");
     }
   }
 
-  #checkPick(
-    { node }: NodeProgram,
+  #checkPickedMember(
+    { node }: SimulatedProgram,
     group: string,
     strategy: PickStrategy,
     among: readonly Pid[],
   ): Pid | undefined {
     const picked = node.groups.pick(group, strategy)?.pid;
     if (picked === undefined ? among.length > 0 : !among.includes(picked))
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "pick returns a group member",
         `${picked} by ${JSON.stringify(strategy)} of ${among.join()}`,
       );

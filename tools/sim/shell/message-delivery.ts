@@ -2,7 +2,7 @@ import type { ClusterNode } from "../../../src/api/cluster-node.ts";
 import { type NodeId, nameOfNode, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import { MAX_FAULT_DETECTION_TIME_MS, rediscoveryDeadlineMs } from "../time-bounds.ts";
 import { isNumberedMessage, type NumberedMessage } from "./numbered-message.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 interface SentMessage {
   readonly to: Pid;
@@ -22,35 +22,35 @@ interface FlushedMessage extends SentMessage {
 const MESSAGE_LOSS_WINDOW_MS = 2_000;
 
 /** Checks that messages between two processes arrive in order and at most once, and are lost only during faults. */
-export class DeliveryChecker {
-  readonly #runRecord: RunRecord;
-  readonly #isRunning: (pid: Pid) => boolean;
-  readonly #lastSentNumbers = new Map<Pid, number>();
+export class MessageDeliveryChecker {
+  readonly #simulationRecord: SimulationRecord;
+  readonly #isProcessRunning: (pid: Pid) => boolean;
+  readonly #lastSentSequenceNumbers = new Map<Pid, number>();
   readonly #lastReceived = new Map<string, number>();
   readonly #deliveredMessages = new Set<string>();
-  readonly #excludedDeliveries = new Set<string>();
+  readonly #forbiddenDeliveries = new Set<string>();
   /** When each process last left each group. */
-  readonly #leftAtMs = new Map<string, number>();
+  readonly #groupLeaveTimesMs = new Map<string, number>();
   readonly #sentMessages = new Map<Pid, SentMessage[]>();
   /** The groups that the sender was in when it sent each message. */
-  readonly #senderGroups = new Map<string, readonly string[]>();
-  readonly #expectDeliveryAfterCrash: FlushedMessage[] = [];
+  readonly #senderGroupsByMessage = new Map<string, readonly string[]>();
+  readonly #messagesFlushedBeforeCrash: FlushedMessage[] = [];
 
-  constructor(record: RunRecord, isRunning: (pid: Pid) => boolean) {
-    this.#runRecord = record;
-    this.#isRunning = isRunning;
+  constructor(record: SimulationRecord, isRunning: (pid: Pid) => boolean) {
+    this.#simulationRecord = record;
+    this.#isProcessRunning = isRunning;
   }
 
   /** Creates the next numbered message from this process. */
   nextMessage(from: Pid): NumberedMessage {
-    const number = (this.#lastSentNumbers.get(from) ?? 0) + 1;
-    this.#lastSentNumbers.set(from, number);
+    const number = (this.#lastSentSequenceNumbers.get(from) ?? 0) + 1;
+    this.#lastSentSequenceNumbers.set(from, number);
     return { from, number };
   }
 
   /** Records the sender's groups just before it sends a message. */
   recordSenderGroups({ from, number }: NumberedMessage, groups: readonly string[]): void {
-    this.#senderGroups.set(`${from} ${number}`, groups);
+    this.#senderGroupsByMessage.set(`${from} ${number}`, groups);
   }
 
   /**
@@ -58,14 +58,14 @@ export class DeliveryChecker {
    * message.
    */
   checkCausalOrder(node: ClusterNode, { from, number }: NumberedMessage): void {
-    const { nowMs } = this.#runRecord.world;
+    const { nowMs } = this.#simulationRecord.world;
     const names = [nodeOfPid(from), node.id].map(nameOfNode);
-    if (!this.#isRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
-    if (this.#runRecord.wasAffectedByFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names)) return;
-    for (const group of this.#senderGroups.get(`${from} ${number}`) ?? []) {
-      if (this.#leftAtMs.has(`${group} ${from}`)) continue;
+    if (!this.#isProcessRunning(from) || this.mayHaveBeenLost(nodeOfPid(from), node.id, nowMs)) return;
+    if (this.#simulationRecord.wasAffectedByFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names)) return;
+    for (const group of this.#senderGroupsByMessage.get(`${from} ${number}`) ?? []) {
+      if (this.#groupLeaveTimesMs.has(`${group} ${from}`)) continue;
       if (!node.groups.groupsOf(from).includes(group))
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "a receiver sees the sender's earlier writes",
           `that ${from} is in ${group}, on ${node.id}`,
         );
@@ -76,7 +76,7 @@ export class DeliveryChecker {
   expectDelivery({ from, number }: NumberedMessage, to: Pid, group?: string): void {
     const sent = this.#sentMessages.get(from) ?? [];
     this.#sentMessages.set(from, sent);
-    sent.push({ to, number, atMs: this.#runRecord.world.nowMs, group });
+    sent.push({ to, number, atMs: this.#simulationRecord.world.nowMs, group });
   }
 
   wasDelivered({ from, number }: NumberedMessage, to: Pid): boolean {
@@ -85,16 +85,16 @@ export class DeliveryChecker {
 
   /** Records that a published message must not reach this process. */
   expectNotDelivered({ from, number }: NumberedMessage, to: Pid): void {
-    this.#excludedDeliveries.add(`${from} ${to} ${number}`);
+    this.#forbiddenDeliveries.add(`${from} ${to} ${number}`);
   }
 
   /** Records that a member left a group. Group messages in flight to it may be dropped. */
   recordLeave(group: string, pid: Pid): void {
-    this.#leftAtMs.set(`${group} ${pid}`, this.#runRecord.world.nowMs);
+    this.#groupLeaveTimesMs.set(`${group} ${pid}`, this.#simulationRecord.world.nowMs);
   }
 
   recordDelivery(to: Pid, message: unknown, sender: Pid | undefined): NumberedMessage | undefined {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     if (!isNumberedMessage(message)) {
       record.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${to}`);
       return undefined;
@@ -105,7 +105,7 @@ export class DeliveryChecker {
     this.checkOrder(message, to, false);
     const key = `${from} ${to} ${number}`;
     this.#deliveredMessages.add(key);
-    if (this.#excludedDeliveries.has(key))
+    if (this.#forbiddenDeliveries.has(key))
       record.fail("an excluded member receives nothing", `${number} of ${from}, to ${to}`);
     return message;
   }
@@ -119,7 +119,7 @@ export class DeliveryChecker {
     const pair = `${from} ${to}`;
     const lastReceived = this.#lastReceived.get(pair) ?? 0;
     if (number < lastReceived || (number === lastReceived && !mayRepeat))
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "messages from one sender arrive in order, once",
         `${number} after ${lastReceived}, ${pair}`,
       );
@@ -131,7 +131,7 @@ export class DeliveryChecker {
    * the whole bus does not count, because unconfirmed frames are resent after the reconnect.
    */
   mayHaveBeenLost(from: NodeId, to: NodeId, atMs: number): boolean {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const [sender, receiver] = [record.members.get(from), record.members.get(to)];
     if (sender === undefined || receiver === undefined) return true;
     return (
@@ -160,11 +160,11 @@ export class DeliveryChecker {
         : [],
     );
     return () => {
-      const diedAtMs = this.#runRecord.world.nowMs;
+      const diedAtMs = this.#simulationRecord.world.nowMs;
       for (const each of messages) {
         const to = nodeOfPid(each.to);
-        if (!this.mayHaveBeenLost(node, to, each.atMs) && !this.#wasReplacedByDuplicate(node, to))
-          this.#expectDeliveryAfterCrash.push({ ...each, diedAtMs });
+        if (!this.mayHaveBeenLost(node, to, each.atMs) && !this.#wasReplacedByDuplicateNode(node, to))
+          this.#messagesFlushedBeforeCrash.push({ ...each, diedAtMs });
       }
     };
   }
@@ -173,24 +173,24 @@ export class DeliveryChecker {
    * True if the receiver replaced the sender with a duplicate node of the same name, and has not yet rediscovered it.
    * The receiver ignores the sender's messages until a new handshake, so they are lost if the sender crashes first.
    */
-  #wasReplacedByDuplicate(from: NodeId, to: NodeId): boolean {
-    const { members, duplicateStoppedAtMs, plan, world } = this.#runRecord;
-    const endedAtMs = duplicateStoppedAtMs.get(from);
+  #wasReplacedByDuplicateNode(from: NodeId, to: NodeId): boolean {
+    const { members, duplicateNodeStopTimesMs, plan, world } = this.#simulationRecord;
+    const endedAtMs = duplicateNodeStopTimesMs.get(from);
     if (endedAtMs === undefined || world.nowMs > endedAtMs + rediscoveryDeadlineMs(plan)) return false;
     const known = members.get(to)?.node?.nodes() ?? [];
     return !known.some(({ id }) => id === from);
   }
 
-  atQuiescence(): void {
-    for (const each of this.#expectDeliveryAfterCrash) this.#checkSurvivedCrash(each);
+  checkAtEndOfRun(): void {
+    for (const each of this.#messagesFlushedBeforeCrash) this.#checkDeliveredDespiteCrash(each);
     for (const [from, sent] of this.#sentMessages) {
       for (const each of sent) this.#checkDelivered(from, each);
     }
   }
 
-  #checkSurvivedCrash({ atMs, diedAtMs, from, number, to }: FlushedMessage): void {
-    if (this.#deliveredMessages.has(`${from} ${to} ${number}`) || !this.#isRunning(to)) return;
-    const record = this.#runRecord;
+  #checkDeliveredDespiteCrash({ atMs, diedAtMs, from, number, to }: FlushedMessage): void {
+    if (this.#deliveredMessages.has(`${from} ${to} ${number}`) || !this.#isProcessRunning(to)) return;
+    const record = this.#simulationRecord;
     if (!record.wasAffectedByFault(diedAtMs, diedAtMs + MESSAGE_LOSS_WINDOW_MS, [nameOfNode(nodeOfPid(to))]))
       record.fail(
         "a flushed message survives its node's crash",
@@ -200,10 +200,10 @@ export class DeliveryChecker {
 
   #checkDelivered(from: Pid, { to, number, atMs, group }: SentMessage): void {
     if (this.#deliveredMessages.has(`${from} ${to} ${number}`)) return;
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const mayBeLost =
-      !this.#isRunning(to) ||
-      (this.#leftAtMs.get(`${group} ${to}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||
+      !this.#isProcessRunning(to) ||
+      (this.#groupLeaveTimesMs.get(`${group} ${to}`) ?? -1) >= atMs - MESSAGE_LOSS_WINDOW_MS ||
       this.mayHaveBeenLost(nodeOfPid(from), nodeOfPid(to), atMs);
     if (mayBeLost) record.recordCoverage("a fault loses a message");
     else

@@ -1,38 +1,38 @@
 import { TimeoutError } from "../../../src/kernel/errors.ts";
 import { nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { Operation } from "../plan.ts";
-import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import type { RunRecord } from "./run-record.ts";
+import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs and checks the messaging operations: send, call, publish and multicall. */
 export class MessagingOperations {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
-  sendOrCall(program: NodeProgram, { process, how, to }: OperationOfKind<"say">): void {
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
+  sendOrCall(program: SimulatedProgram, { process, how, to }: OperationOfKind<"say">): void {
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
     const { node, member } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
     const pid =
       "name" in to
         ? node.names.whereis(to.name)?.pid
-        : this.#nodePrograms.programAt(to.owner)?.processes[to.process]?.pid;
+        : this.#simulatedPrograms.programAt(to.owner)?.processes[to.process]?.pid;
     if (pid === undefined || pid === from) return;
     const numbered = delivery.nextMessage(from);
     delivery.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const address = "name" in to ? to : pid;
     if (how === "send") {
-      this.#runRecord.recordObservation(from, `sends ${numbered.number} to ${pid}`, "input");
+      this.#simulationRecord.recordObservation(from, `sends ${numbered.number} to ${pid}`, "input");
       this.#trySend(() => node.send(address, numbered, { from })) &&
         this.#expectDelivery(program, numbered, pid);
       return;
@@ -44,30 +44,36 @@ export class MessagingOperations {
       {
         result: (value) => {
           if (value !== numbered.number || handlerThrowsOn(numbered.number))
-            this.#runRecord.fail("a call returns its handler's result", `${numbered.number}: ${value}`);
-          this.#runRecord.recordCoverage("a call is answered");
+            this.#simulationRecord.fail(
+              "a call returns its handler's result",
+              `${numbered.number}: ${value}`,
+            );
+          this.#simulationRecord.recordCoverage("a call is answered");
         },
         error: ({ code, message }) => {
           if (code === "CALL_FAILED" && !handlerThrowsOn(numbered.number))
-            this.#runRecord.fail("a call fails only if its handler throws", `${numbered.number}: ${message}`);
+            this.#simulationRecord.fail(
+              "a call fails only if its handler throws",
+              `${numbered.number}: ${message}`,
+            );
         },
       },
     );
   }
 
-  publish(program: NodeProgram, { process, group }: OperationOfKind<"publish">): void {
+  publish(program: SimulatedProgram, { process, group }: OperationOfKind<"publish">): void {
     const { node } = program;
     const from = program.processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#nodePrograms.deliveryChecker.nextMessage(from);
-    this.#nodePrograms.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
+    const numbered = this.#simulatedPrograms.deliveryChecker.nextMessage(from);
+    this.#simulatedPrograms.deliveryChecker.recordSenderGroups(numbered, node.groups.groupsOf(from));
     const all = node.groups.members(group).map(({ pid }) => pid);
     const except = numbered.number % 5 === 2 ? all[numbered.number % all.length] : undefined;
     const only = numbered.number % 5 === 4 ? "local" : undefined;
     const isRecipient = (pid: Pid): boolean =>
       pid !== except && (only === undefined || nodeOfPid(pid) === node.id);
     const members = all.filter(isRecipient);
-    this.#runRecord.recordObservation(
+    this.#simulationRecord.recordObservation(
       from,
       `publishes ${numbered.number} to ${group}: ${members.join()}`,
       "input",
@@ -75,22 +81,28 @@ export class MessagingOperations {
     let count = 0;
     if (!this.#trySend(() => (count = node.groups.publish(group, numbered, { from, except, only })))) return;
     for (const pid of all)
-      if (!isRecipient(pid)) this.#nodePrograms.deliveryChecker.expectNotDelivered(numbered, pid);
+      if (!isRecipient(pid)) this.#simulatedPrograms.deliveryChecker.expectNotDelivered(numbered, pid);
     if (count !== members.length)
-      this.#runRecord.fail("a publish targets every member", `${count} of ${members.length} in ${group}`);
+      this.#simulationRecord.fail(
+        "a publish targets every member",
+        `${count} of ${members.length} in ${group}`,
+      );
     for (const pid of members) this.#expectDelivery(program, numbered, pid, group);
-    if (count > 1) this.#runRecord.recordCoverage("a publish has several recipients");
+    if (count > 1) this.#simulationRecord.recordCoverage("a publish has several recipients");
   }
 
   /** Calls all members of a group, and checks that each has its own reply or failure. */
-  callGroup({ node, member, processes }: NodeProgram, { process, group }: OperationOfKind<"askAll">): void {
+  callGroup(
+    { node, member, processes }: SimulatedProgram,
+    { process, group }: OperationOfKind<"askAll">,
+  ): void {
     const from = processes[process]?.pid;
     if (from === undefined) return;
-    const numbered = this.#nodePrograms.deliveryChecker.nextMessage(from);
+    const numbered = this.#simulatedPrograms.deliveryChecker.nextMessage(from);
     const members = node.groups.members(group).map(({ pid }) => pid);
     // A process that calls its own group would deadlock.
     if (members.includes(from)) return;
-    this.#nodePrograms.promiseTracker.trackPromise(
+    this.#simulatedPrograms.promiseTracker.trackPromise(
       member,
       `askAll ${numbered.number} of ${from}`,
       node.multicall<number>({ group }, numbered, { from }),
@@ -98,32 +110,41 @@ export class MessagingOperations {
         result: ({ replies, failures }) => {
           const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
           if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
-            this.#runRecord.fail(
+            this.#simulationRecord.fail(
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${members.join()}`,
             );
           if (replies.some(({ value }) => value !== numbered.number || handlerThrowsOn(numbered.number)))
-            this.#runRecord.fail("a call returns its handler's result", `${numbered.number} in ${group}`);
-          if (replies.length > 1) this.#runRecord.recordCoverage("a multicall gets several replies");
+            this.#simulationRecord.fail(
+              "a call returns its handler's result",
+              `${numbered.number} in ${group}`,
+            );
+          if (replies.length > 1) this.#simulationRecord.recordCoverage("a multicall gets several replies");
         },
       },
     );
   }
 
   /** Calls a list of pids, and checks that running processes reply and exited ones fail, each under its own address. */
-  callPids({ node, member, processes }: NodeProgram, { process, to }: OperationOfKind<"askThese">): void {
+  callPids(
+    { node, member, processes }: SimulatedProgram,
+    { process, to }: OperationOfKind<"askThese">,
+  ): void {
     const from = processes[process]?.pid;
     const addresses = to.flatMap(({ former, owner, process: index }) => {
-      const program = this.#nodePrograms.programAt(owner);
+      const program = this.#simulatedPrograms.programAt(owner);
       const pid =
-        program && (former ? this.#nodePrograms.lastExitedAt(program, index) : program.processes[index]?.pid);
+        program &&
+        (former
+          ? this.#simulatedPrograms.lastExitedPidAtIndex(program, index)
+          : program.processes[index]?.pid);
       return pid === undefined || pid === from ? [] : [pid];
     });
     if (from === undefined || new Set(addresses).size !== addresses.length) return;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
     const numbered = delivery.nextMessage(from);
-    const { nowMs } = this.#runRecord.world;
-    const wasRunning = new Set(addresses.filter((pid) => this.#nodePrograms.isRunning(pid)));
+    const { nowMs } = this.#simulationRecord.world;
+    const wasRunning = new Set(addresses.filter((pid) => this.#simulatedPrograms.isRunning(pid)));
     promises.trackPromise(
       member,
       `askThese ${numbered.number} of ${from}`,
@@ -133,24 +154,26 @@ export class MessagingOperations {
           const failed = failures.map((failure) => failure.to);
           const outcomes = [...replies.map(({ pid }) => pid), ...failed];
           if (outcomes.toSorted().join() !== addresses.toSorted().join())
-            this.#runRecord.fail(
+            this.#simulationRecord.fail(
               "a multicall has an outcome per target",
               `${outcomes.join()} of ${addresses.join()}`,
             );
           if (replies.length > 0 && failures.length > 0)
-            this.#runRecord.recordCoverage("a multicall partly fails");
+            this.#simulationRecord.recordCoverage("a multicall partly fails");
           for (const pid of addresses) {
             const timeout = failures.find((failure) => failure.to === pid)?.error;
             const mayFail =
               (timeout instanceof TimeoutError &&
-                this.#nodePrograms.timedCalls.wasKeptBusy(pid, nowMs, timeout.timeoutMs)) ||
+                this.#simulatedPrograms.timedCalls.wasCalleeBusy(pid, nowMs, timeout.timeoutMs)) ||
               handlerThrowsOn(numbered.number) ||
-              !this.#nodePrograms.isRunning(pid) ||
+              !this.#simulatedPrograms.isRunning(pid) ||
               delivery.mayHaveBeenLost(node.id, nodeOfPid(pid), nowMs) ||
               // A reply is lost while the caller is disconnected.
-              this.#runRecord.wasAffectedByFault(nowMs, this.#runRecord.world.nowMs, [member.name]);
+              this.#simulationRecord.wasAffectedByFault(nowMs, this.#simulationRecord.world.nowMs, [
+                member.name,
+              ]);
             if (failed.includes(pid) ? !mayFail : !wasRunning.has(pid))
-              this.#runRecord.fail(
+              this.#simulationRecord.fail(
                 "exactly the running targets reply",
                 `${pid} to ${numbered.number} of ${from}`,
               );
@@ -161,9 +184,9 @@ export class MessagingOperations {
   }
 
   /** Expects delivery only if the receiver's node is known. A message to an unknown node may be dropped. */
-  #expectDelivery({ node }: NodeProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
+  #expectDelivery({ node }: SimulatedProgram, numbered: NumberedMessage, to: Pid, group?: string): void {
     if (node.nodes().some(({ id }) => id === nodeOfPid(to)))
-      this.#nodePrograms.deliveryChecker.expectDelivery(numbered, to, group);
+      this.#simulatedPrograms.deliveryChecker.expectDelivery(numbered, to, group);
   }
 
   #trySend(run: () => void): boolean {
@@ -171,7 +194,7 @@ export class MessagingOperations {
       run();
       return true;
     } catch (error) {
-      this.#runRecord.fail("a send does not throw", String(error));
+      this.#simulationRecord.fail("a send does not throw", String(error));
       return false;
     }
   }

@@ -1,19 +1,19 @@
 import type { Pid } from "../../../src/kernel/ids.ts";
 import type { Names } from "../../../src/node/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
-import { UPDATED_NAME } from "./generate.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { RunRecord } from "./run-record.ts";
+import { NAME_FOR_METADATA_UPDATES } from "./generate.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** Checks that no acknowledged metadata update is lost. Each update appends its own number to a list. */
 export class MetadataUpdateChecker {
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   /** The acknowledged updates of the name that all nodes update. */
   readonly #acknowledgedUpdates: { readonly number: number; readonly holder: Pid }[] = [];
   #lastUpdateNumber = 0;
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
   }
 
   /** @returns the pending update, and the check to run on its result */
@@ -24,10 +24,10 @@ export class MetadataUpdateChecker {
     this.#lastUpdateNumber += 1;
     const number = this.#lastUpdateNumber;
     const result = ({ meta, pid }: Registration): void => {
-      if (name !== UPDATED_NAME) return;
+      if (name !== NAME_FOR_METADATA_UPDATES) return;
       this.#acknowledgedUpdates.push({ number, holder: pid });
       if (!metadataAsList(meta).includes(number))
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "an update is applied before it resolves",
           `${number} of ${JSON.stringify(meta)}`,
         );
@@ -35,13 +35,13 @@ export class MetadataUpdateChecker {
     return [names.update(name, (meta) => [...metadataAsList(meta), number]), { result }];
   }
 
-  atQuiescence(programs: readonly NodeProgram[]): void {
-    const found = programs[0]?.node.names.whereis(UPDATED_NAME);
+  checkAtEndOfRun(programs: readonly SimulatedProgram[]): void {
+    const found = programs[0]?.node.names.whereis(NAME_FOR_METADATA_UPDATES);
     const acknowledged = this.#acknowledgedUpdates.filter(({ holder }) => holder === found?.pid);
-    if (acknowledged.length > 1) this.#runRecord.recordCoverage("concurrent updates of one name");
+    if (acknowledged.length > 1) this.#simulationRecord.recordCoverage("concurrent updates of one name");
     const lost = acknowledged.filter(({ number }) => !metadataAsList(found?.meta).includes(number));
     if (lost.length > 0)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "no update is lost",
         `${lost.map(({ number }) => number).join()} of ${JSON.stringify(found?.meta)}`,
       );

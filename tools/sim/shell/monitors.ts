@@ -3,15 +3,15 @@ import type { Down } from "../../../src/monitor/types.ts";
 import type { Monitor } from "../../../src/node/types.ts";
 import type { Operation } from "../plan.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 type MonitorTarget = { readonly pid: Pid } | { readonly node: NodeId };
 
 interface TrackedMonitor {
-  readonly program: NodeProgram;
+  readonly program: SimulatedProgram;
   readonly target: MonitorTarget;
   readonly atMs: number;
   /** True if the target's node was known when the monitor was created. A monitor on an unknown node fires at once. */
@@ -23,24 +23,24 @@ interface TrackedMonitor {
  * Checks that each monitor fires once, only with a cause, and only after the dead process's names and groups are
  * removed.
  */
-export class MonitorChecker {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
+export class ProcessMonitorChecker {
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
   readonly #trackedMonitors: TrackedMonitor[] = [];
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
   /** Checks that every monitor on a dead process or node has fired. */
-  atQuiescence(): void {
-    const open = new Map(this.#nodePrograms.allPrograms.map((program) => [program, 0]));
+  checkAtEndOfRun(): void {
+    const open = new Map(this.#simulatedPrograms.allPrograms.map((program) => [program, 0]));
     for (const { program, target, state } of this.#trackedMonitors) {
       if (program.member.state !== "running" || state !== "open") continue;
       open.set(program, (open.get(program) ?? 0) + 1);
-      if (this.#nodePrograms.hasTargetEnded(target))
-        this.#runRecord.fail(
+      if (this.#simulatedPrograms.hasMonitorTargetEnded(target))
+        this.#simulationRecord.fail(
           "every monitor fires",
           `on ${formatMonitorTarget(target)}, of ${program.member.name}`,
         );
@@ -48,7 +48,7 @@ export class MonitorChecker {
     for (const [{ node }, count] of open) {
       const { monitors, cluster } = node.stats();
       if (monitors !== count || cluster["monitors.monitors"] !== count)
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "monitors are counted",
           `${monitors}, and ${cluster["monitors.monitors"]} in its machine, on ${node.id}: of ${count}`,
         );
@@ -56,20 +56,20 @@ export class MonitorChecker {
   }
 
   startMonitor(
-    program: NodeProgram,
+    program: SimulatedProgram,
     operation: OperationOfKind<"monitor" | "monitorNode" | "monitorHolder">,
   ): void {
     if (operation.kind === "monitorHolder") {
       const pid = program.node.names.whereis(operation.name)?.pid;
       if (pid === undefined) {
-        this.#monitorUnheldName(program, operation.name);
+        this.#monitorUnregisteredName(program, operation.name);
         return;
       }
-      this.#runRecord.recordCoverage("a holder is monitored by its name");
+      this.#simulationRecord.recordCoverage("a holder is monitored by its name");
       this.watch(program, { pid }, program.node.monitor({ name: operation.name }));
       return;
     }
-    const owner = this.#nodePrograms.programAt(
+    const owner = this.#simulatedPrograms.programAt(
       operation.kind === "monitor" ? operation.owner : operation.watched,
     );
     if (owner === undefined) return;
@@ -81,54 +81,57 @@ export class MonitorChecker {
   }
 
   /** @param forMs cancel the monitor after this time, or never if 0 */
-  watch(program: NodeProgram, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
+  watch(program: SimulatedProgram, target: MonitorTarget, monitor: Monitor, forMs = 0): void {
     const node = "pid" in target ? nodeOfPid(target.pid) : target.node;
     const isKnown = program.node.nodes().some(({ id }) => id === node);
     const watch: TrackedMonitor = {
       program,
       target,
-      atMs: this.#runRecord.world.nowMs,
+      atMs: this.#simulationRecord.world.nowMs,
       isKnown,
       state: "open",
     };
     this.#trackedMonitors.push(watch);
-    void monitor.down.then((down) => this.#onMonitorDown(watch, down));
+    void monitor.down.then((down) => this.#onMonitorFired(watch, down));
     if (forMs === 0) return;
     program.member.clock.after(forMs, () => {
       const wasOpen = watch.state === "open";
       const isCancelled = monitor.cancel();
       if (isCancelled && !wasOpen)
-        this.#runRecord.fail("a fired monitor cannot be cancelled", formatMonitorTarget(target));
+        this.#simulationRecord.fail("a fired monitor cannot be cancelled", formatMonitorTarget(target));
       if (isCancelled) watch.state = "cancelled";
     });
   }
 
   /** Monitors a name that has no holder. The monitor must fire at once. */
-  #monitorUnheldName({ node, member }: NodeProgram, name: string): void {
+  #monitorUnregisteredName({ node, member }: SimulatedProgram, name: string): void {
     const monitor = node.monitor({ name });
-    if (monitor.cancel()) this.#runRecord.fail("a fired monitor cannot be cancelled", `of ${name}`);
+    if (monitor.cancel()) this.#simulationRecord.fail("a fired monitor cannot be cancelled", `of ${name}`);
     void monitor.down.then(({ reason }) => {
-      this.#runRecord.recordCoverage("an unregistered name is monitored");
+      this.#simulationRecord.recordCoverage("an unregistered name is monitored");
       if (reason.kind !== "noSuchProcess")
-        this.#runRecord.fail("no down event without a cause", `${name} on ${member.name}: ${reason.kind}`);
+        this.#simulationRecord.fail(
+          "no down event without a cause",
+          `${name} on ${member.name}: ${reason.kind}`,
+        );
     });
   }
 
   /** Checks a monitor's exit reason. It must be exact unless the process exited while the monitor was being set up. */
-  #checkDownReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
-    const { nowMs } = this.#runRecord.world;
-    const endedAtMs = this.#nodePrograms.endedAtMs(pid) ?? 0;
+  #checkReportedExitReason({ atMs, isKnown, program }: TrackedMonitor, pid: Pid, { reason }: Down): void {
+    const { nowMs } = this.#simulationRecord.world;
+    const endedAtMs = this.#simulatedPrograms.processExitTimeMs(pid) ?? 0;
     const { name } = program.member;
-    const names = [name, this.#runRecord.members.get(nodeOfPid(pid))?.name ?? ""];
+    const names = [name, this.#simulationRecord.members.get(nodeOfPid(pid))?.name ?? ""];
     const mustBeExact =
       isKnown &&
       endedAtMs >= atMs + MAX_MONITOR_SETUP_TIME_MS &&
-      !this.#runRecord.wasAffectedByFault(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
-    this.#nodePrograms.exitReasons.checkReported(name, pid, reason, mustBeExact);
+      !this.#simulationRecord.wasAffectedByFault(endedAtMs - MAX_FAULT_DETECTION_TIME_MS, nowMs, names);
+    this.#simulatedPrograms.exitReasons.checkReported(name, pid, reason, mustBeExact);
   }
 
-  #onMonitorDown(watch: TrackedMonitor, down: Down): void {
-    const record = this.#runRecord;
+  #onMonitorFired(watch: TrackedMonitor, down: Down): void {
+    const record = this.#simulationRecord;
     const { target, program } = watch;
     record.recordObservation(program.member.name, `down ${formatMonitorTarget(target)}: ${down.reason.kind}`);
     if (watch.state !== "open")
@@ -156,8 +159,8 @@ export class MonitorChecker {
         `${down.pid ?? down.node} for ${formatMonitorTarget(target)}`,
       );
     record.recordCoverage(`a monitor fires: ${down.reason.kind}`);
-    if ("pid" in target) this.#checkDownReason(watch, target.pid, down);
-    if (this.#nodePrograms.hasTargetEnded(target)) return;
+    if ("pid" in target) this.#checkReportedExitReason(watch, target.pid, down);
+    if (this.#simulatedPrograms.hasMonitorTargetEnded(target)) return;
     const { nowMs } = record.world;
     const names = [program.member.name, record.members.get(node)?.name ?? ""];
     const isPlausible =

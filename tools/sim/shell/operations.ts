@@ -3,64 +3,64 @@ import { nodeOfPid } from "../../../src/kernel/ids.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { Operation } from "../plan.ts";
 import { checkDuplicateNodeName } from "./duplicate-node-names.ts";
-import { ExtraWatcherChecker } from "./extra-watchers.ts";
-import { LookupChecker } from "./lookups.ts";
+import { MultipleWatchersChecker } from "./extra-watchers.ts";
+import { NameAndGroupLookupChecker } from "./lookups.ts";
 import { MessagingOperations } from "./messaging.ts";
 import { MetadataUpdateChecker } from "./metadata-updates.ts";
-import { MonitorChecker } from "./monitors.ts";
-import { NameClaimChecker } from "./name-claims.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
+import { ProcessMonitorChecker } from "./monitors.ts";
+import { NameLockChecker } from "./name-claims.ts";
 import { OverloadedWorkerChecker } from "./overloaded-workers.ts";
 import { PresenceChecker } from "./presences.ts";
 import { exhaustLimits } from "./rejected-operations.ts";
-import { nodeIndexOf, type RunRecord } from "./run-record.ts";
-import { SecondScopeOperations } from "./second-scope.ts";
+import { SecondNamespaceOperations } from "./second-scope.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import { nodeIndexOf, type SimulationRecord } from "./simulation-record.ts";
 import { WriteVisibilityChecker } from "./write-visibility-checker.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
 /** Runs the plan's operations through the public API. Skips operations whose node is not running. */
 export class OperationRunner {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
-  readonly #monitorChecker: MonitorChecker;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #monitorChecker: ProcessMonitorChecker;
   readonly #messagingOperations: MessagingOperations;
   readonly #writeVisibilityChecker: WriteVisibilityChecker;
-  readonly #lookupChecker: LookupChecker;
-  readonly #extraWatchers: ExtraWatcherChecker;
-  readonly #secondScopeOperations: SecondScopeOperations;
+  readonly #lookupChecker: NameAndGroupLookupChecker;
+  readonly #multipleWatchersChecker: MultipleWatchersChecker;
+  readonly #secondNamespaceOperations: SecondNamespaceOperations;
   readonly #metadataUpdates: MetadataUpdateChecker;
   readonly #workerChecker: OverloadedWorkerChecker;
   readonly #presenceChecker: PresenceChecker;
-  readonly #nameClaims: NameClaimChecker;
+  readonly #nameLockChecker: NameLockChecker;
   /** The kinds of requests that were made for a name. */
-  readonly #requestKinds = new Map<string, Set<string>>();
+  readonly #requestKindsByName = new Map<string, Set<string>>();
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
-    this.#monitorChecker = new MonitorChecker(record, programs);
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
+    this.#monitorChecker = new ProcessMonitorChecker(record, programs);
     this.#messagingOperations = new MessagingOperations(record, programs);
     this.#writeVisibilityChecker = new WriteVisibilityChecker(record, programs);
-    this.#lookupChecker = new LookupChecker(record, programs);
-    this.#extraWatchers = new ExtraWatcherChecker(record, programs.exitReasons);
-    this.#secondScopeOperations = new SecondScopeOperations(record, programs, this.#monitorChecker);
+    this.#lookupChecker = new NameAndGroupLookupChecker(record, programs);
+    this.#multipleWatchersChecker = new MultipleWatchersChecker(record, programs.exitReasons);
+    this.#secondNamespaceOperations = new SecondNamespaceOperations(record, programs, this.#monitorChecker);
     this.#metadataUpdates = new MetadataUpdateChecker(record);
-    this.#nameClaims = new NameClaimChecker(record, programs);
+    this.#nameLockChecker = new NameLockChecker(record, programs);
     this.#presenceChecker = new PresenceChecker(record, programs);
     this.#workerChecker = new OverloadedWorkerChecker(record, programs, this.#monitorChecker);
   }
 
   run(operation: Operation): void {
-    const program = this.#nodePrograms.programAt(operation.node);
+    const program = this.#simulatedPrograms.programAt(operation.node);
     // A paused node runs no operations.
     if (program === undefined || program.member.clock.isPaused) return;
     const times = "times" in operation ? operation.times : 1;
     for (let count = 0; count < times; count += 1) this.#runOperation(program, operation);
   }
 
-  #runOperation(program: NodeProgram, operation: Operation): void {
+  #runOperation(program: SimulatedProgram, operation: Operation): void {
     switch (operation.kind) {
       case "register":
       case "takeover":
@@ -70,18 +70,18 @@ export class OperationRunner {
         this.#runNameOperation(program, operation);
         return;
       case "exit":
-        this.#nodePrograms.exit(program, operation.process);
+        this.#simulatedPrograms.exit(program, operation.process);
         return;
       case "join":
       case "leave":
-        this.#joinOrLeave(program, operation);
+        this.#joinOrLeaveGroup(program, operation);
         return;
       case "crowd":
         for (let index = 0; index < operation.groups; index += 1)
-          this.#joinOrLeave(program, { ...operation, kind: "join", group: `crowd ${index}`, meta: 0 });
+          this.#joinOrLeaveGroup(program, { ...operation, kind: "join", group: `crowd ${index}`, meta: 0 });
         return;
       case "updateMember":
-        this.#updateMember(program, operation);
+        this.#updateGroupMember(program, operation);
         return;
       case "monitor":
       case "monitorNode":
@@ -92,28 +92,28 @@ export class OperationRunner {
         this.#messagingOperations.sendOrCall(program, operation);
         return;
       case "ask":
-        this.#nodePrograms.timedCalls.call(program, operation);
+        this.#simulatedPrograms.timedCalls.call(program, operation);
         return;
       case "askAll":
         this.#messagingOperations.callGroup(program, operation);
         return;
       case "await":
-        this.#writeVisibilityChecker.startWait(program, operation);
+        this.#writeVisibilityChecker.waitUntilWritesAreVisible(program, operation);
         return;
       case "waitFor":
-        this.#lookupChecker.waitFor(program, operation);
+        this.#lookupChecker.waitForName(program, operation);
         return;
       case "pick":
-        this.#lookupChecker.pick(program, operation);
+        this.#lookupChecker.pickGroupMember(program, operation);
         return;
       case "look":
-        this.#extraWatchers.openWatcher(program, operation);
+        this.#multipleWatchersChecker.openWatcher(program, operation);
         return;
       case "aside":
-        this.#secondScopeOperations.run(program, operation);
+        this.#secondNamespaceOperations.run(program, operation);
         return;
       case "bulk":
-        this.#writeLargeEntry(program, operation);
+        this.#writeLargeMetadata(program, operation);
         return;
       case "present":
       case "subscribe":
@@ -125,28 +125,28 @@ export class OperationRunner {
         this.#messagingOperations.publish(program, operation);
         return;
       default:
-        this.#runRareOption(program, operation);
+        this.#runOperationWithRareOption(program, operation);
     }
   }
 
   /** Runs the operations that exercise rarely used options. */
-  #runRareOption(
-    program: NodeProgram,
+  #runOperationWithRareOption(
+    program: SimulatedProgram,
     operation: OperationOfKind<"namesake" | "useUp" | "work" | "claim" | "askThese">,
   ): void {
     switch (operation.kind) {
       case "namesake":
-        checkDuplicateNodeName(this.#runRecord, program);
+        checkDuplicateNodeName(this.#simulationRecord, program);
         return;
       case "useUp":
         // Only odd-numbered nodes have limits low enough to exhaust.
-        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#runRecord, program);
+        if (nodeIndexOf(program.member.name) % 2 === 1) exhaustLimits(this.#simulationRecord, program);
         return;
       case "work":
         this.#workerChecker.startWorker(program, operation);
         return;
       case "claim":
-        this.#nameClaims.startClaim(program, operation);
+        this.#nameLockChecker.requestNameLock(program, operation);
         return;
       case "askThese":
         this.#messagingOperations.callPids(program, operation);
@@ -155,10 +155,10 @@ export class OperationRunner {
   }
 
   #runTopicOperation(
-    program: NodeProgram,
+    program: SimulatedProgram,
     operation: OperationOfKind<"present" | "subscribe" | "unsubscribe" | "broadcast">,
   ): void {
-    const { pubSubChecker: topics } = this.#nodePrograms;
+    const { pubSubChecker: topics } = this.#simulatedPrograms;
     switch (operation.kind) {
       case "present":
         this.#presenceChecker.run(program, operation);
@@ -171,7 +171,7 @@ export class OperationRunner {
         return;
       case "broadcast": {
         const to =
-          operation.to === undefined ? undefined : this.#nodePrograms.programAt(operation.to)?.node.id;
+          operation.to === undefined ? undefined : this.#simulatedPrograms.programAt(operation.to)?.node.id;
         topics.broadcast(program, operation, to);
         return;
       }
@@ -179,27 +179,27 @@ export class OperationRunner {
   }
 
   /** Runs the final checks on monitors, watches, updates, workers and claims, once the cluster is quiescent. */
-  atQuiescence(): void {
-    this.#monitorChecker.atQuiescence();
-    this.#extraWatchers.atQuiescence(this.#nodePrograms.allPrograms);
-    for (const { filteredWatches } of this.#nodePrograms.allPrograms) filteredWatches.atQuiescence();
-    this.#metadataUpdates.atQuiescence(this.#nodePrograms.allPrograms);
-    this.#workerChecker.atQuiescence();
-    this.#nameClaims.atQuiescence();
+  checkAtEndOfRun(): void {
+    this.#monitorChecker.checkAtEndOfRun();
+    this.#multipleWatchersChecker.checkAtEndOfRun(this.#simulatedPrograms.allPrograms);
+    for (const { filteredWatches } of this.#simulatedPrograms.allPrograms) filteredWatches.checkAtEndOfRun();
+    this.#metadataUpdates.checkAtEndOfRun(this.#simulatedPrograms.allPrograms);
+    this.#workerChecker.checkAtEndOfRun();
+    this.#nameLockChecker.checkAtEndOfRun();
   }
 
   #runNameOperation(
-    { node, member }: NodeProgram,
+    { node, member }: SimulatedProgram,
     operation: OperationOfKind<"register" | "takeover" | "transfer" | "unregister" | "update">,
   ): void {
-    const { promiseTracker: promises } = this.#nodePrograms;
+    const { promiseTracker: promises } = this.#simulatedPrograms;
     const { kind, name } = operation;
     const { names } = node;
     const what = `${kind} ${name}`;
     this.#recordRequestKind(name, kind);
     if (kind === "unregister") {
       const { of } = operation;
-      const only = of && this.#nodePrograms.programAt(of.owner)?.processes[of.process]?.pid;
+      const only = of && this.#simulatedPrograms.programAt(of.owner)?.processes[of.process]?.pid;
       if (of !== undefined && only === undefined) return;
       const released = this.#writeVisibilityChecker.recordRelease(member, names.whereis(name));
       const isDone = names.unregister(name, { pid: only });
@@ -212,26 +212,36 @@ export class OperationRunner {
       promises.trackPromise(member, what, ...this.#metadataUpdates.update(names, name));
       return;
     }
-    const pid = this.#nodePrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
+    const pid = this.#simulatedPrograms.programAt(operation.owner)?.processes[operation.process]?.pid;
     if (pid === undefined) return;
     const label = `${what} ${pid}`;
-    const { onGranted, resolve } = this.#nodePrograms.resolverChecker.chooseResolver(member, name, pid, kind);
+    const { onGranted, resolve } = this.#simulatedPrograms.conflictResolverChecker.chooseResolver(
+      member,
+      name,
+      pid,
+      kind,
+    );
     const result = (registration: Registration): void => {
       onGranted();
       if (registration.name !== name || registration.pid !== pid)
-        this.#runRecord.fail("a registration matches its request", `${label}: ${registration.pid}`);
-      this.#runRecord.recordCoverage(`done: ${kind}`);
+        this.#simulationRecord.fail("a registration matches its request", `${label}: ${registration.pid}`);
+      this.#simulationRecord.recordCoverage(`done: ${kind}`);
       if (nodeOfPid(pid) !== node.id) {
-        this.#runRecord.recordCoverage(`${kind} for a process of another node`);
+        this.#simulationRecord.recordCoverage(`${kind} for a process of another node`);
         this.#writeVisibilityChecker.recordRemoteRegistration(member, registration);
       }
       // The name may have been granted while its node was stopping.
       if (member.state !== "running") return;
       // The process may have exited before its registration was answered.
-      if (!this.#nodePrograms.isRunning(pid)) return;
+      if (!this.#simulatedPrograms.isRunning(pid)) return;
       const seen = names.whereis(name)?.pid;
-      if (this.#runRecord.isLossless && this.#wasOnlyRegistered(name) && seen !== undefined && seen !== pid)
-        this.#runRecord.fail(
+      if (
+        this.#simulationRecord.isLossless &&
+        this.#wasRegisterTheOnlyRequest(name) &&
+        seen !== undefined &&
+        seen !== pid
+      )
+        this.#simulationRecord.fail(
           "a caller reads its own writes",
           `${name} is ${seen} on ${member.name}, not ${pid}`,
         );
@@ -242,7 +252,10 @@ export class OperationRunner {
     else promises.trackPromise(member, label, names.register(name, pid, { resolve }), { result });
   }
 
-  #joinOrLeave({ node, member, processes }: NodeProgram, operation: OperationOfKind<"join" | "leave">): void {
+  #joinOrLeaveGroup(
+    { node, member, processes }: SimulatedProgram,
+    operation: OperationOfKind<"join" | "leave">,
+  ): void {
     const process = processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
     const { group } = operation;
@@ -254,25 +267,28 @@ export class OperationRunner {
     if (operation.kind === "join") node.groups.join(group, all, { meta: operation.meta });
     else {
       node.groups.leave(group, all);
-      for (const each of all) this.#nodePrograms.deliveryChecker.recordLeave(group, each.pid);
+      for (const each of all) this.#simulatedPrograms.deliveryChecker.recordLeave(group, each.pid);
     }
     const expected = operation.kind === "join" ? before + times : Math.max(0, before - times);
-    this.#runRecord.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
-    if (expected > 1) this.#runRecord.recordCoverage("a process joined a group more than once");
+    this.#simulationRecord.recordObservation(member.name, `${operation.kind} ${group}: ${expected}`);
+    if (expected > 1) this.#simulationRecord.recordCoverage("a process joined a group more than once");
     if (joins() !== expected)
-      this.#runRecord.fail("joins are counted", `${group} ${process.pid}: ${joins()}, expected ${expected}`);
+      this.#simulationRecord.fail(
+        "joins are counted",
+        `${group} ${process.pid}: ${joins()}, expected ${expected}`,
+      );
   }
 
   /** Writes an entry with large metadata. It must either replicate to all nodes or be rejected at once. */
-  #writeLargeEntry(
-    { node, member, processes }: NodeProgram,
+  #writeLargeMetadata(
+    { node, member, processes }: SimulatedProgram,
     { process, as, of, bytes }: OperationOfKind<"bulk">,
   ): void {
     const holder = processes[process];
     if (holder === undefined || holder.signal.aborted) return;
     const meta = "m".repeat(bytes);
     if (as === "name") {
-      this.#nodePrograms.promiseTracker.trackPromise(
+      this.#simulatedPrograms.promiseTracker.trackPromise(
         member,
         `bulk ${of}`,
         node.names.register(of, holder, { meta }),
@@ -281,15 +297,15 @@ export class OperationRunner {
     }
     try {
       node.groups.join(of, holder, { meta });
-      this.#runRecord.recordCoverage("done: bulk");
+      this.#simulationRecord.recordCoverage("done: bulk");
     } catch (error) {
       if (!(error instanceof LimitExceededError)) throw error;
-      this.#runRecord.recordCoverage("bulk fails: LIMIT_EXCEEDED");
+      this.#simulationRecord.recordCoverage("bulk fails: LIMIT_EXCEEDED");
     }
   }
 
-  #updateMember(
-    { node, processes }: NodeProgram,
+  #updateGroupMember(
+    { node, processes }: SimulatedProgram,
     { group, process, meta }: OperationOfKind<"updateMember">,
   ): void {
     const pid = processes[process]?.pid;
@@ -298,12 +314,12 @@ export class OperationRunner {
   }
 
   #recordRequestKind(name: string, kind: string): void {
-    const kinds = this.#requestKinds.get(name);
-    if (kinds === undefined) this.#requestKinds.set(name, new Set([kind]));
+    const kinds = this.#requestKindsByName.get(name);
+    if (kinds === undefined) this.#requestKindsByName.set(name, new Set([kind]));
     else kinds.add(kind);
   }
 
-  #wasOnlyRegistered(name: string): boolean {
-    return [...(this.#requestKinds.get(name) ?? [])].every((kind) => kind === "register");
+  #wasRegisterTheOnlyRequest(name: string): boolean {
+    return [...(this.#requestKindsByName.get(name) ?? [])].every((kind) => kind === "register");
   }
 }

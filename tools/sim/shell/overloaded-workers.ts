@@ -8,10 +8,10 @@ import {
 import { nodeOfPid } from "../../../src/kernel/ids.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { Operation } from "../plan.ts";
-import type { MonitorChecker } from "./monitors.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { ProcessMonitorChecker } from "./monitors.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 type WorkOperation = Extract<Operation, { kind: "work" }>;
 type WorkerTask = WorkOperation["tasks"][number] & { readonly atMs: number };
@@ -24,7 +24,7 @@ const SLOW_CONCURRENT_TASK_DURATION_MS = 150;
 interface OverloadedWorker {
   readonly work: WorkOperation;
   readonly process: Process;
-  readonly client: NodeProgram;
+  readonly client: SimulatedProgram;
   readonly atMs: number;
   readonly id: string;
   /** The tasks sent to the worker. Task numbers start at 1. */
@@ -45,19 +45,19 @@ interface TaskMessage {
  * order or is counted as missed, and that each call has the right outcome.
  */
 export class OverloadedWorkerChecker {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
-  readonly #monitorChecker: MonitorChecker;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #monitorChecker: ProcessMonitorChecker;
   readonly #overloadedWorkers: OverloadedWorker[] = [];
 
-  constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms, monitors: ProcessMonitorChecker) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
     this.#monitorChecker = monitors;
   }
 
-  startWorker(client: NodeProgram, work: WorkOperation): void {
-    const host = this.#nodePrograms.programAt(work.owner);
+  startWorker(client: SimulatedProgram, work: WorkOperation): void {
+    const host = this.#simulatedPrograms.programAt(work.owner);
     if (host === undefined || host.member.clock.isPaused || client.processes[work.process] === undefined)
       return;
     const number = this.#overloadedWorkers.length;
@@ -65,16 +65,16 @@ export class OverloadedWorkerChecker {
       (message, context) => this.#handleTask(host, message as TaskMessage, context as HandlerContext),
       { mailbox: work.mailbox, onError: work.onError, concurrency: work.concurrency },
     );
-    this.#nodePrograms.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
-    this.#nodePrograms.trackExtraProcess(host, process);
-    this.#nodePrograms.pubSubChecker.allowUnreportedMisses(host.member);
+    this.#simulatedPrograms.concurrencyChecker.addProcess(process.pid, work.concurrency ?? 1);
+    this.#simulatedPrograms.trackExtraProcess(host, process);
+    this.#simulatedPrograms.pubSubChecker.allowUnreportedMessageLoss(host.member);
     const worker: OverloadedWorker = {
-      ...{ work, process, client, atMs: this.#runRecord.world.nowMs, id: `worker ${number}` },
+      ...{ work, process, client, atMs: this.#simulationRecord.world.nowMs, id: `worker ${number}` },
       ...{ tasks: [], lastStarted: 0, isExiting: false },
     };
     this.#overloadedWorkers.push(worker);
     host.node.groups.join("workers", process, { meta: number });
-    this.#nodePrograms.promiseTracker.trackPromise(
+    this.#simulatedPrograms.promiseTracker.trackPromise(
       host.member,
       worker.id,
       host.node.names.register(worker.id, process),
@@ -87,11 +87,11 @@ export class OverloadedWorkerChecker {
     });
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     for (const { id, isExiting, process } of this.#overloadedWorkers) {
-      const { state } = this.#runRecord.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
+      const { state } = this.#simulationRecord.members.get(nodeOfPid(process.pid)) ?? { state: "gone" };
       if (state === "running" && process.signal.aborted !== isExiting)
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "a process exits exactly when expected",
           `${id} ${isExiting ? "runs" : "has ended"}`,
         );
@@ -104,18 +104,18 @@ export class OverloadedWorkerChecker {
     if (worker === undefined || from === undefined || worker.client.member.state !== "running") return;
     const { client, process } = worker;
     const { pid } = process;
-    const task: WorkerTask = { ...planned, atMs: this.#runRecord.world.nowMs };
+    const task: WorkerTask = { ...planned, atMs: this.#simulationRecord.world.nowMs };
     for (let count = 0; count < task.times; count += 1) {
       const number = worker.tasks.push(task);
       const taskMessage: TaskMessage = { worker: index, number };
-      this.#runRecord.recordObservation(
+      this.#simulationRecord.recordObservation(
         client.member.name,
         `gives ${worker.id} ${number}: ${task.does}`,
         "input",
       );
       if (task.how === "send") client.node.send(pid, taskMessage, { from });
       else
-        this.#nodePrograms.promiseTracker.trackPromise(
+        this.#simulatedPrograms.promiseTracker.trackPromise(
           client.member,
           `work ${number}`,
           client.node.call(pid, taskMessage, { from }),
@@ -130,8 +130,12 @@ export class OverloadedWorkerChecker {
     }
   }
 
-  async #handleTask(host: NodeProgram, taskMessage: TaskMessage, context: HandlerContext): Promise<number> {
-    const { concurrencyChecker: handlers } = this.#nodePrograms;
+  async #handleTask(
+    host: SimulatedProgram,
+    taskMessage: TaskMessage,
+    context: HandlerContext,
+  ): Promise<number> {
+    const { concurrencyChecker: handlers } = this.#simulatedPrograms;
     const { pid } = context.self;
     handlers.recordHandlerStart(pid);
     try {
@@ -142,7 +146,7 @@ export class OverloadedWorkerChecker {
   }
 
   async #runTask(
-    host: NodeProgram,
+    host: SimulatedProgram,
     { worker: index, number }: TaskMessage,
     context: HandlerContext,
   ): Promise<number> {
@@ -151,21 +155,21 @@ export class OverloadedWorkerChecker {
     if (worker === undefined || task === undefined) throw new Error("nobody has said so");
     const { id, lastStarted, process } = worker;
     const { isCall, missed, self, signal } = context;
-    this.#runRecord.recordObservation(id, `begins ${number}, having missed ${missed}`);
+    this.#simulationRecord.recordObservation(id, `begins ${number}, having missed ${missed}`);
     // A concurrent worker may still start a task just after another task threw, because the exit is asynchronous.
     if (
       signal.aborted ||
-      (worker.isExiting && this.#nodePrograms.concurrencyChecker.limitOf(process.pid) === 1)
+      (worker.isExiting && this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(process.pid) === 1)
     )
-      this.#runRecord.fail("an exited process starts no handler", `${id}: ${number}`);
-    if (missed > 0) this.#runRecord.recordCoverage("a process gets a missed count");
+      this.#simulationRecord.fail("an exited process starts no handler", `${id}: ${number}`);
+    if (missed > 0) this.#simulationRecord.recordCoverage("a process gets a missed count");
     if (!this.#mayHaveBeenLost(worker) && missed !== number - lastStarted - 1)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "dropped messages are reported at the position of the gap",
         `${id}: ${missed} between ${lastStarted} and ${number}`,
       );
     worker.lastStarted = number;
-    this.#nodePrograms.concurrencyChecker.checkNotDelayed(
+    this.#simulatedPrograms.concurrencyChecker.checkNotDelayed(
       process.pid,
       `${number} of ${id}`,
       worker.client.member,
@@ -182,11 +186,11 @@ export class OverloadedWorkerChecker {
       );
     if (task.does === "exit") {
       worker.isExiting = true;
-      this.#nodePrograms.exitReasons.expectReason(process.pid, { kind: "killed" });
+      this.#simulatedPrograms.exitReasons.expectReason(process.pid, { kind: "killed" });
       self.exit({ kind: "killed" });
     }
     const durationMs =
-      this.#nodePrograms.concurrencyChecker.limitOf(process.pid) === 1
+      this.#simulatedPrograms.concurrencyChecker.concurrencyLimitOf(process.pid) === 1
         ? SLOW_TASK_DURATION_MS
         : SLOW_CONCURRENT_TASK_DURATION_MS;
     if (task.does === "slow")
@@ -195,7 +199,7 @@ export class OverloadedWorkerChecker {
     const error = Object.assign(new RangeError(`${id} fails at ${number}`), { code: "E_WORK" });
     if (worker.work.onError === "exit" && !worker.isExiting) {
       worker.isExiting = true;
-      this.#nodePrograms.exitReasons.expectReason(process.pid, { kind: "error", error });
+      this.#simulatedPrograms.exitReasons.expectReason(process.pid, { kind: "error", error });
     }
     throw error;
   }
@@ -211,7 +215,7 @@ export class OverloadedWorkerChecker {
       if (does !== "throw" || !hasExpectedCause || cause["name"] !== "RangeError")
         this.#reportWrongTaskOutcome(worker, number, `failed with ${String(cause)}`);
     } else if (error instanceof LimitExceededError) {
-      this.#runRecord.recordCoverage("a mailbox is full");
+      this.#simulationRecord.recordCoverage("a mailbox is full");
       if (error.limit !== "mailbox" || error.allowed !== work.mailbox || tasks.length <= work.mailbox)
         this.#reportWrongTaskOutcome(worker, number, error.message);
     } else if (error instanceof NoSuchProcessError) {
@@ -227,11 +231,13 @@ export class OverloadedWorkerChecker {
 
   /** True if a fault affected the caller's node. A reply is lost while the caller is disconnected. */
   #wasClientAffectedByFault({ client, atMs }: OverloadedWorker, sinceMs = atMs): boolean {
-    return this.#runRecord.wasAffectedByFault(sinceMs, this.#runRecord.world.nowMs, [client.member.name]);
+    return this.#simulationRecord.wasAffectedByFault(sinceMs, this.#simulationRecord.world.nowMs, [
+      client.member.name,
+    ]);
   }
 
   #reportWrongTaskOutcome({ tasks, id }: OverloadedWorker, number: number, what: string): void {
-    this.#runRecord.fail(
+    this.#simulationRecord.fail(
       "a call's outcome matches its handler's result",
       `${number} of ${id}, ${tasks[number - 1]?.how} to ${tasks[number - 1]?.does}: ${what}`,
     );
@@ -240,11 +246,11 @@ export class OverloadedWorkerChecker {
   /** True if a fault could have lost or delayed a task since `sinceMs`, by default since the worker was spawned. */
   #mayHaveBeenLost({ client, atMs, process }: OverloadedWorker, sinceMs = atMs): boolean {
     const [here, there] = [client.node.id, nodeOfPid(process.pid)];
-    if (here !== there) return this.#nodePrograms.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
-    const { world } = this.#runRecord;
+    if (here !== there) return this.#simulatedPrograms.deliveryChecker.mayHaveBeenLost(here, there, sinceMs);
+    const { world } = this.#simulationRecord;
     return (
       client.member.state !== "running" ||
-      this.#runRecord.wasAffectedByFault(sinceMs, world.nowMs, [client.member.name])
+      this.#simulationRecord.wasAffectedByFault(sinceMs, world.nowMs, [client.member.name])
     );
   }
 }

@@ -4,10 +4,10 @@ import type { Process } from "../../../src/runtime/types.ts";
 import { firstDifference } from "../map-difference.ts";
 import type { Operation } from "../plan.ts";
 import { UNWATCHED_TOPIC } from "./generate-rare-options.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
-import { presencesFromGroupMembers, toPresenceEntries } from "./watch-views.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
+import { presencesFromGroupMembers, toPresenceEntries } from "./watched-state-mirror.ts";
 
 type PresenceOperation = Extract<Operation, { kind: "present" }>;
 
@@ -19,31 +19,31 @@ interface TrackedPresence {
 
 /** Runs presence operations, and checks that each process's presences match what it last tracked. */
 export class PresenceChecker {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
   /** The expected presences, by process, topic and key. */
   readonly #trackedPresences = new Map<Pid, Map<string, Map<string, TrackedPresence>>>();
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
-  run(program: NodeProgram, operation: PresenceOperation): void {
+  run(program: SimulatedProgram, operation: PresenceOperation): void {
     const process = program.processes[operation.process];
     if (process === undefined || process.signal.aborted) return;
     const tracked =
       this.#trackedPresences.get(process.pid) ?? new Map<string, Map<string, TrackedPresence>>();
     this.#trackedPresences.set(process.pid, tracked);
     this.#applyOperation(program, process, operation, tracked);
-    this.#runRecord.recordCoverage(`presence: ${operation.how}`);
+    this.#simulationRecord.recordCoverage(`presence: ${operation.how}`);
     for (const topic of new Set([operation.topic, ...tracked.keys()]))
       this.#comparePresences(program, process, topic, tracked.get(topic) ?? new Map());
-    for (const each of this.#nodePrograms.allPrograms) this.#checkUnwatchedList(each);
+    for (const each of this.#simulatedPrograms.allPrograms) this.#checkListOfUnwatchedTopic(each);
   }
 
   #applyOperation(
-    { presence }: NodeProgram,
+    { presence }: SimulatedProgram,
     process: Process,
     operation: PresenceOperation,
     tracked: Map<string, Map<string, TrackedPresence>>,
@@ -95,14 +95,14 @@ export class PresenceChecker {
 
   /** Compares a process's expected presences with its entry in the group that backs the topic. */
   #comparePresences(
-    { node }: NodeProgram,
+    { node }: SimulatedProgram,
     { pid }: Process,
     topic: string,
     tracked: ReadonlyMap<string, TrackedPresence>,
   ): void {
     const group = `presence:default:${topic}`;
     if (!node.groups.groupsOf(pid).includes(group))
-      this.#nodePrograms.deliveryChecker.recordLeave(group, pid);
+      this.#simulatedPrograms.deliveryChecker.recordLeave(group, pid);
     const expected = [...tracked].map(([key, { meta, ref }]): [string, string] => [ref, `${key} ${meta}`]);
     const found = presencesFromGroupMembers(node, topic, pid).map(([, entry]): [string, string] => {
       const [, key, ...json] = entry.split(" ");
@@ -114,27 +114,30 @@ export class PresenceChecker {
     });
     const differing = firstDifference(new Map(expected), new Map(found));
     if (differing !== undefined)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "a presence shows its latest update",
         `${topic}, ${pid}: ${differing.right}, expected ${differing.left}`,
       );
   }
 
   /** Checks `list()` for an unwatched topic. Its table is built on demand and cached, so it could become stale. */
-  #checkUnwatchedList({ member, node, presence }: NodeProgram): void {
+  #checkListOfUnwatchedTopic({ member, node, presence }: SimulatedProgram): void {
     if (member.state !== "running") return;
     const truth = new Map(presencesFromGroupMembers(node, UNWATCHED_TOPIC));
     const listed = new Map(toPresenceEntries(UNWATCHED_TOPIC, presence.list(UNWATCHED_TOPIC)));
     const differing = firstDifference(truth, listed);
-    if (truth.size > 1) this.#runRecord.recordCoverage("an unwatched topic is listed");
+    if (truth.size > 1) this.#simulationRecord.recordCoverage("an unwatched topic is listed");
     if (differing !== undefined)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "the presence list matches the group's members",
         `${differing.key} on ${member.name}: ${differing.right}, expected ${differing.left}`,
       );
   }
 
   #reportPresenceViolation({ how, key, topic }: PresenceOperation, { pid }: Process, what: string): void {
-    this.#runRecord.fail("a presence shows its latest update", `${how} ${topic} ${key} of ${pid}: ${what}`);
+    this.#simulationRecord.fail(
+      "a presence shows its latest update",
+      `${how} ${topic} ${key} of ${pid}: ${what}`,
+    );
   }
 }

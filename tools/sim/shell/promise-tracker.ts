@@ -1,6 +1,6 @@
 import { RollcallError } from "../../../src/kernel/errors.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 interface TrackedPromise {
   readonly description: string;
@@ -13,13 +13,13 @@ interface TrackedPromise {
  * `RollcallError`.
  */
 export class PromiseTracker {
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   readonly #trackedPromises: TrackedPromise[] = [];
   /** The nodes that stopped gracefully. */
-  readonly #hasStopped = new Set<NodeInstance>();
+  readonly #stoppedNodes = new Set<NodeInstance>();
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
   }
 
   /** @param check callbacks that run as soon as the promise settles */
@@ -31,7 +31,7 @@ export class PromiseTracker {
   ): void {
     const tracked: TrackedPromise = { description: what, member, isSettled: false };
     this.#trackedPromises.push(tracked);
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     record.recordObservation(member.name, what, "input");
     promise.then(
       (value) => {
@@ -76,15 +76,16 @@ export class PromiseTracker {
   }
 
   recordStop(member: NodeInstance): void {
-    this.#hasStopped.add(member);
+    this.#stoppedNodes.add(member);
   }
 
-  atQuiescence(): void {
+  checkAtEndOfRun(): void {
     for (const { description: what, member, isSettled } of this.#trackedPromises) {
       // Promises of a crashed node never settle.
-      const isKilled = member.state === "gone" && member.node !== undefined && !this.#hasStopped.has(member);
+      const isKilled =
+        member.state === "gone" && member.node !== undefined && !this.#stoppedNodes.has(member);
       if (!isSettled && !isKilled)
-        this.#runRecord.fail("every promise is settled", `${what} on ${member.name}`);
+        this.#simulationRecord.fail("every promise is settled", `${what} on ${member.name}`);
     }
   }
 }

@@ -3,10 +3,10 @@ import { type NodeId, nodeOfPid, type Pid } from "../../../src/kernel/ids.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
-import type { DeliveryChecker } from "./message-delivery.ts";
-import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
+import type { MessageDeliveryChecker } from "./message-delivery.ts";
 import type { NumberedMessage } from "./numbered-message.ts";
-import type { RunRecord } from "./run-record.ts";
+import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 type OperationOfKind<K extends Operation["kind"]> = Extract<Operation, { kind: K }>;
 
@@ -65,24 +65,24 @@ const MAX_SUBSCRIPTION_PROPAGATION_MS = 2_000;
  * faults, every broadcast is delivered or reported as missed.
  */
 export class PubSubChecker {
-  readonly #runRecord: RunRecord;
-  readonly #deliveryChecker: DeliveryChecker;
-  readonly #isRunning: (pid: Pid) => boolean;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #deliveryChecker: MessageDeliveryChecker;
+  readonly #isProcessRunning: (pid: Pid) => boolean;
   readonly #topicSubscribers: Subscriber[] = [];
   readonly #subscribersByPid = new Map<Pid, Subscriber>();
   readonly #openSubscriptions: OpenSubscription[] = [];
   /** All broadcasts with their send times, oldest first. */
   readonly #sentBroadcasts = new Map<string, { readonly sent: TopicMessage; readonly atMs: number }>();
   /** The nodes on which a slow receiver may have ended before its missed messages were reported. */
-  readonly #mayHaveUnreportedMisses = new Set<NodeInstance>();
+  readonly #nodesAllowedUnreportedLoss = new Set<NodeInstance>();
 
-  constructor(record: RunRecord, delivery: DeliveryChecker, isRunning: (pid: Pid) => boolean) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord, delivery: MessageDeliveryChecker, isRunning: (pid: Pid) => boolean) {
+    this.#simulationRecord = record;
     this.#deliveryChecker = delivery;
-    this.#isRunning = isRunning;
+    this.#isProcessRunning = isRunning;
   }
 
-  subscribe(program: NodeProgram, operation: OperationOfKind<"subscribe">): void {
+  subscribe(program: SimulatedProgram, operation: OperationOfKind<"subscribe">): void {
     const { node, member, topics, processes } = program;
     const { as, topic } = operation;
     const process = processes[operation.process];
@@ -91,7 +91,11 @@ export class PubSubChecker {
       as === "process"
         ? this.#subscriberOfProcess(process.pid, member)
         : this.#addSubscriber(node.id, member);
-    const period: SubscriptionPeriod = { topic, fromMs: this.#runRecord.world.nowMs, untilMs: undefined };
+    const period: SubscriptionPeriod = {
+      topic,
+      fromMs: this.#simulationRecord.world.nowMs,
+      untilMs: undefined,
+    };
     subscriber.subscriptionPeriods.push(period);
     const abortController = new AbortController();
     const { signal } = abortController;
@@ -102,20 +106,26 @@ export class PubSubChecker {
             topic,
             (message, context) => {
               if (context.topic !== topic)
-                this.#runRecord.fail("a listener receives the right topic", `${context.topic}, not ${topic}`);
+                this.#simulationRecord.fail(
+                  "a listener receives the right topic",
+                  `${context.topic}, not ${topic}`,
+                );
               if (period.untilMs !== undefined)
-                this.#runRecord.fail("an unsubscribed listener is not called", subscriber.id);
+                this.#simulationRecord.fail("an unsubscribed listener is not called", subscriber.id);
               return this.#runListener(subscriber, as === "slow", message, context);
             },
             { signal, mailbox: as === "slow" ? SLOW_LISTENER_MAILBOX_SIZE : undefined },
           );
     this.#openSubscriptions.push({ operation, subscriber, period, subscription, abortController });
-    this.#runRecord.recordObservation(subscriber.id, `subscribes to ${topic}`, "input");
-    this.#runRecord.recordCoverage(`subscribes: ${as}`);
+    this.#simulationRecord.recordObservation(subscriber.id, `subscribes to ${topic}`, "input");
+    this.#simulationRecord.recordCoverage(`subscribes: ${as}`);
   }
 
   /** Cancels the oldest subscription that matches the operation. */
-  unsubscribe({ member }: NodeProgram, { as, by, process, topic }: OperationOfKind<"unsubscribe">): void {
+  unsubscribe(
+    { member }: SimulatedProgram,
+    { as, by, process, topic }: OperationOfKind<"unsubscribe">,
+  ): void {
     const index = this.#openSubscriptions.findIndex(
       ({ subscriber, operation }) =>
         subscriber.member === member &&
@@ -127,18 +137,22 @@ export class PubSubChecker {
     if (open === undefined) return;
     if (by === "hand") open.subscription.unsubscribe();
     else open.abortController.abort();
-    open.period.untilMs = this.#runRecord.world.nowMs;
-    if (as === "slow") this.#mayHaveUnreportedMisses.add(member);
-    this.#runRecord.recordObservation(open.subscriber.id, `unsubscribes from ${topic}`, "input");
-    this.#runRecord.recordCoverage(`unsubscribes: ${by}`);
+    open.period.untilMs = this.#simulationRecord.world.nowMs;
+    if (as === "slow") this.#nodesAllowedUnreportedLoss.add(member);
+    this.#simulationRecord.recordObservation(open.subscriber.id, `unsubscribes from ${topic}`, "input");
+    this.#simulationRecord.recordCoverage(`unsubscribes: ${by}`);
   }
 
   /** Records that a process on this node may miss messages that are never reported to a subscriber. */
-  allowUnreportedMisses(member: NodeInstance): void {
-    this.#mayHaveUnreportedMisses.add(member);
+  allowUnreportedMessageLoss(member: NodeInstance): void {
+    this.#nodesAllowedUnreportedLoss.add(member);
   }
 
-  broadcast(program: NodeProgram, operation: OperationOfKind<"broadcast">, to: NodeId | undefined): void {
+  broadcast(
+    program: SimulatedProgram,
+    operation: OperationOfKind<"broadcast">,
+    to: NodeId | undefined,
+  ): void {
     const { how, process, spares, topic } = operation;
     const { node, topics } = program;
     const from = program.processes[process];
@@ -160,9 +174,13 @@ export class PubSubChecker {
       only,
       spared: spared?.subscriber.id,
     };
-    if (spared !== undefined) this.#runRecord.recordCoverage("a broadcast excludes a listener");
-    this.#sentBroadcasts.set(broadcastKeyOf(sent), { sent, atMs: this.#runRecord.world.nowMs });
-    this.#runRecord.recordObservation(from.pid, `broadcasts ${sent.number} in ${topic} (${how})`, "input");
+    if (spared !== undefined) this.#simulationRecord.recordCoverage("a broadcast excludes a listener");
+    this.#sentBroadcasts.set(broadcastKeyOf(sent), { sent, atMs: this.#simulationRecord.world.nowMs });
+    this.#simulationRecord.recordObservation(
+      from.pid,
+      `broadcasts ${sent.number} in ${topic} (${how})`,
+      "input",
+    );
     this.#expectDelivery(program, sent);
     try {
       if (how === "all") topics.broadcast(topic, sent);
@@ -170,13 +188,13 @@ export class PubSubChecker {
       else if (how === "local") topics.localBroadcast(topic, sent);
       else if (to !== undefined) topics.directBroadcast(to, topic, sent);
     } catch (error) {
-      this.#runRecord.fail("a broadcast does not throw", String(error));
+      this.#simulationRecord.fail("a broadcast does not throw", String(error));
     }
-    this.#runRecord.recordCoverage(`broadcasts: ${how}`);
+    this.#simulationRecord.recordCoverage(`broadcasts: ${how}`);
   }
 
   /** Sends a final broadcast to each topic, because missed messages are reported only with the next message. */
-  flushMissedCounts(program: NodeProgram): void {
+  flushMissedMessageCounts(program: SimulatedProgram): void {
     for (const topic of PUBSUB_TOPICS) {
       const closing = {
         kind: "broadcast",
@@ -200,25 +218,25 @@ export class PubSubChecker {
     const subscriber = this.#subscribersByPid.get(pid);
     if (subscriber !== undefined) this.#checkReceived(subscriber, message, context);
     else
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         ONLY_SUBSCRIBERS_RECEIVE,
         `${pid}: ${broadcastKeyOf(message)} of ${message.topic}`,
       );
   }
 
-  atQuiescence(programs: readonly NodeProgram[]): void {
+  checkAtEndOfRun(programs: readonly SimulatedProgram[]): void {
     for (const subscriber of this.#topicSubscribers) this.#checkNothingLost(subscriber);
     for (const { node, member } of programs) {
       const reported = this.#topicSubscribers
         .filter((subscriber) => subscriber.member === member)
         .reduce((sum, { missedCount }) => sum + missedCount, 0);
       const { mailboxFull } = node.stats().messages;
-      if (reported > mailboxFull || (reported < mailboxFull && !this.#mayHaveUnreportedMisses.has(member)))
-        this.#runRecord.fail(
+      if (reported > mailboxFull || (reported < mailboxFull && !this.#nodesAllowedUnreportedLoss.has(member)))
+        this.#simulationRecord.fail(
           "missed counts match dropped messages",
           `${reported} reported on ${node.id}, of ${mailboxFull}`,
         );
-      if (reported > 0) this.#runRecord.recordCoverage("a slow listener gets a missed count");
+      if (reported > 0) this.#simulationRecord.recordCoverage("a slow listener gets a missed count");
     }
     this.#checkSubscriptionCounts(programs);
   }
@@ -230,7 +248,10 @@ export class PubSubChecker {
     context: { readonly from?: Pid | undefined; readonly missed: number },
   ): Promise<void> {
     if (!isTopicMessage(message)) {
-      this.#runRecord.fail("messages arrive unchanged", `${JSON.stringify(message)} to ${subscriber.id}`);
+      this.#simulationRecord.fail(
+        "messages arrive unchanged",
+        `${JSON.stringify(message)} to ${subscriber.id}`,
+      );
       return;
     }
     this.#checkReceived(subscriber, message, context);
@@ -244,13 +265,13 @@ export class PubSubChecker {
     sent: TopicMessage,
     { from, missed }: { readonly from?: Pid | undefined; readonly missed: number },
   ): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const { nowMs } = record.world;
     const key = broadcastKeyOf(sent);
     const what = `${key} in ${sent.topic}, to ${subscriber.id}`;
     record.recordObservation(subscriber.id, `hears ${key} in ${sent.topic}`);
     subscriber.missedCount += missed;
-    if (missed > 0) this.#checkMissedReportedFirst(subscriber, sent);
+    if (missed > 0) this.#checkOnlyOlderMessagesReportedLost(subscriber, sent);
     const times = (subscriber.receiveCounts.get(key) ?? 0) + 1;
     subscriber.receiveCounts.set(key, times);
     const sentAtMs = this.#sentBroadcasts.get(key)?.atMs ?? nowMs;
@@ -272,7 +293,7 @@ export class PubSubChecker {
    * Checks that only earlier messages are reported as missed. This works only for local senders, because remote
    * messages can be delayed.
    */
-  #checkMissedReportedFirst(subscriber: Subscriber, current: TopicMessage): void {
+  #checkOnlyOlderMessagesReportedLost(subscriber: Subscriber, current: TopicMessage): void {
     if (nodeOfPid(current.from) !== subscriber.node) return;
     let notReceived = 0;
     for (const [key, { sent }] of this.#sentBroadcasts) {
@@ -281,15 +302,15 @@ export class PubSubChecker {
       if (sent.topic === current.topic && isRecipient && !subscriber.receiveCounts.has(key)) notReceived += 1;
     }
     if (subscriber.missedCount > notReceived)
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "missed messages are reported before later ones arrive",
         `${subscriber.missedCount} reported to ${subscriber.id} before ${broadcastKeyOf(current)}, of ${notReceived}`,
       );
   }
 
   /** Records which subscribers must get a broadcast. Skips new subscriptions and nodes that the sender does not know. */
-  #expectDelivery({ member, node }: NodeProgram, sent: TopicMessage): void {
-    const atMs = this.#runRecord.world.nowMs;
+  #expectDelivery({ member, node }: SimulatedProgram, sent: TopicMessage): void {
+    const atMs = this.#simulationRecord.world.nowMs;
     const known = new Set(node.nodes().map(({ id }) => id));
     for (const subscriber of this.#topicSubscribers) {
       if (!known.has(subscriber.node) || (sent.only !== undefined && sent.only !== subscriber.node)) continue;
@@ -300,14 +321,16 @@ export class PubSubChecker {
         ({ topic, fromMs, untilMs }) =>
           topic === sent.topic &&
           untilMs === undefined &&
-          (subscriber.node === node.id ? fromMs : this.#runRecord.earliestSpreadMs(fromMs, names)) <= sinceMs,
+          (subscriber.node === node.id
+            ? fromMs
+            : this.#simulationRecord.earliestPropagationTimeMs(fromMs, names)) <= sinceMs,
       ).length;
       if (times > 0) subscriber.expectedDeliveries.push({ sent, times, atMs });
     }
   }
 
   #checkNothingLost(subscriber: Subscriber): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const lost: string[] = [];
     for (const { sent, times, atMs } of subscriber.expectedDeliveries) {
       if ((subscriber.receiveCounts.get(broadcastKeyOf(sent)) ?? 0) >= times) continue;
@@ -330,7 +353,7 @@ export class PubSubChecker {
   }
 
   /** Checks each node's subscription count, and that all nodes know which nodes have subscribers. */
-  #checkSubscriptionCounts(programs: readonly NodeProgram[]): void {
+  #checkSubscriptionCounts(programs: readonly SimulatedProgram[]): void {
     for (const { extraProcesses, node, member } of programs) {
       const here = this.#topicSubscribers.filter(
         (subscriber) => subscriber.member === member && this.#isAlive(subscriber),
@@ -340,7 +363,7 @@ export class PubSubChecker {
       );
       const { processes, subscriptions } = node.stats();
       if (subscriptions !== live.length)
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "subscriptions are counted",
           `${subscriptions} on ${node.id}, of ${live.length}`,
         );
@@ -350,16 +373,19 @@ export class PubSubChecker {
       ).length;
       const others = extraProcesses.filter(({ signal }) => !signal.aborted).length;
       const allowed =
-        this.#runRecord.plan.processes + others + listeners + (hasOpenSubscription(live) ? 1 : 0);
+        this.#simulationRecord.plan.processes + others + listeners + (hasOpenSubscription(live) ? 1 : 0);
       if (processes !== allowed)
-        this.#runRecord.fail("subscriptions leak no process", `${processes} on ${node.id}, of ${allowed}`);
+        this.#simulationRecord.fail(
+          "subscriptions leak no process",
+          `${processes} on ${node.id}, of ${allowed}`,
+        );
       for (const topic of PUBSUB_TOPICS) {
         const expected = live.some((each) => each.topic === topic) ? 1 : 0;
         for (const other of programs) {
           const members = other.node.groups.members(`pubsub:default:${topic}`);
           const found = members.filter((each) => each.node === node.id).length;
           if (found !== expected)
-            this.#runRecord.fail(
+            this.#simulationRecord.fail(
               "all nodes know which nodes have subscribers",
               `${topic} of ${node.id} on ${other.node.id}: ${found}, not ${expected}`,
             );
@@ -369,7 +395,7 @@ export class PubSubChecker {
   }
 
   #isAlive({ pid, member }: Subscriber): boolean {
-    return member.state === "running" && (pid === undefined || this.#isRunning(pid));
+    return member.state === "running" && (pid === undefined || this.#isProcessRunning(pid));
   }
 
   #subscriberOfProcess(pid: Pid, member: NodeInstance): Subscriber {

@@ -3,13 +3,13 @@ import type { Scope } from "../../../src/node/types.ts";
 import { firstDifference } from "../map-difference.ts";
 import { listUnfinishedWork } from "../unfinished-work.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
-import { toGroupEntry, toPresenceEntries } from "./watch-views.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
+import { toGroupEntry, toPresenceEntries } from "./watched-state-mirror.ts";
 
 /** Node counters, each with the coverage point that a nonzero value proves. */
-const COVERAGE_BY_COUNTER = [
+const COVERAGE_POINT_BY_METRIC = [
   ["tables.refused", "an arbiter refuses"],
   ["tables.pins", "a winner is pinned"],
   ["tables.snapshots", "a snapshot was taken"],
@@ -21,7 +21,7 @@ const COVERAGE_BY_COUNTER = [
 ] as const;
 
 /** Checks that once the cluster is quiescent, all nodes agree, their state is correct, and no work is pending. */
-export function checkQuiescentState(record: RunRecord, programs: NodePrograms): void {
+export function checkQuiescentState(record: SimulationRecord, programs: SimulatedPrograms): void {
   const { present } = record.world;
   for (const { name, state } of present) {
     if (state !== "running") record.fail("every node joins", `${name} is ${state}`);
@@ -29,7 +29,7 @@ export function checkQuiescentState(record: RunRecord, programs: NodePrograms): 
   const all = programs.allPrograms;
   for (const program of all) {
     checkMembership(record, program, all);
-    program.views.compareWithTables(program);
+    program.views.compareWithNodeState(program);
     checkNoPendingWork(record, program);
   }
   const [first, ...others] = all;
@@ -47,12 +47,12 @@ export function checkQuiescentState(record: RunRecord, programs: NodePrograms): 
     if (!programs.isRunning(pid)) record.fail("no dead process holds a name", `${name} by ${pid}`);
   }
   checkGroupsMatchLocalMembers(record, programs, groups);
-  programs.resolverChecker.atQuiescence(first.node.names);
-  checkSecondScope(record, programs);
+  programs.conflictResolverChecker.checkAtEndOfRun(first.node.names);
+  checkSecondNamespace(record, programs);
 }
 
 /** Checks that all nodes that opened the second scope agree on it, and that no dead process holds a name there. */
-function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
+function checkSecondNamespace(record: SimulationRecord, programs: SimulatedPrograms): void {
   const open = programs.allPrograms.flatMap((program) =>
     program.secondScope === undefined ? [] : [{ program, scope: program.secondScope }],
   );
@@ -75,7 +75,7 @@ function checkSecondScope(record: RunRecord, programs: NodePrograms): void {
 }
 
 /** Checks that no node, timer or subscription remains after all nodes have been stopped. */
-export function checkNoLeaksAfterStop(record: RunRecord): void {
+export function checkNoLeaksAfterStop(record: SimulationRecord): void {
   const { clock, network, present } = record.world;
   if (present.length > 0)
     record.fail("every node stops", present.map(({ name, state }) => `${name} is ${state}`).join());
@@ -84,7 +84,11 @@ export function checkNoLeaksAfterStop(record: RunRecord): void {
     record.fail("a stopped node leaks no subscription", `${network.subscriptions} are left`);
 }
 
-function checkMembership(record: RunRecord, { node }: NodeProgram, all: readonly NodeProgram[]): void {
+function checkMembership(
+  record: SimulationRecord,
+  { node }: SimulatedProgram,
+  all: readonly SimulatedProgram[],
+): void {
   const ids = all
     .map((other) => other.node.id)
     .sort()
@@ -97,7 +101,7 @@ function checkMembership(record: RunRecord, { node }: NodeProgram, all: readonly
   if (seen !== ids) record.fail("all nodes find each other", `${node.id} sees ${seen}, of ${ids}`);
 }
 
-function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
+function checkNoPendingWork(record: SimulationRecord, { node }: SimulatedProgram): void {
   const stats = node.stats();
   const pendingCounts = {
     bugs: stats.bugs,
@@ -112,7 +116,7 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
   );
   for (const what of [...left, ...listUnfinishedWork(stats.cluster)])
     record.fail("no work is left unfinished", `${what} on ${node.id}`);
-  for (const [counter, point] of COVERAGE_BY_COUNTER)
+  for (const [counter, point] of COVERAGE_POINT_BY_METRIC)
     if ((stats.cluster[counter] ?? 0) > 0) record.recordCoverage(point);
   if (stats.frames.dropped.replayed > 0) record.recordCoverage("a duplicate frame was dropped");
   // This coverage point is too rare to require in 1,000 runs.
@@ -123,11 +127,11 @@ function checkNoPendingWork(record: RunRecord, { node }: NodeProgram): void {
 }
 
 function checkEqual(
-  record: RunRecord,
+  record: SimulationRecord,
   what: string,
-  first: NodeProgram,
+  first: SimulatedProgram,
   expected: ReadonlyMap<string, string>,
-  other: NodeProgram,
+  other: SimulatedProgram,
   found: ReadonlyMap<string, string>,
 ): void {
   const differing = firstDifference(expected, found);
@@ -137,8 +141,8 @@ function checkEqual(
 }
 
 function checkGroupsMatchLocalMembers(
-  record: RunRecord,
-  programs: NodePrograms,
+  record: SimulationRecord,
+  programs: SimulatedPrograms,
   seen: ReadonlyMap<string, string>,
 ): void {
   const localEntries = new Map<string, string>();
@@ -159,7 +163,7 @@ function checkGroupsMatchLocalMembers(
   record.fail("groups are the union of each node's local members", `${key}: ${left}, expected ${right}`);
 }
 
-function snapshotNames({ node }: NodeProgram): ReadonlyMap<string, string> {
+function snapshotNames({ node }: SimulatedProgram): ReadonlyMap<string, string> {
   return new Map(
     [...node.names.list()].map(({ name, pid, meta }) => [name, `${pid} ${JSON.stringify(meta)}`]),
   );
@@ -172,11 +176,11 @@ function snapshotTables({ names, groups }: Scope): ReadonlyMap<string, string> {
   ]);
 }
 
-function snapshotPresences({ presence }: NodeProgram): ReadonlyMap<string, string> {
+function snapshotPresences({ presence }: SimulatedProgram): ReadonlyMap<string, string> {
   return new Map(PUBSUB_TOPICS.flatMap((topic) => toPresenceEntries(topic, presence.list(topic))));
 }
 
-function snapshotGroups({ node }: NodeProgram): ReadonlyMap<string, string> {
+function snapshotGroups({ node }: SimulatedProgram): ReadonlyMap<string, string> {
   return new Map(
     node.groups.list().flatMap((group) => node.groups.members(group).map((one) => toGroupEntry(group, one))),
   );

@@ -1,6 +1,6 @@
 import { BusClosedError, LimitExceededError } from "../../../src/kernel/errors.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** The resource limits on odd-numbered nodes: more than the programs need, but low enough to exhaust. */
 export const LOW_RESOURCE_LIMITS = {
@@ -11,7 +11,7 @@ export const LOW_RESOURCE_LIMITS = {
 } as const;
 
 /** Exhausts each resource limit of a node, checks that the error names that limit, and frees the resources again. */
-export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeProgram): void {
+export function exhaustLimits(record: SimulationRecord, { member, node, topics }: SimulatedProgram): void {
   const allocate: Readonly<Record<keyof typeof LOW_RESOURCE_LIMITS, () => () => void>> = {
     monitors: () => {
       const { cancel } = node.monitor({ node: node.id });
@@ -65,8 +65,8 @@ export function exhaustLimits(record: RunRecord, { member, node, topics }: NodeP
 
 /** Checks that a stopped node rejects every API call with `BusClosedError`. */
 export function checkRejectsAfterStop(
-  record: RunRecord,
-  { secondScope, member, node, presence, processes, topics }: NodeProgram,
+  record: SimulationRecord,
+  { secondScope, member, node, presence, processes, topics }: SimulatedProgram,
 ): void {
   const [process] = processes;
   if (process === undefined) return;

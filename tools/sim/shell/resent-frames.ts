@@ -1,6 +1,6 @@
 import type { ObservedFrame } from "../../../src/testing/memory-bus.ts";
 import { readFrame } from "../../../src/wire/frame.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** On a healthy connection, the bus confirms a frame within this time. */
 const BUS_CONFIRM_DEADLINE_MS = 1_500;
@@ -12,12 +12,12 @@ interface FirstTransmission {
 
 /** Checks that after a reconnect, a node resends only the frames that the bus may not have received. */
 export class ResentFrameChecker {
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   /** When each frame was first seen, by sender and sequence number. */
   readonly #firstTransmissions = new Map<string, FirstTransmission>();
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
   }
 
   checkFrame({ from, data }: ObservedFrame): void {
@@ -27,20 +27,20 @@ export class ResentFrameChecker {
     const key = `${sender} ${sequence}`;
     const first = this.#firstTransmissions.get(key);
     if (first === undefined) {
-      this.#firstTransmissions.set(key, { epoch, atMs: this.#runRecord.world.nowMs });
+      this.#firstTransmissions.set(key, { epoch, atMs: this.#simulationRecord.world.nowMs });
       return;
     }
     // A duplicate within one connection comes from a faulty link, and is not a resend.
     if (epoch <= first.epoch) return;
-    this.#runRecord.recordCoverage("a frame is sent again");
+    this.#simulationRecord.recordCoverage("a frame is sent again");
     if (
-      !this.#runRecord.wasAffectedByFault(
+      !this.#simulationRecord.wasAffectedByFault(
         first.atMs - BUS_CONFIRM_DEADLINE_MS,
         first.atMs + BUS_CONFIRM_DEADLINE_MS,
         [from],
       )
     )
-      this.#runRecord.fail(
+      this.#simulationRecord.fail(
         "a frame that the bus accepted is not resent",
         `frame ${sequence} of ${sender}, first seen at ${first.atMs.toFixed(1)} ms`,
       );

@@ -1,27 +1,27 @@
 import { DeterminismGuard } from "../../../src/testing/guard.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
-import type { Fault, Plan } from "../plan.ts";
+import type { Fault, TestPlan } from "../plan.ts";
 import { InvariantViolation } from "../violation.ts";
 import { FaultInjector } from "./faults.ts";
-import { NodePrograms } from "./node-programs.ts";
 import { OperationRunner } from "./operations.ts";
 import { checkNoLeaksAfterStop, checkQuiescentState } from "./quiescence.ts";
-import { RunRecord } from "./run-record.ts";
+import { SimulatedPrograms } from "./simulated-programs.ts";
+import { SimulationRecord } from "./simulation-record.ts";
 
 /**
  * Time after the last fault for the cluster to become quiescent. It covers the bus grace period, failure detection and
  * repairs.
  */
-export const SHELL_QUIESCENCE_WAIT_MS = 25_000;
+export const FULL_NODE_QUIESCENCE_WAIT_MS = 25_000;
 /** How many sequential frames the repairs need. Each adds one network delay to the wait for quiescence. */
-const NETWORK_HOPS_PER_REPAIR = 8;
+const NETWORK_HOPS_PER_RESYNC = 8;
 /** Time for the final broadcasts to arrive, and how often the outbound queues are polled during that time. */
 const FINAL_DELIVERY_WAIT_MS = 500;
 const OUTBOUND_QUEUE_POLL_COUNT = 20;
 /** Time for `stop()` to finish and for the frames in flight to arrive. */
 const STOP_DEADLINE_MS = 5_000;
 
-export interface ShellRunResult {
+export interface FullNodeRunResult {
   readonly events: number;
   /** A fingerprint of everything that the programs observed, and of the final random state. */
   readonly hash: string;
@@ -36,12 +36,12 @@ export interface ShellRunResult {
  * Runs a plan on real nodes through their public API. Only one run at a time per OS process, because its determinism
  * guard patches globals.
  */
-export async function runShellSeed(
-  plan: Plan,
+export async function runFullNodeSimulation(
+  plan: TestPlan,
   options: { readonly tracer?: Tracer | undefined } = {},
-): Promise<ShellRunResult> {
-  const record = new RunRecord(plan, options.tracer);
-  const programs = new NodePrograms(record);
+): Promise<FullNodeRunResult> {
+  const record = new SimulationRecord(plan, options.tracer);
+  const programs = new SimulatedPrograms(record);
   const guard = new DeterminismGuard((problem, cause) => record.fail(problem, stackTraceOf(cause)));
   const restoreStacks = useFixedStackTraces();
   guard.install();
@@ -56,7 +56,7 @@ export async function runShellSeed(
     guard.remove();
     restoreStacks();
   }
-  record.trace.add(programs.resolverChecker.nextRandom);
+  record.trace.add(programs.conflictResolverChecker.nextRandom);
   const { events, network } = record.world;
   return {
     events,
@@ -68,7 +68,7 @@ export async function runShellSeed(
   };
 }
 
-async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void> {
+async function runPlan(record: SimulationRecord, programs: SimulatedPrograms): Promise<void> {
   const { plan, world } = record;
   const operations = new OperationRunner(record, programs);
   const faults = new FaultInjector(record, programs);
@@ -77,26 +77,26 @@ async function runPlan(record: RunRecord, programs: NodePrograms): Promise<void>
   for (const fault of plan.faults) world.clock.after(fault.atMs, () => faults.injectFault(fault));
   await world.runFor(plan.restAtMs);
   faults.endAll();
-  await world.runFor(SHELL_QUIESCENCE_WAIT_MS + NETWORK_HOPS_PER_REPAIR * record.networkDelayMs);
+  await world.runFor(FULL_NODE_QUIESCENCE_WAIT_MS + NETWORK_HOPS_PER_RESYNC * record.networkDelayMs);
   await record.traffic?.checkIdle();
-  for (const program of programs.allPrograms) programs.pubSubChecker.flushMissedCounts(program);
+  for (const program of programs.allPrograms) programs.pubSubChecker.flushMissedMessageCounts(program);
   await checkOutboundQueues(record, programs);
   checkQuiescentState(record, programs);
-  programs.promiseTracker.atQuiescence();
-  programs.deliveryChecker.atQuiescence();
-  programs.timedCalls.atQuiescence();
-  programs.pubSubChecker.atQuiescence(programs.allPrograms);
-  operations.atQuiescence();
+  programs.promiseTracker.checkAtEndOfRun();
+  programs.deliveryChecker.checkAtEndOfRun();
+  programs.timedCalls.checkAtEndOfRun();
+  programs.pubSubChecker.checkAtEndOfRun(programs.allPrograms);
+  operations.checkAtEndOfRun();
   record.throwIfFailed();
   for (const member of world.present) void programs.stop(member);
   await world.runFor(STOP_DEADLINE_MS + record.networkDelayMs);
   checkNoLeaksAfterStop(record);
-  programs.promiseTracker.atQuiescence();
+  programs.promiseTracker.checkAtEndOfRun();
   record.throwIfFailed();
 }
 
 /** Checks that each node's outbound queue empties between heartbeats, once the bus has confirmed its frames. */
-async function checkOutboundQueues(record: RunRecord, programs: NodePrograms): Promise<void> {
+async function checkOutboundQueues(record: SimulationRecord, programs: SimulatedPrograms): Promise<void> {
   const waiting = new Set(programs.allPrograms);
   for (let poll = 0; poll < OUTBOUND_QUEUE_POLL_COUNT; poll += 1) {
     await record.world.runFor(FINAL_DELIVERY_WAIT_MS / OUTBOUND_QUEUE_POLL_COUNT);
@@ -110,7 +110,7 @@ async function checkOutboundQueues(record: RunRecord, programs: NodePrograms): P
 }
 
 /** The real stacks of the errors that were given a fixed one. */
-const realStacks = new WeakMap<Error, string>();
+const originalStackTraces = new WeakMap<Error, string>();
 
 /**
  * Removes file paths from error stacks, and returns a function that undoes this. A failed call carries its stack, so a
@@ -122,7 +122,7 @@ function useFixedStackTraces(): () => void {
     const real = [String(error), ...sites].join("\n    at ");
     // The determinism guard captures stacks on plain objects, and needs their file paths.
     if (!(error instanceof Error)) return real;
-    realStacks.set(error, real);
+    originalStackTraces.set(error, real);
     return `${error}\n    at the simulation`;
   };
   return () => {
@@ -134,5 +134,5 @@ function stackTraceOf(error: unknown): string {
   if (!(error instanceof Error)) return String(error);
   // Read first, because V8 formats a stack only when it is used.
   const { stack = error.message } = error;
-  return realStacks.get(error) ?? stack;
+  return originalStackTraces.get(error) ?? stack;
 }

@@ -1,4 +1,4 @@
-import type { Fault, Operation, Plan } from "../plan.ts";
+import type { Fault, Operation, TestPlan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import type { RandomPicker } from "../random-picker.ts";
 import { MAX_NODE_DISCOVERY_TIME_MS } from "./generate-rare-options.ts";
@@ -15,14 +15,14 @@ const EMPTY_SCENARIO: ScenarioActions = { operations: [], faults: [] };
 const MAX_HARMLESS_LINK_DELAY_MS = 90;
 
 /** The index of the process that handles messages concurrently, on nodes with enough processes. */
-const CONCURRENT_PROCESS_INDEX = 2;
+const INDEX_OF_PROCESS_WITH_CONCURRENCY = 2;
 
 /** Picks one scenario for a plan. Most scenarios need a fault-free plan, because their operations could otherwise fail. */
-export function generateScenario(picker: RandomPicker, plan: Plan): ScenarioActions {
+export function generateScenario(picker: RandomPicker, plan: TestPlan): ScenarioActions {
   if (!isLosslessPlan(plan)) return generateExitOnLossyLink(picker, plan);
   return picker.pick([
     generateConcurrentCallsWithoutCycle,
-    generateSlowRelease,
+    generateSlowNameRelease,
     generateFlushThenCrash,
     generateFlushThenCrash,
   ])(picker, plan);
@@ -34,11 +34,11 @@ export function generateScenario(picker: RandomPicker, plan: Plan): ScenarioActi
  */
 function generateConcurrentCallsWithoutCycle(
   picker: RandomPicker,
-  { nodes, processes, restAtMs }: Plan,
+  { nodes, processes, restAtMs }: TestPlan,
 ): ScenarioActions {
-  if (processes <= CONCURRENT_PROCESS_INDEX) return EMPTY_SCENARIO;
+  if (processes <= INDEX_OF_PROCESS_WITH_CONCURRENCY) return EMPTY_SCENARIO;
   const waiting = { owner: picker.between(0, nodes - 1), process: 0 };
-  const busy = { owner: (waiting.owner + 1) % nodes, process: CONCURRENT_PROCESS_INDEX };
+  const busy = { owner: (waiting.owner + 1) % nodes, process: INDEX_OF_PROCESS_WITH_CONCURRENCY };
   const other = { owner: busy.owner, process: 1 };
   const atMs = picker.between(400, restAtMs - 400);
   const ask = (from: typeof busy, to: typeof busy, afterMs: number, holdMs: number): Operation => ({
@@ -57,7 +57,7 @@ function generateConcurrentCallsWithoutCycle(
 }
 
 /** A node unregisters another node's name and calls `settled()`, while a third node receives the removal late. */
-function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): ScenarioActions {
+function generateSlowNameRelease(picker: RandomPicker, { nodes, restAtMs }: TestPlan): ScenarioActions {
   if (nodes < 3) return EMPTY_SCENARIO;
   const node = picker.between(0, nodes - 1);
   const [owner, third] = [(node + 1) % nodes, (node + 2) % nodes];
@@ -88,7 +88,7 @@ function generateSlowRelease(picker: RandomPicker, { nodes, restAtMs }: Plan): S
  */
 function generateFlushThenCrash(
   picker: RandomPicker,
-  { delayMs, nodes, processes, restAtMs }: Plan,
+  { delayMs, nodes, processes, restAtMs }: TestPlan,
 ): ScenarioActions {
   const node = picker.between(0, nodes - 1);
   const forMs = picker.between(50, 300);
@@ -122,7 +122,7 @@ function generateFlushThenCrash(
  * A group member of the second scope exits while some of its node's frames are lost. A monitor may then learn of the
  * exit before the member's removal arrives.
  */
-function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: Plan): ScenarioActions {
+function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: TestPlan): ScenarioActions {
   const [node, watcher] = picker.withProbability(0.5) ? [0, 1] : [1, 0];
   if (picker.withProbability(0.5)) return EMPTY_SCENARIO;
   const atMs = picker.between(900, restAtMs - 1_000);
@@ -140,7 +140,7 @@ function generateExitOnLossyLink(picker: RandomPicker, { processes, restAtMs }: 
 /** During a partition, registers a name a second time, or lets another process on the same node take it over. */
 export function generateReregistrations(
   picker: RandomPicker,
-  { processes }: Plan,
+  { processes }: TestPlan,
   claims: readonly Operation[],
 ): Operation[] {
   return claims.flatMap((claim): Operation[] => {
@@ -152,7 +152,10 @@ export function generateReregistrations(
 }
 
 /** A node transfers a name from a second node to a third, which has many other writes, and then calls `settled()`. */
-export function generateThirdPartyTransfer(picker: RandomPicker, { nodes, restAtMs }: Plan): Operation[] {
+export function generateNameTransferByThirdParty(
+  picker: RandomPicker,
+  { nodes, restAtMs }: TestPlan,
+): Operation[] {
   if (nodes < 3 || picker.withProbability(0.5)) return [];
   const node = picker.between(0, nodes - 1);
   const [from, to] = [(node + 1) % nodes, (node + 2) % nodes];

@@ -1,29 +1,30 @@
 import type { Operation } from "../plan.ts";
-import type { MonitorChecker } from "./monitors.ts";
-import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { ProcessMonitorChecker } from "./monitors.ts";
+import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
-const SECOND_SCOPE_NAME = "aside";
+const SECOND_NAMESPACE_NAME = "aside";
 
 /** Runs operations in a second scope that only some nodes open. It reuses some name and group keys of the default scope. */
-export class SecondScopeOperations {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
-  readonly #monitorChecker: MonitorChecker;
+export class SecondNamespaceOperations {
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
+  readonly #monitorChecker: ProcessMonitorChecker;
 
-  constructor(record: RunRecord, programs: NodePrograms, monitors: MonitorChecker) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms, monitors: ProcessMonitorChecker) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
     this.#monitorChecker = monitors;
   }
 
-  run(program: NodeProgram, { process, as, of }: Extract<Operation, { kind: "aside" }>): void {
+  run(program: SimulatedProgram, { process, as, of }: Extract<Operation, { kind: "aside" }>): void {
     const { secondScope, member, node, processes } = program;
     const self = processes[process];
     if (secondScope === undefined || self === undefined || self.signal.aborted) return;
+    const record = this.#simulationRecord;
     const holder = secondScope.names.whereis(of)?.pid;
-    const { deliveryChecker: delivery, promiseTracker: promises } = this.#nodePrograms;
+    const { deliveryChecker: delivery, promiseTracker: promises } = this.#simulatedPrograms;
     switch (as) {
       case "member":
         secondScope.groups.join(of, self);
@@ -34,7 +35,7 @@ export class SecondScopeOperations {
       case "speaker": {
         const numbered = delivery.nextMessage(self.pid);
         if (holder === undefined || holder === self.pid) return;
-        const to = { name: of, scope: SECOND_SCOPE_NAME };
+        const to = { name: of, scope: SECOND_NAMESPACE_NAME };
         if (numbered.number % 2 === 0) {
           node.send(to, numbered, { from: self });
           delivery.expectDelivery(numbered, holder);
@@ -47,7 +48,7 @@ export class SecondScopeOperations {
           {
             result: () => {
               if (!delivery.wasDelivered(numbered, holder))
-                this.#runRecord.fail("a call is answered by its target", `${numbered.number} to ${holder}`);
+                record.fail("a call is answered by its target", `${numbered.number} to ${holder}`);
             },
           },
         );
@@ -57,17 +58,17 @@ export class SecondScopeOperations {
         const members = secondScope.groups.members(of).map(({ pid }) => pid);
         if (members.length === 0 || members.includes(self.pid)) return;
         const numbered = delivery.nextMessage(self.pid);
-        const answers = node.multicall({ group: of, scope: SECOND_SCOPE_NAME }, numbered, { from: self });
+        const answers = node.multicall({ group: of, scope: SECOND_NAMESPACE_NAME }, numbered, { from: self });
         promises.trackPromise(member, `askAside ${numbered.number} of ${self.pid}`, answers, {
           result: ({ replies, failures }) => {
             const outcomes = [...replies.map(({ pid }) => pid), ...failures.map(({ to }) => to)];
             if (outcomes.length !== members.length || members.some((pid) => !outcomes.includes(pid)))
-              this.#runRecord.fail(
+              record.fail(
                 "a multicall has an outcome per target",
                 `${outcomes.join()} of ${members.join()}, in a scope`,
               );
             if (handlerThrowsOn(numbered.number) && replies.length > 0)
-              this.#runRecord.fail("a call returns its handler's result", `${numbered.number} in a scope`);
+              record.fail("a call returns its handler's result", `${numbered.number} in a scope`);
           },
         });
         break;
@@ -77,10 +78,10 @@ export class SecondScopeOperations {
         this.#monitorChecker.watch(
           program,
           { pid: holder },
-          node.monitor({ name: of, scope: SECOND_SCOPE_NAME }),
+          node.monitor({ name: of, scope: SECOND_NAMESPACE_NAME }),
         );
         break;
     }
-    this.#runRecord.recordCoverage(`second scope: ${as}`);
+    record.recordCoverage(`second scope: ${as}`);
   }
 }

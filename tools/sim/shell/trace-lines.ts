@@ -13,19 +13,19 @@ import {
 import { preludes, userMessages } from "../../../src/wire/message-wire.ts";
 import { ownMessage, readPayload } from "../../../src/wire/payload.ts";
 import { type Tracer, traceMessages } from "../machine/trace-lines.ts";
-import type { Plan } from "../plan.ts";
+import type { TestPlan } from "../plan.ts";
 import { isNumberedMessage } from "./numbered-message.ts";
 
 const PID_PATTERN = /^[^@\s]+@[0-9a-z]{17}\/\d+$/;
 
 /** Turns node events and network frames into readable trace lines. */
-export class ShellTracer {
+export class NodeTraceWriter {
   readonly #onTraceLine: Tracer;
   readonly #nowMs: () => number;
   /** The names, groups and topics that a trace line can be tagged with, besides pids. */
   readonly #knownNatsSubjects: ReadonlySet<string>;
 
-  constructor(plan: Plan, onTraceLine: Tracer, nowMs: () => number) {
+  constructor(plan: TestPlan, onTraceLine: Tracer, nowMs: () => number) {
     this.#onTraceLine = onTraceLine;
     this.#nowMs = nowMs;
     this.#knownNatsSubjects = new Set(

@@ -14,33 +14,33 @@ export const IDLE_MEASUREMENT_PERIOD_MS = 5_000;
 const MAX_IDLE_TRAFFIC = { frames: 14, bytes: 4_000 } as const;
 
 /** Snapshots may deliver each entry this many times on average, because one retry can cross a reply. */
-const MAX_COPIES_PER_ENTRY = 2;
+const MAX_TRANSMISSIONS_PER_ENTRY = 2;
 /** Repeating a table with fewer entries than this costs too little to matter. */
 const SMALL_TABLE_ENTRIES = 10;
 
-/** The part of `RunRecord` that the traffic checks need. */
-interface TrafficRecord {
+/** The part of `SimulationRecord` that the traffic checks need. */
+interface TrafficCheckerContext {
   readonly world: SimulatedCluster;
-  worstFault(fromMs: number, names: readonly string[]): string | undefined;
+  worstFaultSeverity(fromMs: number, names: readonly string[]): string | undefined;
   recordCoverage(name: string): void;
   fail(invariant: string, details: string): void;
 }
 
-interface SnapshotCounts {
+interface SnapshotEntryCounts {
   readonly distinctEntries: Set<number>;
   entries: number;
 }
 
 /** Checks the limits on how much data nodes send to each other. */
 export class TrafficChecker {
-  readonly #runRecord: TrafficRecord;
+  readonly #simulationRecord: TrafficCheckerContext;
   /** The entries that arrived in snapshots, by sender, receiver and scope. */
-  readonly #fetchedSnapshots = new Map<string, SnapshotCounts>();
+  readonly #fetchedSnapshots = new Map<string, SnapshotEntryCounts>();
   /** The traffic by sender and receiver. Undefined until the cluster is idle. */
   #idleTraffic: Map<string, { frames: number; bytes: number }> | undefined;
 
-  constructor(record: TrafficRecord) {
-    this.#runRecord = record;
+  constructor(record: TrafficCheckerContext) {
+    this.#simulationRecord = record;
   }
 
   recordFrame(observed: ObservedFrame): void {
@@ -55,10 +55,10 @@ export class TrafficChecker {
   /** Runs the quiescent cluster for `IDLE_MEASUREMENT_PERIOD_MS`, and checks that it sends little traffic. */
   async checkIdle(): Promise<void> {
     this.#idleTraffic = new Map();
-    await this.#runRecord.world.runFor(IDLE_MEASUREMENT_PERIOD_MS);
+    await this.#simulationRecord.world.runFor(IDLE_MEASUREMENT_PERIOD_MS);
     for (const [pair, { frames, bytes }] of this.#idleTraffic) {
       if (frames > MAX_IDLE_TRAFFIC.frames || bytes > MAX_IDLE_TRAFFIC.bytes)
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "an idle cluster goes quiet",
           `${pair}: ${frames} frames, ${bytes} bytes in ${IDLE_MEASUREMENT_PERIOD_MS} ms`,
         );
@@ -69,14 +69,14 @@ export class TrafficChecker {
   #countSnapshots({ from, to, data }: ObservedFrame): void {
     const frame = readFrame(data);
     if (typeof frame === "string") return;
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const { nowMs } = record.world;
     for (const { family, content } of readSegments(frame.body) ?? []) {
       if (family !== STATE_FAMILY) continue;
       for (const message of clusterMessages.decodeAll(content)) {
         if (
           message.kind !== "snapshot" ||
-          record.worstFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, [from, to]) !== undefined
+          record.worstFaultSeverity(nowMs - MAX_FAULT_DETECTION_TIME_MS, [from, to]) !== undefined
         )
           continue;
         const key = `scope ${message.scope} of ${frame.sender}, for ${to} of ${record.world.at(to)?.startedAtMs} ms`;
@@ -86,7 +86,7 @@ export class TrafficChecker {
         for (const { sequence } of message.entries) fetched.distinctEntries.add(sequence);
         const { distinctEntries: distinct, entries } = fetched;
         if (distinct.size > SMALL_TABLE_ENTRIES) record.recordCoverage("a large table is fetched");
-        if (entries > MAX_COPIES_PER_ENTRY * distinct.size + SMALL_TABLE_ENTRIES)
+        if (entries > MAX_TRANSMISSIONS_PER_ENTRY * distinct.size + SMALL_TABLE_ENTRIES)
           record.fail(
             "a table is sent over a link about once",
             `${key}: ${entries} entries for ${distinct.size}`,

@@ -6,9 +6,9 @@ import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import type { Operation } from "../plan.ts";
 import { isPartitionFreePlan } from "../plan-predicates.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
-import type { NodeProgram } from "./node-program.ts";
-import type { NodePrograms } from "./node-programs.ts";
-import type { RunRecord } from "./run-record.ts";
+import type { SimulatedProgram } from "./simulated-program.ts";
+import type { SimulatedPrograms } from "./simulated-programs.ts";
+import type { SimulationRecord } from "./simulation-record.ts";
 
 /** Without faults, a name moves from one node to another within this time. */
 const NAME_MOVE_DEADLINE_MS = 1_000;
@@ -26,16 +26,16 @@ interface NameRelease {
 
 /** Checks that `settled()` waits until other nodes have a node's writes, and `flushed()` until the bus has its messages. */
 export class WriteVisibilityChecker {
-  readonly #runRecord: RunRecord;
-  readonly #nodePrograms: NodePrograms;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #simulatedPrograms: SimulatedPrograms;
   /** The registrations that each node made for processes on other nodes. */
   readonly #remoteRegistrations = new Map<NodeInstance, Registration[]>();
   readonly #nameReleasesByNode = new Map<NodeInstance, NameRelease[]>();
   #waitCount = 0;
 
-  constructor(record: RunRecord, programs: NodePrograms) {
-    this.#runRecord = record;
-    this.#nodePrograms = programs;
+  constructor(record: SimulationRecord, programs: SimulatedPrograms) {
+    this.#simulationRecord = record;
+    this.#simulatedPrograms = programs;
   }
 
   /** Records that a node registered a name for a process on another node. */
@@ -62,25 +62,28 @@ export class WriteVisibilityChecker {
     };
   }
 
-  startWait(program: NodeProgram, { what, thenDies }: Extract<Operation, { kind: "await" }>): void {
+  waitUntilWritesAreVisible(
+    program: SimulatedProgram,
+    { what, thenDies }: Extract<Operation, { kind: "await" }>,
+  ): void {
     const { node, member } = program;
     const result =
       what === "settled"
-        ? this.#prepareSettledCheck(program)
-        : this.#prepareFlushedCheck(program, thenDies === true);
+        ? this.#prepareReplicationCheck(program)
+        : this.#prepareDeliveryCheck(program, thenDies === true);
     this.#waitCount += 1;
     if (thenDies === true || this.#waitCount % 4 !== 3)
-      this.#nodePrograms.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
+      this.#simulatedPrograms.promiseTracker.trackPromise(member, `await ${what}`, node[what](), { result });
     else this.#waitWithShortTimeout(program, what, result);
   }
 
   /** Calls `settled()` or `flushed()` with a short timeout, and checks that it returns on time. */
   #waitWithShortTimeout(
-    { member, node }: NodeProgram,
+    { member, node }: SimulatedProgram,
     what: "settled" | "flushed",
     result: () => void,
   ): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const atMs = record.world.nowMs;
     const outcome = node[what]({ timeoutMs: SHORT_TIMEOUT_MS }).then(
       () => true,
@@ -90,7 +93,7 @@ export class WriteVisibilityChecker {
         return false;
       },
     );
-    this.#nodePrograms.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
+    this.#simulatedPrograms.promiseTracker.trackPromise(member, `await ${what}`, outcome, {
       result: (isDone) => {
         const tookMs = record.world.nowMs - atMs;
         // Allow for clocks that run up to 10% slow. A bus outage must not delay the timeout.
@@ -105,9 +108,11 @@ export class WriteVisibilityChecker {
   }
 
   /** Returns the callback for `flushed()`. It may crash the node, whose flushed messages must still be delivered. */
-  #prepareFlushedCheck({ node, member }: NodeProgram, thenDies: boolean): () => void {
-    const record = this.#runRecord;
-    const expectDeliveryAfterCrash = this.#nodePrograms.deliveryChecker.expectDeliveryAfterCrash(node.id);
+  #prepareDeliveryCheck({ node, member }: SimulatedProgram, thenDies: boolean): () => void {
+    const record = this.#simulationRecord;
+    const expectDeliveryAfterCrash = this.#simulatedPrograms.deliveryChecker.expectDeliveryAfterCrash(
+      node.id,
+    );
     return () => {
       record.recordCoverage("flushed() resolves");
       if (!thenDies || member.state !== "running") return;
@@ -124,17 +129,17 @@ export class WriteVisibilityChecker {
    * Captures a node's entries, and returns a callback that checks that the other nodes have them once `settled()`
    * resolves.
    */
-  #prepareSettledCheck(program: NodeProgram): () => void {
+  #prepareReplicationCheck(program: SimulatedProgram): () => void {
     const { node, member, secondScope } = program;
-    const begunMs = this.#runRecord.world.nowMs;
+    const begunMs = this.#simulationRecord.world.nowMs;
     const remoteRegistrations = [...(this.#remoteRegistrations.get(member) ?? [])];
     const releases = this.#nameReleasesByNode.get(member) ?? [];
     const tables = [
-      this.#captureEntries(node, node.id),
-      secondScope && this.#captureEntries(secondScope, node.id),
+      this.#snapshotLocalWrites(node, node.id),
+      secondScope && this.#snapshotLocalWrites(secondScope, node.id),
     ];
-    const before = this.#nodePrograms.promiseTracker.pendingNameRequests(member);
-    const record = this.#runRecord;
+    const before = this.#simulatedPrograms.promiseTracker.pendingNameRequests(member);
+    const record = this.#simulationRecord;
     return () => {
       if (member.state !== "running") return;
       const { nowMs } = record.world;
@@ -145,7 +150,7 @@ export class WriteVisibilityChecker {
         if (open !== undefined && member.state === "running")
           record.fail("settled() waits for earlier requests", `${open.description} on ${member.name}`);
       });
-      for (const other of this.#nodePrograms.allPrograms) {
+      for (const other of this.#simulatedPrograms.allPrograms) {
         if (
           other.node === node ||
           other.member.state !== "running" ||
@@ -164,9 +169,9 @@ export class WriteVisibilityChecker {
           ...remoteRegistrations
             .filter(
               (each) =>
-                this.#isValidOnOwner(each) &&
+                this.#isRegistrationValidOnOwnerNode(each) &&
                 isCurrentRegistration(node, each) &&
-                !this.#mayHaveMoved(each.name, begunMs),
+                !this.#mayNameHaveChangedOwner(each.name, begunMs),
             )
             .filter(({ name }) => other.node.names.whereis(name) === undefined)
             .map(({ name, pid }) => `${name}, for ${pid}`),
@@ -189,8 +194,8 @@ export class WriteVisibilityChecker {
   }
 
   /** A member that left and joined again during the wait may still be missing on a distant node. */
-  #mayHaveLeft(group: string, sinceMs: number): boolean {
-    const { plan, world } = this.#runRecord;
+  #mayMemberHaveLeftGroup(group: string, sinceMs: number): boolean {
+    const { plan, world } = this.#simulationRecord;
     return plan.operations.some((each) => {
       if (each.atMs < sinceMs || each.atMs > world.nowMs) return false;
       if (each.kind === "present") return each.how.startsWith("untrack") && group.startsWith("presence:");
@@ -200,8 +205,8 @@ export class WriteVisibilityChecker {
   }
 
   /** True if the name was recently moved or released. Its new holder may have lost it again before other nodes know. */
-  #mayHaveMoved(name: string, sinceMs: number): boolean {
-    const { plan, world } = this.#runRecord;
+  #mayNameHaveChangedOwner(name: string, sinceMs: number): boolean {
+    const { plan, world } = this.#simulationRecord;
     return plan.operations.some(
       (each) =>
         (each.kind === "transfer" || each.kind === "takeover" || each.kind === "unregister") &&
@@ -212,8 +217,8 @@ export class WriteVisibilityChecker {
   }
 
   /** True if the registration is still valid on its holder's node, which is the first to know when it ends. */
-  #isValidOnOwner(registration: Registration): boolean {
-    const owner = this.#nodePrograms.allPrograms.find(({ node }) => node.id === registration.node);
+  #isRegistrationValidOnOwnerNode(registration: Registration): boolean {
+    const owner = this.#simulatedPrograms.allPrograms.find(({ node }) => node.id === registration.node);
     return owner?.member.state === "running" && isCurrentRegistration(owner.node, registration);
   }
 
@@ -222,20 +227,25 @@ export class WriteVisibilityChecker {
    *
    * @returns a function that lists which of them still exist but are missing on another node
    */
-  #captureEntries(here: NameAndGroupTables, self: NodeId): (there: NameAndGroupTables) => readonly string[] {
-    const begunMs = this.#runRecord.world.nowMs;
+  #snapshotLocalWrites(
+    here: NameAndGroupTables,
+    self: NodeId,
+  ): (there: NameAndGroupTables) => readonly string[] {
+    const begunMs = this.#simulationRecord.world.nowMs;
     const names = [...here.names.list()].filter((each) => each.node === self);
     const groups = here.groups
       .list()
       .flatMap((group) => here.groups.localMembers(group).map(({ pid }) => ({ group, pid })));
     return (there) => [
       ...names
-        .filter((each) => isCurrentRegistration(here, each) && !this.#mayHaveMoved(each.name, begunMs))
+        .filter(
+          (each) => isCurrentRegistration(here, each) && !this.#mayNameHaveChangedOwner(each.name, begunMs),
+        )
         .filter(({ name }) => there.names.whereis(name) === undefined)
         .map(({ name }) => name),
       ...groups
         .filter(({ group, pid }) => here.groups.localMembers(group).some((each) => each.pid === pid))
-        .filter(({ group }) => !this.#mayHaveLeft(group, begunMs))
+        .filter(({ group }) => !this.#mayMemberHaveLeftGroup(group, begunMs))
         .filter(({ group, pid }) => !there.groups.members(group).some((each) => each.pid === pid))
         .map(({ group, pid }) => `${pid} in ${group}`),
     ];

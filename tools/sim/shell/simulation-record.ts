@@ -3,12 +3,12 @@ import type { ServerLink } from "../../../src/testing/memory-bus/servers.ts";
 import { type NodeInstance, SimulatedCluster } from "../../../src/testing/simulated-cluster.ts";
 import type { Tracer } from "../machine/trace-lines.ts";
 import { networkDelayMs, serverOfNode } from "../network-bounds.ts";
-import type { Fault, Plan } from "../plan.ts";
+import type { Fault, TestPlan } from "../plan.ts";
 import { isLosslessPlan } from "../plan-predicates.ts";
 import { TraceHash } from "../trace-hash.ts";
 import { InvariantViolation } from "../violation.ts";
 import { ResentFrameChecker } from "./resent-frames.ts";
-import { ShellTracer } from "./trace-lines.ts";
+import { NodeTraceWriter } from "./trace-lines.ts";
 import { TrafficChecker } from "./traffic-checker.ts";
 
 /** A run with more events than this is in a livelock. Correct runs stay far below it. */
@@ -35,8 +35,8 @@ interface FaultPeriod {
  * Records a run's observations, its faults and its first invariant violation. Every observation goes into the run's
  * fingerprint.
  */
-export class RunRecord {
-  readonly plan: Plan;
+export class SimulationRecord {
+  readonly plan: TestPlan;
   readonly world: SimulatedCluster;
   readonly isLossless: boolean;
   /** The longest delay that the plan's network adds to a frame. */
@@ -50,16 +50,16 @@ export class RunRecord {
   /** Every node that has joined, by node ID. */
   readonly members = new Map<NodeId, NodeInstance>();
   /** The nodes for which a duplicate with the same name was started, and when that duplicate stopped. */
-  readonly duplicateStoppedAtMs = new Map<NodeId, number>();
+  readonly duplicateNodeStopTimesMs = new Map<NodeId, number>();
   violation: InvariantViolation | undefined;
   readonly #faultPeriods: FaultPeriod[] = [];
-  readonly #shellTracer: ShellTracer | undefined;
+  readonly #traceWriter: NodeTraceWriter | undefined;
 
   /** @param onTraceLine receives a readable line for each event */
-  constructor(plan: Plan, onTraceLine?: Tracer) {
+  constructor(plan: TestPlan, onTraceLine?: Tracer) {
     this.plan = plan;
-    const tracer = onTraceLine && new ShellTracer(plan, onTraceLine, () => this.world.nowMs);
-    this.#shellTracer = tracer;
+    const tracer = onTraceLine && new NodeTraceWriter(plan, onTraceLine, () => this.world.nowMs);
+    this.#traceWriter = tracer;
     this.isLossless = isLosslessPlan(plan);
     this.networkDelayMs = networkDelayMs(plan);
     const { network } = plan;
@@ -94,7 +94,7 @@ export class RunRecord {
     this.trace.add(Math.round(this.world.nowMs * 1_000));
     this.trace.addText(source);
     this.trace.addText(what);
-    this.#shellTracer?.traceLine(source, what, kind);
+    this.#traceWriter?.traceLine(source, what, kind);
   }
 
   /** The longest delivery time of a message that is not lost. */
@@ -138,7 +138,7 @@ export class RunRecord {
   }
 
   /** The severity of the worst fault that could affect these nodes from `fromMs` until now. */
-  worstFault(fromMs: number, names: readonly string[]): "survivable" | "fault" | undefined {
+  worstFaultSeverity(fromMs: number, names: readonly string[]): "survivable" | "fault" | undefined {
     const severities = this.#faultPeriods
       .filter((each) => each.untilMs >= fromMs && (each.names?.some((name) => names.includes(name)) ?? true))
       .map(({ severity }) => severity ?? "fault");
@@ -173,7 +173,7 @@ export class RunRecord {
    * The earliest time that a change made at `atMs` can spread between these nodes. A bus outage delays it until the
    * reconnect.
    */
-  earliestSpreadMs(atMs: number, names: readonly string[]): number {
+  earliestPropagationTimeMs(atMs: number, names: readonly string[]): number {
     const outages = this.#faultPeriods.filter(
       (each) =>
         each.isOutage &&

@@ -8,11 +8,11 @@ import type { NodeEvent, NodeView } from "../../../src/monitor/types.ts";
 import type { Registration } from "../../../src/resolve/types.ts";
 import type { WatchIterator } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
-import { describeUnregisterReason, describeVerdict } from "../coverage-recorder.ts";
+import { describeConflictDecision, describeUnregisterReason } from "../coverage-recorder.ts";
 import { firstDifference } from "../map-difference.ts";
 import type { ExitReasonChecker } from "./exit-reasons.ts";
 import { PUBSUB_TOPICS } from "./generate.ts";
-import { nodeIndexOf, type RunRecord } from "./run-record.ts";
+import { nodeIndexOf, type SimulationRecord } from "./simulation-record.ts";
 
 /** The node and the presence tracker to watch. */
 export interface WatchTargets {
@@ -20,7 +20,7 @@ export interface WatchTargets {
   readonly presence: Presence;
 }
 
-export interface WatchViewsOptions {
+export interface WatchedStateMirrorOptions {
   readonly exitReasons: ExitReasonChecker;
   readonly onNode?: ((event: NodeEvent) => void) | undefined;
   /** Watch only one name and one group. By default, the plan decides this for each node. */
@@ -38,29 +38,29 @@ const MAX_WATCH_RESYNCS = 100;
 const WATCH_FILTER = { name: "x", group: "g" } as const;
 
 /** Rebuilds a node's names, groups, peers and presences from watch events, to compare them with the node's own tables. */
-export class WatchViews {
+export class WatchedStateMirror {
   readonly names = new Map<string, string>();
   readonly groups = new Map<string, string>();
   readonly nodes = new Map<string, string>();
   /** The watched presences, by topic and `phx_ref`. */
   readonly presences = new Map<string, string>();
-  readonly #runRecord: RunRecord;
+  readonly #simulationRecord: SimulationRecord;
   readonly #nodeInstance: NodeInstance;
   readonly #exitReasons: ExitReasonChecker;
   readonly #watchFilter: typeof WATCH_FILTER | undefined;
   readonly #readDelayMs: number;
   readonly #watchIterators: WatchIterator<unknown>[] = [];
-  #readAtMs = 0;
+  #lastReadAtMs = 0;
 
   constructor(
-    record: RunRecord,
+    record: SimulationRecord,
     member: NodeInstance,
     { node, presence }: WatchTargets,
-    options: WatchViewsOptions,
+    options: WatchedStateMirrorOptions,
   ) {
     const { exitReasons, onNode, readDelayMs: paceMs = 0, signal } = options;
     const isFiltered = options.watchesOne ?? record.plan.watchingOne?.includes(nodeIndexOf(member.name));
-    this.#runRecord = record;
+    this.#simulationRecord = record;
     this.#nodeInstance = member;
     this.#exitReasons = exitReasons;
     this.#readDelayMs = paceMs;
@@ -82,29 +82,31 @@ export class WatchViews {
   }
 
   /** The number of watches that were opened. */
-  get size(): number {
+  get watchCount(): number {
     return this.#watchIterators.length;
   }
 
   /** True if a slow reader may still have unread events. */
-  get isReading(): boolean {
-    return this.#readDelayMs > 0 && this.#runRecord.world.nowMs <= this.#readAtMs + this.#readDelayMs;
+  get mayHaveUnreadEvents(): boolean {
+    return (
+      this.#readDelayMs > 0 && this.#simulationRecord.world.nowMs <= this.#lastReadAtMs + this.#readDelayMs
+    );
   }
 
   /** Closes the first `count` watches. */
-  end(count = this.size): void {
+  closeWatches(count = this.watchCount): void {
     for (const watch of this.#watchIterators.slice(0, count)) void watch.return();
   }
 
   /** Checks that the state rebuilt from watch events matches the node's tables. */
-  compareWithTables(targets: WatchTargets): void {
-    const difference = this.differenceFromTables(targets);
+  compareWithNodeState(targets: WatchTargets): void {
+    const difference = this.differenceFromNodeState(targets);
     if (difference !== undefined)
-      this.#runRecord.fail("watch events add up to the node's tables", difference);
+      this.#simulationRecord.fail("watch events add up to the node's tables", difference);
   }
 
   /** Describes the first difference between the state rebuilt from watch events and the node's tables. */
-  differenceFromTables({ node, presence }: WatchTargets): string | undefined {
+  differenceFromNodeState({ node, presence }: WatchTargets): string | undefined {
     let first: string | undefined;
     const compare = (
       what: string,
@@ -150,7 +152,7 @@ export class WatchViews {
     events: WatchIterator<E>,
     apply: (event: E) => void,
   ): void {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     this.#watchIterators.push(events);
     const read = async (): Promise<void> => {
       let isFirst = true;
@@ -178,7 +180,7 @@ export class WatchViews {
           what === "nodes" ? "nodeEvent" : "seen",
         );
         apply(event);
-        this.#readAtMs = record.world.nowMs;
+        this.#lastReadAtMs = record.world.nowMs;
         if (this.#readDelayMs > 0)
           await new Promise<void>((resolve) => this.#nodeInstance.clock.after(this.#readDelayMs, resolve));
       }
@@ -201,7 +203,7 @@ export class WatchViews {
         const before = this.names.get(name);
         const isHeld = before?.startsWith(`${event.registration.pid} `) === true;
         if (event.kind === "updated" ? !isHeld : before !== undefined)
-          this.#runRecord.fail(
+          this.#simulationRecord.fail(
             "a name is free, then registered, then updated",
             `${event.kind} ${entry} on ${this.#nodeInstance.name}, where ${name} was ${before}`,
           );
@@ -209,12 +211,12 @@ export class WatchViews {
         return;
       }
       case "unregistered": {
-        this.#runRecord.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
+        this.#simulationRecord.recordCoverage(`a name ends: ${describeUnregisterReason(event.reason)}`);
         this.#exitReasons.checkReported(this.#nodeInstance.name, event.registration.pid, event.reason);
         const [name, entry] = toNameEntry(event.registration);
         const before = this.names.get(name);
         if (before !== entry)
-          this.#runRecord.fail(
+          this.#simulationRecord.fail(
             "only what was registered is unregistered",
             `${name} of ${entry} on ${this.#nodeInstance.name}, where it was ${before}`,
           );
@@ -222,7 +224,9 @@ export class WatchViews {
         return;
       }
       case "clash":
-        this.#runRecord.recordCoverage(`a verdict is reported: ${describeVerdict(event.verdict)}`);
+        this.#simulationRecord.recordCoverage(
+          `a verdict is reported: ${describeConflictDecision(event.verdict)}`,
+        );
         return;
     }
   }
@@ -242,7 +246,7 @@ export class WatchViews {
       case "left":
         this.#exitReasons.checkReported(this.#nodeInstance.name, event.member.pid, event.reason);
         if (!this.groups.delete(toGroupEntry(event.group, event.member)[0]))
-          this.#runRecord.fail(
+          this.#simulationRecord.fail(
             "only a member leaves a group",
             `${event.group} on ${this.#nodeInstance.name}`,
           );
@@ -259,11 +263,12 @@ export class WatchViews {
     }
     const joins = toPresenceEntries(topic, event.joins);
     const leaves = toPresenceEntries(topic, event.leaves);
-    if (joins.length > 0 && leaves.length > 0) this.#runRecord.recordCoverage("a diff of joins and leaves");
-    if (leaves.length > 1) this.#runRecord.recordCoverage("a diff of several leaves");
+    if (joins.length > 0 && leaves.length > 0)
+      this.#simulationRecord.recordCoverage("a diff of joins and leaves");
+    if (leaves.length > 1) this.#simulationRecord.recordCoverage("a diff of several leaves");
     for (const [key, entry] of joins) {
       if (this.presences.has(key))
-        this.#runRecord.fail(
+        this.#simulationRecord.fail(
           "an existing presence does not join again",
           `${entry} on ${this.#nodeInstance.name}`,
         );
@@ -271,7 +276,10 @@ export class WatchViews {
     }
     for (const [key, entry] of leaves) {
       if (!this.presences.delete(key))
-        this.#runRecord.fail("only an existing presence leaves", `${entry} on ${this.#nodeInstance.name}`);
+        this.#simulationRecord.fail(
+          "only an existing presence leaves",
+          `${entry} on ${this.#nodeInstance.name}`,
+        );
     }
   }
 

@@ -8,19 +8,19 @@ import type { NodeEvent } from "../../../src/monitor/types.ts";
 import type { HandlerContext, Process } from "../../../src/runtime/types.ts";
 import type { NodeInstance } from "../../../src/testing/simulated-cluster.ts";
 import { MAX_FAULT_DETECTION_TIME_MS } from "../time-bounds.ts";
-import { ResolverChecker } from "./clash-resolvers.ts";
+import { ConflictResolverChecker } from "./clash-resolvers.ts";
 import { ExitReasonChecker } from "./exit-reasons.ts";
 import { FilteredWatchChecker } from "./filtered-watches.ts";
-import { ConcurrencyChecker } from "./handler-concurrency.ts";
-import { DeliveryChecker } from "./message-delivery.ts";
-import { handlerThrowsOn, type NodeProgram } from "./node-program.ts";
-import { checkStartFoundPeer } from "./node-start.ts";
+import { HandlerConcurrencyChecker } from "./handler-concurrency.ts";
+import { MessageDeliveryChecker } from "./message-delivery.ts";
+import { checkNewNodeDiscoveredPeer } from "./node-start.ts";
 import { PromiseTracker } from "./promise-tracker.ts";
 import { isTopicMessage, PubSubChecker } from "./pubsub.ts";
 import { checkRejectsAfterStop, LOW_RESOURCE_LIMITS } from "./rejected-operations.ts";
-import { nodeIndexOf, nodeNameAt, type RunRecord } from "./run-record.ts";
-import { isTimedCallRequest, TimedCallChecker } from "./timed-calls.ts";
-import { WatchViews } from "./watch-views.ts";
+import { handlerThrowsOn, type SimulatedProgram } from "./simulated-program.ts";
+import { nodeIndexOf, nodeNameAt, type SimulationRecord } from "./simulation-record.ts";
+import { CallTimeoutChecker, isCallWithTimeoutRequest } from "./timed-calls.ts";
+import { WatchedStateMirror } from "./watched-state-mirror.ts";
 
 /** The watch queue limit on odd-numbered nodes. A slow reader or a burst of events overflows it. */
 const SMALL_WATCH_QUEUE_SIZE = 4;
@@ -35,59 +35,59 @@ const DRAIN_TIMEOUT_MS = 30_000;
 const CLEANUP_DURATIONS_MS = [20, 600, 300] as const;
 
 /** Starts and stops the simulated application on each node, with its processes, message handlers and watchers. */
-export class NodePrograms {
+export class SimulatedPrograms {
   readonly promiseTracker: PromiseTracker;
-  readonly deliveryChecker: DeliveryChecker;
+  readonly deliveryChecker: MessageDeliveryChecker;
   readonly pubSubChecker: PubSubChecker;
-  readonly resolverChecker: ResolverChecker;
-  readonly timedCalls: TimedCallChecker;
+  readonly conflictResolverChecker: ConflictResolverChecker;
+  readonly timedCalls: CallTimeoutChecker;
   readonly exitReasons: ExitReasonChecker;
-  readonly concurrencyChecker: ConcurrencyChecker;
-  readonly #runRecord: RunRecord;
-  readonly #runningPrograms = new Map<NodeInstance, NodeProgram>();
+  readonly concurrencyChecker: HandlerConcurrencyChecker;
+  readonly #simulationRecord: SimulationRecord;
+  readonly #runningPrograms = new Map<NodeInstance, SimulatedProgram>();
   readonly #processesByPid = new Map<Pid, Process>();
   /** Exit times of the processes that exited while their node kept running. */
-  readonly #endedAtMs = new Map<Pid, number>();
+  readonly #processExitTimesMs = new Map<Pid, number>();
   /** The last process that exited, by node name and process index. */
-  readonly #lastExited = new Map<string, Pid>();
+  readonly #lastExitedPids = new Map<string, Pid>();
   /** The nodes that finished draining before the timeout. */
   readonly #drainPeriods = new Map<NodeInstance, { readonly begunMs: number; readonly endedMs: number }>();
   /** The processes that are still cleaning up during their node's drain. */
   readonly #processesCleaningUp = new Set<Pid>();
 
-  constructor(record: RunRecord) {
-    this.#runRecord = record;
+  constructor(record: SimulationRecord) {
+    this.#simulationRecord = record;
     this.promiseTracker = new PromiseTracker(record);
     this.exitReasons = new ExitReasonChecker(record);
-    this.concurrencyChecker = new ConcurrencyChecker(record);
-    this.deliveryChecker = new DeliveryChecker(record, (pid) => this.isRunning(pid));
+    this.concurrencyChecker = new HandlerConcurrencyChecker(record);
+    this.deliveryChecker = new MessageDeliveryChecker(record, (pid) => this.isRunning(pid));
     this.pubSubChecker = new PubSubChecker(record, this.deliveryChecker, (pid) => this.isRunning(pid));
-    this.timedCalls = new TimedCallChecker(record, this);
-    this.resolverChecker = new ResolverChecker(record, (pid) => this.isRunning(pid));
+    this.timedCalls = new CallTimeoutChecker(record, this);
+    this.conflictResolverChecker = new ConflictResolverChecker(record, (pid) => this.isRunning(pid));
   }
 
   /** The program at this node index, if its node is running. */
-  programAt(nodeIndex: number): NodeProgram | undefined {
-    const member = this.#runRecord.world.at(nodeNameAt(nodeIndex));
+  programAt(nodeIndex: number): SimulatedProgram | undefined {
+    const member = this.#simulationRecord.world.at(nodeNameAt(nodeIndex));
     return member?.state === "running" ? this.#runningPrograms.get(member) : undefined;
   }
 
-  get allPrograms(): readonly NodeProgram[] {
-    return this.#runRecord.world.present.flatMap((member) => this.#runningPrograms.get(member) ?? []);
+  get allPrograms(): readonly SimulatedProgram[] {
+    return this.#simulationRecord.world.present.flatMap((member) => this.#runningPrograms.get(member) ?? []);
   }
 
   isRunning(pid: Pid): boolean {
-    const member = this.#runRecord.members.get(nodeOfPid(pid));
+    const member = this.#simulationRecord.members.get(nodeOfPid(pid));
     return member !== undefined && isAlive(member) && this.#processesByPid.get(pid)?.signal.aborted === false;
   }
 
-  endedAtMs(pid: Pid): number | undefined {
-    return this.#endedAtMs.get(pid);
+  processExitTimeMs(pid: Pid): number | undefined {
+    return this.#processExitTimesMs.get(pid);
   }
 
   /** The last process that exited at this index on this node. */
-  lastExitedAt({ member }: NodeProgram, index: number): Pid | undefined {
-    return this.#lastExited.get(`${member.name} ${index}`);
+  lastExitedPidAtIndex({ member }: SimulatedProgram, index: number): Pid | undefined {
+    return this.#lastExitedPids.get(`${member.name} ${index}`);
   }
 
   drainPeriodOf(member: NodeInstance): { readonly begunMs: number; readonly endedMs: number } | undefined {
@@ -95,11 +95,11 @@ export class NodePrograms {
   }
 
   start(nodeIndex: number): NodeInstance {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const { plan, world } = record;
     if (this.promiseTracker.hasPendingRequest())
       record.recordCoverage("a node joins while name requests are pending");
-    const resolve = this.resolverChecker.resolver(() => member);
+    const resolve = this.conflictResolverChecker.createResolver(() => member);
     const member: NodeInstance = world.start(nodeNameAt(nodeIndex), {
       resolve,
       failureDetection: { probeEveryMs: plan.probeEveryMs, arbiterTimeoutMs: 3_000 },
@@ -107,21 +107,21 @@ export class NodePrograms {
         nodeIndex % 2 === 1 ? { ...LOW_RESOURCE_LIMITS, watchQueue: SMALL_WATCH_QUEUE_SIZE } : undefined,
     });
     member.started.then(
-      (node) => this.#onJoined(member, node),
+      (node) => this.#onNodeJoinedCluster(member, node),
       (error: unknown) => record.fail("every node joins", `${member.name}: ${String(error)}`),
     );
     return member;
   }
 
-  spawn(program: NodeProgram, index: number): void {
+  spawn(program: SimulatedProgram, index: number): void {
     const { node, member } = program;
     // Only the third process of a node handles messages concurrently.
     const concurrency = index === 2 ? 2 + (nodeIndexOf(member.name) % 2) : 1;
     const process = node.spawn((message, context) => this.#handleMessage(member, message, context), {
       concurrency,
       onNotice: (notice) => {
-        this.#runRecord.recordObservation(process.pid, `notice ${notice.kind}`);
-        this.#runRecord.recordCoverage(`a process is notified: ${notice.kind}`);
+        this.#simulationRecord.recordObservation(process.pid, `notice ${notice.kind}`);
+        this.#simulationRecord.recordCoverage(`a process is notified: ${notice.kind}`);
         // Odd-numbered processes throw from `onNotice`. During a drain, half throw at once and the others after their
         // cleanup.
         const throws = index % 2 === 1 && nodeIndexOf(member.name) % 2 === 0;
@@ -138,23 +138,24 @@ export class NodePrograms {
       isAborted = true;
     });
     void process.exited.then((reason) => {
-      if (!isAborted) this.#runRecord.fail("an exited process's signal is aborted", process.pid);
+      if (!isAborted) this.#simulationRecord.fail("an exited process's signal is aborted", process.pid);
       this.#onProcessExited(program, process, reason);
     });
   }
 
   /** Tracks an additional process, which may exit for any reason. */
-  trackExtraProcess({ extraProcesses, member }: NodeProgram, process: Process): void {
+  trackExtraProcess({ extraProcesses, member }: SimulatedProgram, process: Process): void {
     extraProcesses.push(process);
     this.#processesByPid.set(process.pid, process);
     void process.exited.then((reason) => {
       this.exitReasons.checkReported(member.name, process.pid, reason);
-      if (member.state === "running") this.#endedAtMs.set(process.pid, this.#runRecord.world.nowMs);
+      if (member.state === "running")
+        this.#processExitTimesMs.set(process.pid, this.#simulationRecord.world.nowMs);
     });
   }
 
   /** Spawns a process that only cleans up during a drain, so that every node has at least two such processes. */
-  #spawnCleanupProcess(program: NodeProgram): void {
+  #spawnCleanupProcess(program: SimulatedProgram): void {
     const cleaner = program.node.spawn(undefined, {
       onNotice: ({ kind }) => (kind === "draining" ? this.#cleanUpForDrain(program, cleaner, 1) : undefined),
     });
@@ -162,11 +163,11 @@ export class NodePrograms {
   }
 
   /** Simulates cleanup work that a drain must wait for, and checks that the draining node rejects new joins. */
-  async #cleanUpForDrain({ node, member }: NodeProgram, process: Process, index: number): Promise<void> {
+  async #cleanUpForDrain({ node, member }: SimulatedProgram, process: Process, index: number): Promise<void> {
     this.#processesCleaningUp.add(process.pid);
     try {
       node.groups.join("too late", process);
-      this.#runRecord.fail("a draining node accepts no new work", process.pid);
+      this.#simulationRecord.fail("a draining node accepts no new work", process.pid);
     } catch (error) {
       if (!(error instanceof BusClosedError)) throw error;
     }
@@ -177,22 +178,22 @@ export class NodePrograms {
   }
 
   /** Exits a process and spawns a replacement at the same index. */
-  exit(program: NodeProgram, index: number): void {
+  exit(program: SimulatedProgram, index: number): void {
     const process = program.processes[index];
     if (process === undefined) return;
     const reason = this.exitReasons.pickReason(process.pid);
     this.exitReasons.expectReason(process.pid, reason);
-    this.#lastExited.set(`${program.member.name} ${index}`, process.pid);
+    this.#lastExitedPids.set(`${program.member.name} ${index}`, process.pid);
     process.exit(reason);
     if (program.node.names.namesOf(process.pid).length > 0)
-      this.#runRecord.fail("an exited process holds no local names", process.pid);
+      this.#simulationRecord.fail("an exited process holds no local names", process.pid);
     if (program.node.groups.groupsOf(process.pid).length > 0)
-      this.#runRecord.fail("an exited process is in no local group", process.pid);
+      this.#simulationRecord.fail("an exited process is in no local group", process.pid);
     this.spawn(program, index);
   }
 
   async stop(member: NodeInstance, drains = false): Promise<void> {
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     const begunMs = record.world.nowMs;
     if (this.promiseTracker.hasPendingRequest())
       record.recordCoverage("a node leaves while name requests are pending");
@@ -213,20 +214,20 @@ export class NodePrograms {
     if (record.world.nowMs - begunMs >= 1_000) record.recordFault([member.name], 0);
   }
 
-  #onJoined(member: NodeInstance, node: ClusterNode): void {
-    const record = this.#runRecord;
+  #onNodeJoinedCluster(member: NodeInstance, node: ClusterNode): void {
+    const record = this.#simulationRecord;
     record.members.set(node.id, member);
     record.recordObservation(member.name, "has joined");
-    checkStartFoundPeer(record, member, node);
+    checkNewNodeDiscoveredPeer(record, member, node);
     const topics = createPubSub(node);
     const presence = createPresence(topics);
-    const views = new WatchViews(
+    const views = new WatchedStateMirror(
       record,
       member,
       { node, presence },
       { exitReasons: this.exitReasons, onNode: (event) => this.#onNodeEvent(member, event) },
     );
-    const program: NodeProgram = {
+    const program: SimulatedProgram = {
       member,
       node,
       topics,
@@ -240,19 +241,21 @@ export class NodePrograms {
     this.#runningPrograms.set(member, program);
     // Skip nodes that watch single names only. They cover the case of a table that has no unfiltered watcher.
     if (record.plan.watchingOne?.includes(nodeIndexOf(member.name)) !== true)
-      program.filteredWatches.listen(DEFAULT_SCOPE, node);
+      program.filteredWatches.startWatching(DEFAULT_SCOPE, node);
     for (let index = 0; index < record.plan.processes; index += 1) this.spawn(program, index);
     this.#spawnCleanupProcess(program);
     if (nodeIndexOf(member.name) % 3 !== 2)
       this.promiseTracker.trackPromise(
         member,
         "open aside",
-        node.scope("aside", { resolve: this.resolverChecker.scopeResolver(member, "aside") }),
+        node.scope("aside", {
+          resolve: this.conflictResolverChecker.createNamespaceResolver(member, "aside"),
+        }),
         {
           result: (scope) => {
             program.secondScope = scope;
             if (nodeIndexOf(member.name) % 2 === 0 && member.state === "running")
-              program.filteredWatches.listen("aside", scope);
+              program.filteredWatches.startWatching("aside", scope);
             // Every node that opens the scope registers this name. A node that wrongly believes it is alone would get
             // it too.
             const first = program.processes[0];
@@ -267,16 +270,16 @@ export class NodePrograms {
     });
   }
 
-  #onProcessExited(program: NodeProgram, process: Process, reason: ExitReason): void {
-    const record = this.#runRecord;
+  #onProcessExited(program: SimulatedProgram, process: Process, reason: ExitReason): void {
+    const record = this.#simulationRecord;
     record.recordObservation(process.pid, `ends: ${reason.kind}`);
-    if (program.member.state === "running") this.#endedAtMs.set(process.pid, record.world.nowMs);
+    if (program.member.state === "running") this.#processExitTimesMs.set(process.pid, record.world.nowMs);
     this.exitReasons.checkReported(program.member.name, process.pid, reason);
     if (this.exitReasons.hasExpectedReason(process.pid)) return;
     if (reason.kind === "shutdown" && program.member.state !== "running") return;
     if (reason.kind !== "nameClash")
       record.fail("only a clash terminates a process", `${process.pid}: ${reason.kind}`);
-    else if (!this.resolverChecker.wasNameContender(process.pid))
+    else if (!this.conflictResolverChecker.wasInNameConflict(process.pid))
       record.fail("only contenders shown to a resolver are terminated", process.pid);
     record.recordCoverage("a clash loser is terminated");
     const index = program.processes.indexOf(process);
@@ -296,7 +299,7 @@ export class NodePrograms {
 
   async #dispatchMessage(member: NodeInstance, message: unknown, context: HandlerContext): Promise<unknown> {
     const { self, from } = context;
-    if (isTimedCallRequest(message)) return this.timedCalls.handleCall(self.pid, message);
+    if (isCallWithTimeoutRequest(message)) return this.timedCalls.handleCall(self.pid, message);
     if (isTopicMessage(message)) {
       this.pubSubChecker.recordDelivery(self.pid, message, context);
       return undefined;
@@ -311,7 +314,7 @@ export class NodePrograms {
 
   #onNodeEvent(member: NodeInstance, event: NodeEvent): void {
     if (event.kind !== "down") return;
-    const record = this.#runRecord;
+    const record = this.#simulationRecord;
     this.timedCalls.recordNodeDown(member, event.node.id);
     const names = this.#runningPrograms.get(member)?.node.names;
     if ((names?.count({ node: event.node.id }) ?? 0) > 0)
@@ -327,7 +330,7 @@ export class NodePrograms {
       return;
     }
     const { nowMs } = record.world;
-    const worst = record.worstFault(nowMs - MAX_FAULT_DETECTION_TIME_MS, [member.name, peer.name]);
+    const worst = record.worstFaultSeverity(nowMs - MAX_FAULT_DETECTION_TIME_MS, [member.name, peer.name]);
     if (worst === "fault") record.recordCoverage("a live node is declared down");
     else
       record.fail(
@@ -339,9 +342,9 @@ export class NodePrograms {
   }
 
   /** True if the monitored process or node is gone. */
-  hasTargetEnded(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
+  hasMonitorTargetEnded(target: { readonly pid: Pid } | { readonly node: NodeId }): boolean {
     if ("pid" in target) return !this.isRunning(target.pid);
-    const member = this.#runRecord.members.get(target.node);
+    const member = this.#simulationRecord.members.get(target.node);
     return member === undefined || !isAlive(member);
   }
 }
